@@ -257,6 +257,11 @@ impl Source {
         self.snapshot.as_ref()
     }
 
+    /// Makes the next [`Source::advance`] check the mirror's age, even if that is not due yet.
+    pub fn check_early(&mut self) {
+        self.next_check_ms = 0;
+    }
+
     /// Returns the keyring that opens sealed values.
     pub fn keyring(&self) -> Option<&LiveKeyring> {
         self.options.keyring.as_deref()

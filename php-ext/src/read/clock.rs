@@ -1,33 +1,35 @@
-//! The monotonic clocks. A script reads one in every read, so the kernel's function is called without libc's wrapper,
-//! which costs a third of that time.
+//! The clocks of the read path.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_void;
 use std::mem::MaybeUninit;
+use std::ptr;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-type GetTime = unsafe extern "C" fn(libc::clockid_t, *mut libc::timespec) -> c_int;
+type Time = unsafe extern "C" fn(*mut libc::time_t) -> libc::time_t;
 
-static GET_TIME: AtomicPtr<c_void> = AtomicPtr::new(libc::clock_gettime as GetTime as *mut c_void);
+static TIME: AtomicPtr<c_void> = AtomicPtr::new(libc::time as Time as *mut c_void);
 
-/// Uses the function in the kernel's vDSO from now on, if the process has one.
+/// Takes `time` from the kernel's vDSO, if it is there. A tool such as libfaketime can stop that of libc.
 pub fn find_clock() {
-    let name = match std::env::consts::ARCH {
-        "x86_64" => c"__vdso_clock_gettime",
-        "aarch64" => c"__kernel_clock_gettime",
-        _ => return,
-    };
     // SAFETY: both names are C strings, and nothing is loaded. The vDSO stays mapped for the life of the process.
     unsafe {
         let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
         let function = if vdso.is_null() {
             vdso
         } else {
-            libc::dlsym(vdso, name.as_ptr())
+            libc::dlsym(vdso, c"__vdso_time".as_ptr())
         };
-        if !function.is_null() {
-            GET_TIME.store(function, Ordering::Relaxed);
+        if cfg!(target_arch = "x86_64") && !function.is_null() {
+            TIME.store(function, Ordering::Relaxed);
         }
     }
+}
+
+/// Returns the second of the wall clock. No clock is cheaper, so a script's reads use it to notice that time has passed.
+#[inline(always)]
+pub fn wall_second() -> libc::time_t {
+    // SAFETY: both functions have this signature, and accept null.
+    unsafe { std::mem::transmute::<*mut c_void, Time>(TIME.load(Ordering::Relaxed))(ptr::null_mut()) }
 }
 
 /// Returns the milliseconds of a cheap monotonic clock with a resolution of a few milliseconds.
@@ -47,12 +49,9 @@ pub fn now_ns() -> u64 {
 #[inline(always)]
 fn read_clock(clock: libc::clockid_t) -> libc::timespec {
     let mut now = MaybeUninit::uninit();
-    // SAFETY: both functions have this signature. They cannot fail for a monotonic clock, so they initialize `now`.
+    // SAFETY: the call cannot fail for a monotonic clock, so it initializes `now`.
     unsafe {
-        std::mem::transmute::<*mut c_void, GetTime>(GET_TIME.load(Ordering::Relaxed))(
-            clock,
-            now.as_mut_ptr(),
-        );
+        libc::clock_gettime(clock, now.as_mut_ptr());
         now.assume_init()
     }
 }

@@ -161,7 +161,7 @@ impl Slots {
             });
             self.prune_at = MIN_PRUNE_AT.max(2 * self.count);
         }
-        if 2 * self.count >= self.buckets.len() {
+        if 4 * self.count >= self.buckets.len() {
             self.rebuild(2 * self.buckets.len(), |_| true);
         }
         let stored = [&key.len().to_ne_bytes(), key].concat();

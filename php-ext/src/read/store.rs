@@ -10,7 +10,7 @@ use cfgstore_client::{ErrorKind, LiveKeyring};
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
-use super::now_ms;
+use super::clock::{now_ms, wall_second};
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
@@ -27,9 +27,12 @@ pub struct Store {
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
     fixed_view: Cell<u64>,
-    /// The number of the view while reads need only check that the mirror is unchanged and that the next
-    /// check of its age is not due, otherwise [`NO_VIEW`].
+    /// The number of the view while reads need only check that the mirror is unchanged and that `second` lasts,
+    /// otherwise [`NO_VIEW`].
     followed_view: Cell<u64>,
+    /// The second of the wall clock in which a following read last checked the mirror's age, and the monotonic
+    /// milliseconds of that check.
+    second: Cell<(libc::time_t, u64)>,
     /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
@@ -66,6 +69,7 @@ impl Store {
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
             followed_view: Cell::new(NO_VIEW),
+            second: Cell::default(),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
         })
@@ -96,15 +100,25 @@ impl Store {
     /// Returns whether reads follow the newest view, and it is the one with this number.
     #[inline(always)]
     pub fn is_newest(&self, view: u64) -> bool {
-        self.followed_view.get() == view && self.is_unchanged(now_ms())
+        self.followed_view.get() == view && self.is_unchanged() && wall_second() == self.second.get().0
     }
 
     #[inline(always)]
-    fn is_unchanged(&self, now_ms: u64) -> bool {
+    fn is_unchanged(&self) -> bool {
         let view = self.view.get();
         // SAFETY: the word is valid until the source advances, and `advance` clears the pointer first.
-        now_ms < view.check_at_ms
-            && unsafe { view.word.as_ref() }.is_some_and(|word| word.load(Ordering::Acquire) == view.seen)
+        unsafe { view.word.as_ref() }.is_some_and(|word| word.load(Ordering::Acquire) == view.seen)
+    }
+
+    /// Brings the check of the mirror's age, which is due once a second, forward to the first read in each second
+    /// of the wall clock. No further check is then due before that second ends.
+    fn align_check(&self, now_ms: u64) {
+        let second = wall_second();
+        if self.second.get().0 != second {
+            self.second.set((second, now_ms));
+            self.source().check_early();
+            self.invalidate();
+        }
     }
 
     /// Makes the next read apply the settings again, unless the view is fixed.
@@ -134,7 +148,10 @@ impl Store {
             return Ok(());
         }
         let now_ms = now_ms();
-        if !self.is_unchanged(now_ms) {
+        if !self.stays_at_revision() {
+            self.align_check(now_ms);
+        }
+        if !self.is_unchanged() || now_ms >= self.view.get().check_at_ms {
             self.advance(now_ms)?;
         }
         let is_first_read = !self.request.has_read.replace(true);
@@ -144,7 +161,7 @@ impl Store {
         }
         if self.stays_at_revision() {
             self.fix_view();
-        } else {
+        } else if self.view.get().check_at_ms >= self.second.get().1 + 1_000 {
             self.followed_view.set(self.view());
         }
         if is_first_read {
