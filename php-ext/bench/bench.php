@@ -157,7 +157,7 @@ $all = function () use ($config, $keys): float {
 $decode = $all();
 /** Returns medians over 300 changes, in nanoseconds. A request boundary is simulated between changes. */
 $changes = function () use ($config, $document, $all): array {
-    $spent = [];
+    [$spent, $json] = [[], json_encode($document)];
     for ($i = 0; $i < 300; $i++) {
         bench_requests('one', 1);
         $config->put('document', ['setting_0' => "changed $i"] + $document);
@@ -170,6 +170,9 @@ $changes = function () use ($config, $document, $all): array {
         $at[] = hrtime(true);
         $x = $config->get('document');
         $at[] = hrtime(true);
+        // The peer runs at the same moment, because the state of the processor's caches varies severalfold.
+        $decoded = json_decode($json, true);
+        $spent['json_decode'][] = hrtime(true) - $at[2];
         if ($x['setting_0'] !== "changed $i") {
             fail('the change was not seen');
         }
@@ -216,14 +219,14 @@ foreach (['a path: get(\'document.setting_1\')', 'a path: get(\'shop.theme.colou
 target('a miss / a hit, both with a default', $ratio('a miss: get(\'none\', null)', 'a hit with a default: get(\'word\', null)'), 1.15);
 
 echo "\nA request, in the process (RINIT, RSHUTDOWN and post_deactivate, called in a loop; a read without the engine's call around it):\n";
-[$fetchWord, $fetchArray] = [median($net['apcu_fetch(\'word\')']), median($net['apcu_fetch(\'document\')'])];
+$fetchWord = median($net['apcu_fetch(\'word\')']);
 [$request, $first] = [median(array_column($requests, 'request')), median(array_map(fn (array $r) => $r['first'] - $r['read'], $requests))];
 target(sprintf('start and end of a request that reads nothing (%.0f ns) / apcu_fetch of a short string', $request), $request / $fetchWord, 1);
 target(sprintf('what the first read adds when nothing has changed (%.0f ns) / apcu_fetch of a short string', $first), $first / $fetchWord, 0.6);
 
 printf("\nOne document of 100 keys (%d bytes) changes, among %d:\n", strlen(json_encode($document)), OTHERS);
 foreach (['read' => 'excluding', 'both' => 'including'] as $part => $word) {
-    target(sprintf('its first read, %s the mirror refresh (%.1f µs) / apcu_fetch of it', $word, $changed[$part] / 1000), $changed[$part] / $fetchArray, 5);
+    target(sprintf('its first read, %s the mirror refresh (%.1f µs) / json_decode of it', $word, $changed[$part] / 1000), $changed[$part] / $changed['json_decode'], 2);
 }
 printf("  the same in the first minute, when each value needs new pages from the kernel: %.1f µs, with the refresh %.1f µs\n",
     $young['read'] / 1000, $young['both'] / 1000);
