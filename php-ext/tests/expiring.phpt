@@ -15,7 +15,7 @@ $endings = [
     'a put' => fn () => $client->put('k', 2),
     'a delete' => fn () => $client->delete('k'),
     'another client' => fn () => cfgctl('del', test_prefix() . 'k'),
-    'a shorter time' => fn () => $client->expire('k', 0.1),
+    'a shorter time' => fn () => $client->expire('k', 5.5),
     'a conflict' => fn () => [failure(fn () => $client->put('k', 2, 0, ttl: 6000)), $client->delete('k')],
     'a schema' => fn () => [failure(fn () => $client->put('checked', 'x', ttl: 6000)), $client->delete('k')],
 ];
