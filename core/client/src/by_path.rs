@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep};
 use crate::client::Client;
 use crate::connection::jittered;
 use crate::error::{Error, ErrorKind, Result, RevisionConflict};
-use crate::keyspace::printable;
+use crate::keyspace::{check_key, printable};
 use crate::kv::KeyValue;
-use crate::txn::Txn;
+use crate::txn::{Txn, checked_revision};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(50);
@@ -40,18 +40,10 @@ struct Resolved<'a> {
 }
 
 impl Client {
-    /// Writes JSON text at a path, such as `database.port`, and returns the new revision. A name that is a key, or
-    /// has no dot, is written whole. The key keeps its lease.
-    pub async fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.write_path(b"", name, Some(&json), options).await
-    }
-
-    /// Removes the member or item at a path, or the key of that name, and returns the new revision.
-    pub async fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.write_path(b"", name, None, options).await
-    }
-
-    /// Sets or removes `name` among the keys that start with `prefix`, whose dots separate nothing.
+    /// Writes JSON text at a path, such as `database.port`, or with `None` removes what is there. Returns the new
+    /// revision. A name that is a key, or has no dot, is written or deleted whole. The key keeps its lease.
+    ///
+    /// `name` is resolved among the keys that start with `prefix`, whose dots separate nothing.
     pub async fn write_path(
         &self,
         prefix: &[u8],
@@ -59,14 +51,8 @@ impl Client {
         json: Option<&[u8]>,
         options: &PathOptions,
     ) -> Result<i64> {
-        if let Some(wanted @ ..0) = options.if_revision {
-            return Err(Error::invalid(format!(
-                "revision {wanted} is negative; revisions begin at 1"
-            )));
-        }
-        if name.is_empty() {
-            return Err(Error::invalid("the key is empty; name at least one byte"));
-        }
+        options.if_revision.map(checked_revision).transpose()?;
+        check_key(name)?;
         let what = if json.is_some() { "set" } else { "remove" };
         let name = &[prefix, name].concat()[..];
         let (deadline, mut pause) = (self.deadline(), FIRST_PAUSE);

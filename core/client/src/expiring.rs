@@ -15,12 +15,12 @@ use crate::recipes::random;
 use crate::txn::{Txn, TxnOutcome};
 
 /// The longest time to live of a key: ten years.
-pub const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const MAX_TTL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// The leases of a transaction are granted at the same time.
 const MAX_EXPIRING_WRITES: usize = 128;
 
-/// Converts the time to live of a key from seconds. Fails unless it is more than 0 and at most [`MAX_TTL`].
+/// Converts the time to live of a key from seconds. Fails unless it is more than 0 and at most ten years.
 pub fn checked_ttl(seconds: f64) -> Result<Duration> {
     if seconds > 0.0 && seconds <= MAX_TTL.as_secs_f64() {
         return Ok(Duration::from_secs_f64(seconds).max(Duration::from_nanos(1)));

@@ -37,6 +37,14 @@ pub(crate) struct Span {
     pub hides_reserved: bool,
 }
 
+/// Refuses the empty key, which would name the prefix itself.
+pub(crate) fn check_key(key: &[u8]) -> Result<()> {
+    if key.is_empty() {
+        return Err(Error::invalid("the key is empty; name at least one byte"));
+    }
+    Ok(())
+}
+
 impl Keyspace {
     pub fn new(prefix: Vec<u8>) -> Result<Keyspace> {
         if prefix.len() >= MAX_KEY_BYTES {
@@ -98,9 +106,7 @@ impl Keyspace {
 
     /// Validates `key` and prepends the prefix.
     pub fn key(&self, key: &[u8]) -> Result<Bytes> {
-        if key.is_empty() {
-            return Err(Error::invalid("the key is empty; name at least one byte"));
-        }
+        check_key(key)?;
         self.joined(key)
     }
 

@@ -95,7 +95,7 @@ pub use comment::{MAX_COMMENT_BYTES, checked_comment};
 pub use credentials::{Credentials, Password, Secret};
 pub use difference::{Diff, DifferenceKind, KeyDifference};
 pub use error::{Error, ErrorKind, Result, RevisionConflict};
-pub use expiring::{MAX_TTL, checked_ttl};
+pub use expiring::checked_ttl;
 pub use follow::ChangeFollower;
 pub use history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
 pub use keyspace::{MAX_KEY_BYTES, RESERVED_PREFIX};

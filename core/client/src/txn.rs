@@ -263,6 +263,16 @@ impl Txn {
     }
 }
 
+/// Refuses a negative revision. What 0 means depends on the call.
+pub(crate) fn checked_revision(revision: i64) -> Result<i64> {
+    if revision < 0 {
+        return Err(Error::invalid(format!(
+            "revision {revision} is negative; revisions begin at 1"
+        )));
+    }
+    Ok(revision)
+}
+
 impl Condition {
     fn to_wire(&self, keyspace: &Keyspace) -> Result<pb::Compare> {
         if self.is_lock {
@@ -276,12 +286,7 @@ impl Condition {
         }
         let (result, revision) = match self.wanted {
             Txn::MUST_EXIST => (CompareResult::Greater, 0),
-            wanted if wanted < 0 => {
-                return Err(Error::invalid(format!(
-                    "revision {wanted} is negative; revisions begin at 1"
-                )));
-            }
-            wanted => (CompareResult::Equal, wanted),
+            wanted => (CompareResult::Equal, checked_revision(wanted)?),
         };
         Ok(pb::Compare {
             result: result.into(),

@@ -28,6 +28,7 @@ use crate::keyspace::{Keyspace, Span, printable};
 use crate::refusal::{Effect, Failure};
 use crate::replaced::{self, StoreRevision};
 use crate::trace::{self, TraceContext};
+use crate::txn::checked_revision;
 pub(crate) use events::{Backlog, Received};
 pub(crate) use merge::Ranges;
 pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
@@ -93,13 +94,7 @@ struct OpenStream {
 
 impl Watch {
     pub(crate) fn new(client: Client, options: WatchOptions) -> Result<Watch> {
-        if options.from_revision < 0 {
-            let message = format!(
-                "revision {} is negative; revisions begin at 1",
-                options.from_revision
-            );
-            return Err(Error::invalid(message));
-        }
+        checked_revision(options.from_revision)?;
         let span_in = |keyspace: &Keyspace| -> Result<Span> {
             if options.single {
                 return Ok(Span {

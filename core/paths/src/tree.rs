@@ -14,7 +14,7 @@ pub const MAX_PARTS: usize = 64;
 pub struct TooManyParts(pub String);
 
 /// Returns the parts of a key that are not empty.
-pub fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn parts(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.split(|&byte| byte == b'/').filter(|part| !part.is_empty())
 }
 

@@ -29,16 +29,6 @@ fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
         })
 }
 
-impl View {
-    fn read(&self) -> Result<Reader> {
-        let message = r"The Cfgstore\View was not created by Cfgstore\Client::view()";
-        self.frozen
-            .as_ref()
-            .ok_or_else(|| Failure::of_class("Error", message))?
-            .reader()
-    }
-}
-
 impl Origin for View {
     const FOLLOWS: bool = false;
 
@@ -59,7 +49,11 @@ impl Origin for View {
     }
 
     fn reader(&self) -> Result<Reader> {
-        self.read()
+        let message = r"The Cfgstore\View was not created by Cfgstore\Client::view()";
+        self.frozen
+            .as_ref()
+            .ok_or_else(|| Failure::of_class("Error", message))?
+            .reader()
     }
 }
 
@@ -67,15 +61,15 @@ impl Origin for View {
 impl View {
     #[php(defaults(prefix = EMPTY))]
     fn all(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
-        method(|| self.read()?.all(prefix.0).map(Converted::new))
+        method(|| self.reader()?.all(prefix.0).map(Converted::new))
     }
 
     #[php(defaults(prefix = EMPTY))]
     fn tree(&self, prefix: Optional<&[u8]>) -> Return<Converted<Map<'_>>> {
-        method(|| self.read()?.tree(prefix.0).map(Converted::new))
+        method(|| self.reader()?.tree(prefix.0).map(Converted::new))
     }
 
     fn entry(&self, key: Text) -> Return<Entry> {
-        method(|| Entry::read(&self.read()?, key.0))
+        method(|| Entry::read(&self.reader()?, key.0))
     }
 }

@@ -137,17 +137,6 @@ impl Client {
         self.driver.run(async |client| client.delete(key, options).await)
     }
 
-    /// See [`crate::Client::set`].
-    pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.driver
-            .run(async |client| client.set(name, json, options).await)
-    }
-
-    /// See [`crate::Client::remove`].
-    pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.driver.run(async |client| client.remove(name, options).await)
-    }
-
     /// See [`crate::Client::write_path`].
     pub fn write_path(
         &self,

@@ -81,9 +81,7 @@ impl Store {
             .kvs
             .iter()
             .map(|kv| (&kv.key[prefix.len()..], &kv.value[..]));
-        let text =
-            tree::to_json(entries).map_err(|error| Error::new(ErrorKind::TooLarge, error.to_string()))?;
-        Ok((text, found.revision))
+        Ok((tree::to_json(entries)?, found.revision))
     }
 
     fn combined_range(

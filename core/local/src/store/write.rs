@@ -31,12 +31,17 @@ impl Store {
 
     /// Writes JSON at a path, and returns the new revision.
     pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.after_write(self.client().set(name, json, options), |&revision| revision)
+        self.after_write(
+            self.client().write_path(b"", name, Some(&json), options),
+            |&revision| revision,
+        )
     }
 
     /// Removes what is at a path, and returns the new revision.
     pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.after_write(self.client().remove(name, options), |&revision| revision)
+        self.after_write(self.client().write_path(b"", name, None, options), |&revision| {
+            revision
+        })
     }
 
     /// Lets a key expire after `ttl`, and returns the new revision.
