@@ -10,8 +10,8 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak
-.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring fmt clean
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak fuzz
+.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl fmt clean
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -22,28 +22,31 @@ help:
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
-	@echo "make test               Builds and runs every test (needs root; about 35 minutes on 2 cores)."
+	@echo "make test               Builds and runs every test (up to 35 minutes on 2 cores). Without root, it names those that it leaves out."
+	@echo "make setup-test         Installs the Debian packages for make test. Root can run it without a Rust toolchain."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
-	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework (needs root)."
+	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
+	@echo "make fuzz               Fuzzes the parser of each file format for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
-	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/performance.md)."
+	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
+	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
 
 setup:
 	@scripts/setup.sh build $(PARTS)
 
 setup-test:
-	@scripts/setup.sh test
+	@scripts/setup.sh --without-rust test
 
 build: setup
 	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto)) $(PARTS)
@@ -65,8 +68,9 @@ demo:
 	@scripts/build-demo.py $(BUILD)/demo
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))/demo" examples/shop/demo.sh start
 
+# After `make demo` alone, only the demo's build has a cfgctl.
 demo-stop:
-	@examples/shop/demo.sh stop
+	@CFGSTORE_BUILD_DIR="$(abspath $(firstword $(wildcard $(BUILD)/demo) $(BUILD)))" examples/shop/demo.sh stop
 
 lint:
 	@scripts/setup.sh lint
@@ -80,6 +84,9 @@ audit:
 
 test:
 	@scripts/test.sh
+
+fuzz:
+	@scripts/fuzz.sh
 
 soak: setup-test
 	@scripts/soak.sh
@@ -129,6 +136,9 @@ bench-cluster: setup-test build
 bench-monitoring: setup-test build
 	@scripts/setup.sh bench-monitoring
 	@unshare --net --mount tests/foreign/monitoring/bench.py
+
+bench-cfgctl: build
+	@scripts/bench-cfgctl.py $(BUILD)
 
 bench: setup
 	@scripts/bench.sh

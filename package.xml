@@ -34,9 +34,13 @@
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
    <file name="core/cli/src/arguments/backup.rs" role="src"/>
+   <file name="core/cli/src/arguments/browse.rs" role="src"/>
+   <file name="core/cli/src/arguments/change.rs" role="src"/>
+   <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
    <file name="core/cli/src/arguments/history.rs" role="src"/>
    <file name="core/cli/src/arguments/keyring.rs" role="src"/>
+   <file name="core/cli/src/arguments/keys.rs" role="src"/>
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
    <file name="core/cli/src/arguments/operate.rs" role="src"/>
    <file name="core/cli/src/arguments/paths.rs" role="src"/>
@@ -46,16 +50,53 @@
    <file name="core/cli/src/arguments/users.rs" role="src"/>
    <file name="core/cli/src/arguments/wait.rs" role="src"/>
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
+   <file name="core/cli/src/browse.rs" role="src"/>
+   <file name="core/cli/src/browse/list.rs" role="src"/>
+   <file name="core/cli/src/browse/search.rs" role="src"/>
+   <file name="core/cli/src/browse/tree.rs" role="src"/>
+   <file name="core/cli/src/change.rs" role="src"/>
+   <file name="core/cli/src/change/copy.rs" role="src"/>
+   <file name="core/cli/src/change/draft.rs" role="src"/>
+   <file name="core/cli/src/change/edit.rs" role="src"/>
+   <file name="core/cli/src/change/editor.rs" role="src"/>
+   <file name="core/cli/src/change/exec.rs" role="src"/>
+   <file name="core/cli/src/change/merge.rs" role="src"/>
+   <file name="core/cli/src/change/text.rs" role="src"/>
+   <file name="core/cli/src/change/variables.rs" role="src"/>
+   <file name="core/cli/src/completion.rs" role="src"/>
+   <file name="core/cli/src/completion/bash.sh" role="src"/>
+   <file name="core/cli/src/completion/keys.rs" role="src"/>
+   <file name="core/cli/src/completion/script.fish" role="src"/>
+   <file name="core/cli/src/completion/script.zsh" role="src"/>
+   <file name="core/cli/src/completion/words.rs" role="src"/>
+   <file name="core/cli/src/doctor.rs" role="src"/>
+   <file name="core/cli/src/doctor/cluster.rs" role="src"/>
+   <file name="core/cli/src/doctor/external.rs" role="src"/>
+   <file name="core/cli/src/doctor/files.rs" role="src"/>
+   <file name="core/cli/src/doctor/finding.rs" role="src"/>
+   <file name="core/cli/src/doctor/fpm.rs" role="src"/>
+   <file name="core/cli/src/doctor/host_server.rs" role="src"/>
+   <file name="core/cli/src/doctor/php.rs" role="src"/>
+   <file name="core/cli/src/doctor/pools.rs" role="src"/>
+   <file name="core/cli/src/doctor/probe.rs" role="src"/>
+   <file name="core/cli/src/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/doctor/service.rs" role="src"/>
+   <file name="core/cli/src/doctor/start.rs" role="src"/>
+   <file name="core/cli/src/doctor/versions.rs" role="src"/>
    <file name="core/cli/src/documents.rs" role="src"/>
    <file name="core/cli/src/documents/apply.rs" role="src"/>
+   <file name="core/cli/src/documents/consul.rs" role="src"/>
    <file name="core/cli/src/documents/difference.rs" role="src"/>
    <file name="core/cli/src/documents/directory.rs" role="src"/>
    <file name="core/cli/src/documents/export.rs" role="src"/>
    <file name="core/cli/src/documents/names.rs" role="src"/>
+   <file name="core/cli/src/documents/plan.rs" role="src"/>
    <file name="core/cli/src/documents/show.rs" role="src"/>
+   <file name="core/cli/src/documents/source.rs" role="src"/>
    <file name="core/cli/src/endpoint.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
+   <file name="core/cli/src/hints.rs" role="src"/>
    <file name="core/cli/src/history.rs" role="src"/>
    <file name="core/cli/src/history/blame.rs" role="src"/>
    <file name="core/cli/src/history/compare.rs" role="src"/>
@@ -63,9 +104,11 @@
    <file name="core/cli/src/history/retention.rs" role="src"/>
    <file name="core/cli/src/hosts.rs" role="src"/>
    <file name="core/cli/src/hosts/wait.rs" role="src"/>
+   <file name="core/cli/src/input.rs" role="src"/>
    <file name="core/cli/src/keyring.rs" role="src"/>
    <file name="core/cli/src/keyring/file.rs" role="src"/>
    <file name="core/cli/src/keyring/values.rs" role="src"/>
+   <file name="core/cli/src/keys.rs" role="src"/>
    <file name="core/cli/src/lease.rs" role="src"/>
    <file name="core/cli/src/lock.rs" role="src"/>
    <file name="core/cli/src/main.rs" role="src"/>
@@ -78,6 +121,7 @@
    <file name="core/cli/src/operate.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/paths.rs" role="src"/>
+   <file name="core/cli/src/progress.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
    <file name="core/cli/src/schema.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
@@ -86,6 +130,7 @@
    <file name="core/cli/src/snapshot.rs" role="src"/>
    <file name="core/cli/src/stop.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
+   <file name="core/cli/src/sys/host.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/tls.rs" role="src"/>
    <file name="core/cli/src/users.rs" role="src"/>
@@ -115,6 +160,12 @@
    <file name="core/client/src/blocking/watch.rs" role="src"/>
    <file name="core/client/src/blocking/watch/background.rs" role="src"/>
    <file name="core/client/src/blocking/watch/on_call.rs" role="src"/>
+   <file name="core/client/src/browse/by_ranges.rs" role="src"/>
+   <file name="core/client/src/browse/excerpt.rs" role="src"/>
+   <file name="core/client/src/browse/listing.rs" role="src"/>
+   <file name="core/client/src/browse/mod.rs" role="src"/>
+   <file name="core/client/src/browse/search.rs" role="src"/>
+   <file name="core/client/src/browse/spans.rs" role="src"/>
    <file name="core/client/src/by_path.rs" role="src"/>
    <file name="core/client/src/call.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
@@ -129,6 +180,7 @@
    <file name="core/client/src/error.rs" role="src"/>
    <file name="core/client/src/etcd.rs" role="src"/>
    <file name="core/client/src/expiring.rs" role="src"/>
+   <file name="core/client/src/first_read.rs" role="src"/>
    <file name="core/client/src/fleet.rs" role="src"/>
    <file name="core/client/src/fleet/merge.rs" role="src"/>
    <file name="core/client/src/fleet/report.rs" role="src"/>
@@ -138,7 +190,9 @@
    <file name="core/client/src/host.rs" role="src"/>
    <file name="core/client/src/host/denial.rs" role="src"/>
    <file name="core/client/src/host/process.rs" role="src"/>
+   <file name="core/client/src/http.rs" role="src"/>
    <file name="core/client/src/interrupt.rs" role="src"/>
+   <file name="core/client/src/json_call.rs" role="src"/>
    <file name="core/client/src/keyspace.rs" role="src"/>
    <file name="core/client/src/kv.rs" role="src"/>
    <file name="core/client/src/leases.rs" role="src"/>
@@ -155,7 +209,6 @@
    <file name="core/client/src/notifications.rs" role="src"/>
    <file name="core/client/src/options.rs" role="src"/>
    <file name="core/client/src/pin.rs" role="src"/>
-   <file name="core/client/src/plain.rs" role="src"/>
    <file name="core/client/src/readable.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
@@ -174,7 +227,6 @@
    <file name="core/client/src/security.rs" role="src"/>
    <file name="core/client/src/selection.rs" role="src"/>
    <file name="core/client/src/status.rs" role="src"/>
-   <file name="core/client/src/sys/accounts.rs" role="src"/>
    <file name="core/client/src/sys/daemon.rs" role="src"/>
    <file name="core/client/src/sys/fork_local.rs" role="src"/>
    <file name="core/client/src/sys/inherited.rs" role="src"/>
@@ -184,6 +236,7 @@
    <file name="core/client/src/sys/process.rs" role="src"/>
    <file name="core/client/src/tls.rs" role="src"/>
    <file name="core/client/src/trace.rs" role="src"/>
+   <file name="core/client/src/transfer.rs" role="src"/>
    <file name="core/client/src/trust.rs" role="src"/>
    <file name="core/client/src/txn.rs" role="src"/>
    <file name="core/client/src/upstream.rs" role="src"/>
@@ -195,25 +248,55 @@
    <file name="core/client/src/zookeeper.rs" role="src"/>
    <file name="core/common/Cargo.toml" role="src"/>
    <file name="core/common/src/hash.rs" role="src"/>
+   <file name="core/common/src/key.rs" role="src"/>
    <file name="core/common/src/key_lease.rs" role="src"/>
    <file name="core/common/src/lib.rs" role="src"/>
+   <file name="core/common/src/namespace.rs" role="src"/>
    <file name="core/common/src/pattern.rs" role="src"/>
    <file name="core/common/src/poison.rs" role="src"/>
+   <file name="core/common/src/printable.rs" role="src"/>
+   <file name="core/common/src/stat.rs" role="src"/>
+   <file name="core/common/src/text.rs" role="src"/>
    <file name="core/documents/Cargo.toml" role="src"/>
+   <file name="core/documents/src/budget.rs" role="src"/>
    <file name="core/documents/src/diff.rs" role="src"/>
    <file name="core/documents/src/env.rs" role="src"/>
+   <file name="core/documents/src/env_print.rs" role="src"/>
+   <file name="core/documents/src/env_value.rs" role="src"/>
    <file name="core/documents/src/error.rs" role="src"/>
+   <file name="core/documents/src/excerpt.rs" role="src"/>
    <file name="core/documents/src/format.rs" role="src"/>
-   <file name="core/documents/src/ini.rs" role="src"/>
+   <file name="core/documents/src/ini/mod.rs" role="src"/>
+   <file name="core/documents/src/ini/print.rs" role="src"/>
+   <file name="core/documents/src/ini/value.rs" role="src"/>
    <file name="core/documents/src/json.rs" role="src"/>
+   <file name="core/documents/src/json_error.rs" role="src"/>
    <file name="core/documents/src/leaves.rs" role="src"/>
    <file name="core/documents/src/lib.rs" role="src"/>
    <file name="core/documents/src/number.rs" role="src"/>
-   <file name="core/documents/src/php.rs" role="src"/>
-   <file name="core/documents/src/php_print.rs" role="src"/>
+   <file name="core/documents/src/pasted.rs" role="src"/>
+   <file name="core/documents/src/php/array.rs" role="src"/>
+   <file name="core/documents/src/php/constants.rs" role="src"/>
+   <file name="core/documents/src/php/datum.rs" role="src"/>
+   <file name="core/documents/src/php/expression.rs" role="src"/>
+   <file name="core/documents/src/php/literals.rs" role="src"/>
+   <file name="core/documents/src/php/mod.rs" role="src"/>
+   <file name="core/documents/src/php/names.rs" role="src"/>
+   <file name="core/documents/src/php/operators.rs" role="src"/>
+   <file name="core/documents/src/php/print.rs" role="src"/>
+   <file name="core/documents/src/php/reference.rs" role="src"/>
+   <file name="core/documents/src/php/statement.rs" role="src"/>
+   <file name="core/documents/src/properties.rs" role="src"/>
    <file name="core/documents/src/scanner.rs" role="src"/>
+   <file name="core/documents/src/toml.rs" role="src"/>
+   <file name="core/documents/src/toml_print.rs" role="src"/>
    <file name="core/documents/src/value.rs" role="src"/>
-   <file name="core/documents/src/yaml.rs" role="src"/>
+   <file name="core/documents/src/yaml/aliases.rs" role="src"/>
+   <file name="core/documents/src/yaml/characters.rs" role="src"/>
+   <file name="core/documents/src/yaml/events.rs" role="src"/>
+   <file name="core/documents/src/yaml/mapping.rs" role="src"/>
+   <file name="core/documents/src/yaml/mod.rs" role="src"/>
+   <file name="core/documents/src/yaml/scalar.rs" role="src"/>
    <file name="core/documents/src/yaml_print.rs" role="src"/>
    <file name="core/etcd-snapshot/Cargo.toml" role="src"/>
    <file name="core/etcd-snapshot/src/auth.rs" role="src"/>
@@ -227,6 +310,21 @@
    <file name="core/etcd-snapshot/src/lib.rs" role="src"/>
    <file name="core/etcd-snapshot/src/load.rs" role="src"/>
    <file name="core/etcd-snapshot/src/save.rs" role="src"/>
+   <file name="core/gateway/Cargo.toml" role="src"/>
+   <file name="core/gateway/src/codec.rs" role="src"/>
+   <file name="core/gateway/src/discard.rs" role="src"/>
+   <file name="core/gateway/src/error.rs" role="src"/>
+   <file name="core/gateway/src/lib.rs" role="src"/>
+   <file name="core/gateway/src/messages.rs" role="src"/>
+   <file name="core/gateway/src/metadata.rs" role="src"/>
+   <file name="core/gateway/src/paths.rs" role="src"/>
+   <file name="core/gateway/src/response.rs" role="src"/>
+   <file name="core/gateway/src/stream.rs" role="src"/>
+   <file name="core/gateway/src/values.rs" role="src"/>
+   <file name="core/http/Cargo.toml" role="src"/>
+   <file name="core/http/src/client.rs" role="src"/>
+   <file name="core/http/src/lib.rs" role="src"/>
+   <file name="core/http/src/observe.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
@@ -290,6 +388,12 @@
    <file name="core/notify/src/time.rs" role="src"/>
    <file name="core/notify/src/validate.rs" role="src"/>
    <file name="core/notify/src/webhook.rs" role="src"/>
+   <file name="core/os/Cargo.toml" role="src"/>
+   <file name="core/os/src/accounts.rs" role="src"/>
+   <file name="core/os/src/files.rs" role="src"/>
+   <file name="core/os/src/lib.rs" role="src"/>
+   <file name="core/os/src/poll.rs" role="src"/>
+   <file name="core/os/src/process.rs" role="src"/>
    <file name="core/paths/Cargo.toml" role="src"/>
    <file name="core/paths/src/edit.rs" role="src"/>
    <file name="core/paths/src/json.rs" role="src"/>
@@ -311,6 +415,7 @@
    <file name="core/proto/proto/cfgstore/v1/agent.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/schemas.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/zookeeper.proto" role="src"/>
@@ -320,6 +425,7 @@
    <file name="core/proto/proto/v3election.proto" role="src"/>
    <file name="core/proto/proto/v3lock.proto" role="src"/>
    <file name="core/proto/src/lib.rs" role="src"/>
+   <file name="core/proto/src/rpc.rs" role="src"/>
    <file name="core/replica/Cargo.toml" role="src"/>
    <file name="core/replica/benches/group_commit.rs" role="src"/>
    <file name="core/replica/benches/restart.rs" role="src"/>
@@ -438,15 +544,18 @@
    <file name="core/schema/Cargo.toml" role="src"/>
    <file name="core/schema/examples/official_suite.rs" role="src"/>
    <file name="core/schema/src/compile.rs" role="src"/>
+   <file name="core/schema/src/draft.rs" role="src"/>
    <file name="core/schema/src/error.rs" role="src"/>
    <file name="core/schema/src/index.rs" role="src"/>
    <file name="core/schema/src/json.rs" role="src"/>
    <file name="core/schema/src/keywords.rs" role="src"/>
    <file name="core/schema/src/lib.rs" role="src"/>
    <file name="core/schema/src/message.rs" role="src"/>
+   <file name="core/schema/src/meta.rs" role="src"/>
    <file name="core/schema/src/node.rs" role="src"/>
    <file name="core/schema/src/number.rs" role="src"/>
    <file name="core/schema/src/regex.rs" role="src"/>
+   <file name="core/schema/src/regex/rewrite.rs" role="src"/>
    <file name="core/schema/src/schema.rs" role="src"/>
    <file name="core/schema/src/schemas.rs" role="src"/>
    <file name="core/schema/src/seen.rs" role="src"/>
@@ -457,6 +566,8 @@
    <file name="core/schema/src/validator/objects.rs" role="src"/>
    <file name="core/schema/src/validator/scalars.rs" role="src"/>
    <file name="core/schema/src/violation.rs" role="src"/>
+   <file name="core/schema/src/vocabulary.rs" role="src"/>
+   <file name="core/schema/src/warnings.rs" role="src"/>
    <file name="core/seal/Cargo.toml" role="src"/>
    <file name="core/seal/src/command.rs" role="src"/>
    <file name="core/seal/src/envelope.rs" role="src"/>
@@ -467,6 +578,10 @@
    <file name="core/seal/src/live.rs" role="src"/>
    <file name="core/seal/src/source.rs" role="src"/>
    <file name="core/server/Cargo.toml" role="src"/>
+   <file name="core/server/src/admission/guard.rs" role="src"/>
+   <file name="core/server/src/admission/identity.rs" role="src"/>
+   <file name="core/server/src/admission/login.rs" role="src"/>
+   <file name="core/server/src/admission/mod.rs" role="src"/>
    <file name="core/server/src/agent/backlog.rs" role="src"/>
    <file name="core/server/src/agent/callers.rs" role="src"/>
    <file name="core/server/src/agent/change_lag.rs" role="src"/>
@@ -488,11 +603,8 @@
    <file name="core/server/src/allocator.rs" role="src"/>
    <file name="core/server/src/audit.rs" role="src"/>
    <file name="core/server/src/auth/call.rs" role="src"/>
-   <file name="core/server/src/auth/guard.rs" role="src"/>
-   <file name="core/server/src/auth/identity.rs" role="src"/>
    <file name="core/server/src/auth/jwt/keys.rs" role="src"/>
    <file name="core/server/src/auth/jwt/mod.rs" role="src"/>
-   <file name="core/server/src/auth/login.rs" role="src"/>
    <file name="core/server/src/auth/login_limits.rs" role="src"/>
    <file name="core/server/src/auth/mod.rs" role="src"/>
    <file name="core/server/src/auth/passwords.rs" role="src"/>
@@ -504,8 +616,8 @@
    <file name="core/server/src/auth/tokens.rs" role="src"/>
    <file name="core/server/src/certificates.rs" role="src"/>
    <file name="core/server/src/config/address.rs" role="src"/>
+   <file name="core/server/src/config/compaction.rs" role="src"/>
    <file name="core/server/src/config/discovery.rs" role="src"/>
-   <file name="core/server/src/config/duration.rs" role="src"/>
    <file name="core/server/src/config/exposure.rs" role="src"/>
    <file name="core/server/src/config/mod.rs" role="src"/>
    <file name="core/server/src/config/tls.rs" role="src"/>
@@ -513,10 +625,37 @@
    <file name="core/server/src/context.rs" role="src"/>
    <file name="core/server/src/context/propose.rs" role="src"/>
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
+   <file name="core/server/src/context/validation.rs" role="src"/>
+   <file name="core/server/src/convert/mod.rs" role="src"/>
+   <file name="core/server/src/convert/request.rs" role="src"/>
+   <file name="core/server/src/convert/response.rs" role="src"/>
+   <file name="core/server/src/duration.rs" role="src"/>
    <file name="core/server/src/embedded/inherited.rs" role="src"/>
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/history/changes.rs" role="src"/>
+   <file name="core/server/src/features/history/edit.rs" role="src"/>
+   <file name="core/server/src/features/history/mod.rs" role="src"/>
+   <file name="core/server/src/features/hosts/availability.rs" role="src"/>
+   <file name="core/server/src/features/hosts/mod.rs" role="src"/>
+   <file name="core/server/src/features/hosts/roster.rs" role="src"/>
+   <file name="core/server/src/features/hosts/table.rs" role="src"/>
+   <file name="core/server/src/features/keys/mod.rs" role="src"/>
+   <file name="core/server/src/features/mod.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/etcd/member.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/etcd/mod.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/etcd/network.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/etcd/store.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/mod.rs" role="src"/>
+   <file name="core/server/src/features/monitoring/prefixes.rs" role="src"/>
+   <file name="core/server/src/features/notifications/history.rs" role="src"/>
+   <file name="core/server/src/features/notifications/metrics.rs" role="src"/>
+   <file name="core/server/src/features/notifications/mod.rs" role="src"/>
+   <file name="core/server/src/features/notifications/service.rs" role="src"/>
+   <file name="core/server/src/features/notifications/stats.rs" role="src"/>
+   <file name="core/server/src/features/notifications/task.rs" role="src"/>
+   <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/flags/agent.rs" role="src"/>
    <file name="core/server/src/flags/auth.rs" role="src"/>
    <file name="core/server/src/flags/discovery.rs" role="src"/>
@@ -532,11 +671,14 @@
    <file name="core/server/src/flags/tls.rs" role="src"/>
    <file name="core/server/src/flags/values.rs" role="src"/>
    <file name="core/server/src/flags/zookeeper.rs" role="src"/>
+   <file name="core/server/src/framing.rs" role="src"/>
+   <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
    <file name="core/server/src/grpc/gzip.rs" role="src"/>
    <file name="core/server/src/grpc/mod.rs" role="src"/>
    <file name="core/server/src/grpc/request.rs" role="src"/>
    <file name="core/server/src/grpc/response.rs" role="src"/>
+   <file name="core/server/src/grpc/unread.rs" role="src"/>
    <file name="core/server/src/hooks/command.rs" role="src"/>
    <file name="core/server/src/hooks/mod.rs" role="src"/>
    <file name="core/server/src/hooks/position.rs" role="src"/>
@@ -558,40 +700,25 @@
    <file name="core/server/src/host/report.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
-   <file name="core/server/src/http/discard.rs" role="src"/>
-   <file name="core/server/src/http/gateway/channel.rs" role="src"/>
-   <file name="core/server/src/http/gateway/codec.rs" role="src"/>
-   <file name="core/server/src/http/gateway/error.rs" role="src"/>
-   <file name="core/server/src/http/gateway/messages.rs" role="src"/>
-   <file name="core/server/src/http/gateway/metadata.rs" role="src"/>
-   <file name="core/server/src/http/gateway/mod.rs" role="src"/>
-   <file name="core/server/src/http/gateway/paths.rs" role="src"/>
-   <file name="core/server/src/http/gateway/stream.rs" role="src"/>
-   <file name="core/server/src/http/gateway/values.rs" role="src"/>
+   <file name="core/server/src/http/gateway.rs" role="src"/>
    <file name="core/server/src/http/health.rs" role="src"/>
    <file name="core/server/src/http/metrics.rs" role="src"/>
    <file name="core/server/src/http/mod.rs" role="src"/>
-   <file name="core/server/src/http/response.rs" role="src"/>
    <file name="core/server/src/http/vars.rs" role="src"/>
    <file name="core/server/src/lib.rs" role="src"/>
+   <file name="core/server/src/listeners/accept.rs" role="src"/>
+   <file name="core/server/src/listeners/endpoint.rs" role="src"/>
+   <file name="core/server/src/listeners/mod.rs" role="src"/>
+   <file name="core/server/src/listeners/socket.rs" role="src"/>
    <file name="core/server/src/main.rs" role="src"/>
    <file name="core/server/src/metrics/aliases.rs" role="src"/>
    <file name="core/server/src/metrics/body.rs" role="src"/>
+   <file name="core/server/src/metrics/call_page.rs" role="src"/>
    <file name="core/server/src/metrics/calls.rs" role="src"/>
    <file name="core/server/src/metrics/catalog.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/audit.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/member.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/mod.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/notifications.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/prefixes.rs" role="src"/>
-   <file name="core/server/src/metrics/collect/zookeeper.rs" role="src"/>
    <file name="core/server/src/metrics/combine.rs" role="src"/>
    <file name="core/server/src/metrics/config.rs" role="src"/>
-   <file name="core/server/src/metrics/etcd/grpc.rs" role="src"/>
-   <file name="core/server/src/metrics/etcd/member.rs" role="src"/>
-   <file name="core/server/src/metrics/etcd/mod.rs" role="src"/>
-   <file name="core/server/src/metrics/etcd/network.rs" role="src"/>
-   <file name="core/server/src/metrics/etcd/store.rs" role="src"/>
+   <file name="core/server/src/metrics/health.rs" role="src"/>
    <file name="core/server/src/metrics/metric.rs" role="src"/>
    <file name="core/server/src/metrics/mod.rs" role="src"/>
    <file name="core/server/src/metrics/page.rs" role="src"/>
@@ -600,7 +727,6 @@
    <file name="core/server/src/metrics/push/mod.rs" role="src"/>
    <file name="core/server/src/metrics/push/otlp.rs" role="src"/>
    <file name="core/server/src/metrics/registry.rs" role="src"/>
-   <file name="core/server/src/net/accept.rs" role="src"/>
    <file name="core/server/src/net/authority/hpack.rs" role="src"/>
    <file name="core/server/src/net/authority/huffman.rs" role="src"/>
    <file name="core/server/src/net/authority/mod.rs" role="src"/>
@@ -608,8 +734,6 @@
    <file name="core/server/src/net/caller.rs" role="src"/>
    <file name="core/server/src/net/connection.rs" role="src"/>
    <file name="core/server/src/net/dropped.rs" role="src"/>
-   <file name="core/server/src/net/endpoint.rs" role="src"/>
-   <file name="core/server/src/net/framing.rs" role="src"/>
    <file name="core/server/src/net/header_timeout.rs" role="src"/>
    <file name="core/server/src/net/http2/keepalive.rs" role="src"/>
    <file name="core/server/src/net/http2/mod.rs" role="src"/>
@@ -628,38 +752,23 @@
    <file name="core/server/src/net/per_user.rs" role="src"/>
    <file name="core/server/src/net/port.rs" role="src"/>
    <file name="core/server/src/net/request_body.rs" role="src"/>
-   <file name="core/server/src/net/routes.rs" role="src"/>
    <file name="core/server/src/net/slots.rs" role="src"/>
    <file name="core/server/src/net/socket.rs" role="src"/>
    <file name="core/server/src/net/socket_file.rs" role="src"/>
-   <file name="core/server/src/net/zookeeper.rs" role="src"/>
    <file name="core/server/src/otlp/config.rs" role="src"/>
    <file name="core/server/src/otlp/messages.rs" role="src"/>
    <file name="core/server/src/otlp/mod.rs" role="src"/>
    <file name="core/server/src/otlp/transport.rs" role="src"/>
    <file name="core/server/src/role.rs" role="src"/>
-   <file name="core/server/src/rpc.rs" role="src"/>
    <file name="core/server/src/runtime.rs" role="src"/>
    <file name="core/server/src/server.rs" role="src"/>
    <file name="core/server/src/service/access.rs" role="src"/>
    <file name="core/server/src/service/agent.rs" role="src"/>
    <file name="core/server/src/service/auth.rs" role="src"/>
    <file name="core/server/src/service/cluster.rs" role="src"/>
-   <file name="core/server/src/service/convert/mod.rs" role="src"/>
-   <file name="core/server/src/service/convert/request.rs" role="src"/>
-   <file name="core/server/src/service/convert/response.rs" role="src"/>
    <file name="core/server/src/service/election.rs" role="src"/>
    <file name="core/server/src/service/gate.rs" role="src"/>
-   <file name="core/server/src/service/hash_kv.rs" role="src"/>
    <file name="core/server/src/service/health.rs" role="src"/>
-   <file name="core/server/src/service/history/changes.rs" role="src"/>
-   <file name="core/server/src/service/history/edit.rs" role="src"/>
-   <file name="core/server/src/service/history/mod.rs" role="src"/>
-   <file name="core/server/src/service/hosts/availability.rs" role="src"/>
-   <file name="core/server/src/service/hosts/mod.rs" role="src"/>
-   <file name="core/server/src/service/hosts/roster.rs" role="src"/>
-   <file name="core/server/src/service/hosts/table.rs" role="src"/>
-   <file name="core/server/src/service/import.rs" role="src"/>
    <file name="core/server/src/service/jobs.rs" role="src"/>
    <file name="core/server/src/service/kv.rs" role="src"/>
    <file name="core/server/src/service/lease.rs" role="src"/>
@@ -668,29 +777,20 @@
    <file name="core/server/src/service/maintenance.rs" role="src"/>
    <file name="core/server/src/service/methods.rs" role="src"/>
    <file name="core/server/src/service/mod.rs" role="src"/>
-   <file name="core/server/src/service/notifications.rs" role="src"/>
    <file name="core/server/src/service/observe.rs" role="src"/>
    <file name="core/server/src/service/range_stream.rs" role="src"/>
-   <file name="core/server/src/service/schemas.rs" role="src"/>
    <file name="core/server/src/service/session.rs" role="src"/>
    <file name="core/server/src/service/snapshot.rs" role="src"/>
-   <file name="core/server/src/service/unread.rs" role="src"/>
-   <file name="core/server/src/service/validation.rs" role="src"/>
    <file name="core/server/src/start_error.rs" role="src"/>
    <file name="core/server/src/stop.rs" role="src"/>
    <file name="core/server/src/sys.rs" role="src"/>
    <file name="core/server/src/tasks/compaction_hashes.rs" role="src"/>
    <file name="core/server/src/tasks/compactor.rs" role="src"/>
    <file name="core/server/src/tasks/disk_alarm.rs" role="src"/>
-   <file name="core/server/src/tasks/enable_tree.rs" role="src"/>
    <file name="core/server/src/tasks/free_memory.rs" role="src"/>
+   <file name="core/server/src/tasks/hash_kv.rs" role="src"/>
    <file name="core/server/src/tasks/leader_loss.rs" role="src"/>
    <file name="core/server/src/tasks/mod.rs" role="src"/>
-   <file name="core/server/src/tasks/notify/history.rs" role="src"/>
-   <file name="core/server/src/tasks/notify/mod.rs" role="src"/>
-   <file name="core/server/src/tasks/notify/stats.rs" role="src"/>
-   <file name="core/server/src/tasks/notify/task.rs" role="src"/>
-   <file name="core/server/src/tasks/reaper.rs" role="src"/>
    <file name="core/server/src/trace/call.rs" role="src"/>
    <file name="core/server/src/trace/log.rs" role="src"/>
    <file name="core/server/src/trace/messages.rs" role="src"/>
@@ -698,6 +798,7 @@
    <file name="core/server/src/trace/mod.rs" role="src"/>
    <file name="core/server/src/trace/queue.rs" role="src"/>
    <file name="core/server/src/trace/span.rs" role="src"/>
+   <file name="core/server/src/violations.rs" role="src"/>
    <file name="core/server/src/watch/backlog.rs" role="src"/>
    <file name="core/server/src/watch/catch_up.rs" role="src"/>
    <file name="core/server/src/watch/event.rs" role="src"/>
@@ -717,13 +818,18 @@
    <file name="core/server/src/zookeeper/charge.rs" role="src"/>
    <file name="core/server/src/zookeeper/connection.rs" role="src"/>
    <file name="core/server/src/zookeeper/convert.rs" role="src"/>
+   <file name="core/server/src/zookeeper/enable_tree.rs" role="src"/>
    <file name="core/server/src/zookeeper/end.rs" role="src"/>
    <file name="core/server/src/zookeeper/handshake.rs" role="src"/>
    <file name="core/server/src/zookeeper/hub.rs" role="src"/>
    <file name="core/server/src/zookeeper/identity.rs" role="src"/>
+   <file name="core/server/src/zookeeper/import.rs" role="src"/>
    <file name="core/server/src/zookeeper/link.rs" role="src"/>
+   <file name="core/server/src/zookeeper/metrics.rs" role="src"/>
    <file name="core/server/src/zookeeper/mod.rs" role="src"/>
+   <file name="core/server/src/zookeeper/port.rs" role="src"/>
    <file name="core/server/src/zookeeper/reads.rs" role="src"/>
+   <file name="core/server/src/zookeeper/reaper.rs" role="src"/>
    <file name="core/server/src/zookeeper/sessions.rs" role="src"/>
    <file name="core/server/src/zookeeper/transport.rs" role="src"/>
    <file name="core/server/src/zookeeper/watch_requests.rs" role="src"/>
@@ -797,6 +903,7 @@
    <file name="core/store/src/relocate.rs" role="src"/>
    <file name="core/store/src/rollback.rs" role="src"/>
    <file name="core/store/src/rules.rs" role="src"/>
+   <file name="core/store/src/server_keys.rs" role="src"/>
    <file name="core/store/src/snapshot.rs" role="src"/>
    <file name="core/store/src/state.rs" role="src"/>
    <file name="core/store/src/store.rs" role="src"/>

@@ -53,6 +53,9 @@ if [ ${#tests[@]} -eq 0 ]; then
         [[ -n ${CFGSTORE_VALGRIND:-} && " $PROCESS_TESTS " == *" $name "* ]] || tests+=("$test")
     done
 fi
+possible=$(../scripts/needs_root.py php-ext/run-tests.sh tests/*.phpt -- "${tests[@]}") || exit 2
+[ -n "$possible" ] || { echo "run-tests: these tests need root" >&2; exit 2; }
+mapfile -t tests <<<"$possible"
 
 # The runner writes files next to itself and the tests, so concurrent runs need separate copies.
 mkdir "$directory/copy"

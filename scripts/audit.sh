@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Checks the dependencies against deny.toml with cargo-deny: licences, sources, banned crates and advisories.
+# Also checks that the crates in patches/ replace those of the registry.
 # The advisories need the RustSec database from GitHub. If it cannot be fetched, the script fails, or with
 # --allow-offline prints a line that begins with "NOT CHECKED".
 # usage: audit.sh [--allow-offline]
@@ -8,6 +9,15 @@ cd "$(dirname "$0")/.."
 version=0.19.0
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/cargo-deny-$version
 PATH=$prefix/bin:$PATH
+
+# Cargo only warns if a patch no longer fits the version that a dependency asks for, and then takes the registry's crate.
+for patch in patches/*/; do
+    name=$(basename "$patch")
+    if grep -A2 -Fx "name = \"$name\"" Cargo.lock | grep '^source = ' >/dev/null; then
+        echo "audit: Cargo.lock has the registry's $name; give $patch the version that is asked for there" >&2
+        exit 1
+    fi
+done
 
 # conda-forge's build saves the minutes that compiling takes.
 from_conda() {

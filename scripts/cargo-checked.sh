@@ -1,10 +1,8 @@
 #!/usr/bin/env bash
-# Runs cargo for the tests, with assertions and overflow checks in our own packages. Clippy acts as the compiler, because a
-# separate lint run would make cargo check every dependency again.
-# usage: cargo-checked.sh PROFILE COMMAND ARGUMENT…    PROFILE is a file with the output of checked-profile.py
+# Runs cargo for `make test`, with checked-rustc.sh as the compiler of our own packages.
+# usage: cargo-checked.sh ARGUMENT…
 set -euo pipefail
-profile=$1 command=$2
-shift 2
-RUSTC_WORKSPACE_WRAPPER=$(rustc --print sysroot)/bin/clippy-driver
+RUSTC_WORKSPACE_WRAPPER=$(realpath "$(dirname "$0")")/checked-rustc.sh
 export RUSTC_WORKSPACE_WRAPPER
-exec cargo "$command" --release --config "$profile" --locked --workspace "$@"
+# The test of the generated header parses only a few files, so these crates take far longer to compile than to run.
+exec cargo --config=profile.release.package.{cbindgen,syn,toml}.opt-level=0 "$@"

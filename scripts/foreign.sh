@@ -25,7 +25,8 @@ fresh() {
 cd "$root/tests/foreign/jetcd"
 if ! fresh "$out/jetcd" pom.xml; then
     rm -rf "$out/jetcd"
-    mvn -q -B "-Dmaven.repo.local=$out/m2" dependency:copy-dependencies "-DoutputDirectory=$out/jetcd/lib"
+    MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
+        mvn -q -B "-Dmaven.repo.local=$out/m2" dependency:copy-dependencies "-DoutputDirectory=$out/jetcd/lib"
     sha256sum pom.xml >"$out/jetcd/made-from"
 fi
 if ! fresh "$out/jetcd/classes" src/main/java/*.java; then
@@ -37,7 +38,7 @@ cd "$root/tests/foreign/python"
 if ! fresh "$out/python" requirements.txt; then
     rm -rf "$out/python"
     python3 -m venv "$out/python"
-    "$out/python/bin/pip" install -q --disable-pip-version-check -r requirements.txt
+    "$out/python/bin/pip" install -q --disable-pip-version-check --no-compile -r requirements.txt
     sha256sum requirements.txt >"$out/python/made-from"
 fi
 

@@ -20,7 +20,7 @@ SOURCES = [
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
     *(f"scripts/{name}.sh" for name in ("build", "check-tools", "install")),
 ]
-TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)")
+TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
 WORKSPACE = [
     *(f"{member}/{name}" for member in ("ffi", "bindings/python", "tests") for name in ("Cargo.toml", "src/lib.rs")),

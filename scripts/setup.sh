@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
-# usage: setup.sh [build PART… | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
+# --without-rust does not demand a Rust toolchain, because root may install the packages for another user who has it.
+# usage: setup.sh [--without-rust] [build PART… | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
+without_rust=
+if [ "${1:-}" = --without-rust ]; then without_rust=1 && shift; fi
 parts=(server php c python)
 [ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
 # apt cannot provide a Rust that is new enough.
 if ! problems=$(scripts/check-tools.sh "${parts[@]}" 2>&1) &&
-    { [[ $problems == *"- Rust:"* ]] || ! command -v apt-get >/dev/null; }; then
+    { [[ $problems == *"- Rust:"* && -z $without_rust ]] || ! command -v apt-get >/dev/null; }; then
     echo "$problems" >&2
     exit 1
 fi
@@ -31,6 +34,9 @@ fi
     "/usr/lib/python3/dist-packages/yaml:python3-yaml" "systemd-analyze:systemd" "ip:iproute2" "openssl:openssl"
     "/usr/share/php/Amp/autoload.php:php-amphp-amp" "/usr/lib/python3/dist-packages/gevent:python3-gevent"
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
+    "/usr/share/php/Dotenv:php-vlucas-phpdotenv" "/usr/share/php/Symfony/Component/Dotenv:php-symfony-dotenv"
+    "/usr/share/php/Symfony/Component/Yaml:php-symfony-yaml" "zsh:zsh" "fish:fish" "/usr/share/bash-completion/bash_completion:bash-completion"
+    "/usr/lib/python3/dist-packages/pyte:python3-pyte" "/usr/lib/python3/dist-packages/pexpect:python3-pexpect"
 )
 # mariadb-server-core is only the program: it has no service and creates no database.
 [[ ${1:-} == @(test|test-frameworks) ]] && needed+=(
@@ -62,13 +68,18 @@ for pair in "${needed[@]}"; do
 done
 [ ${#missing[@]} -eq 0 ] && exit 0
 
+mapfile -t missing < <(printf '%s\n' "${missing[@]}" | sort -u)
 if ! command -v apt-get >/dev/null; then
     echo "setup: install this system's equivalents of these Debian packages: ${missing[*]}" >&2
     exit 1
 fi
 sudo=()
 if [ "$(id -u)" -ne 0 ]; then
-    command -v sudo >/dev/null || { echo "setup: missing packages: ${missing[*]}; install them as root" >&2; exit 1; }
+    if ! sudo true 2>/dev/null; then
+        echo "setup: these packages are missing, and sudo does not work for this user: ${missing[*]}" >&2
+        echo "       To install them, run this as root: ${PWD@Q}/scripts/setup.sh --without-rust $*" >&2
+        exit 1
+    fi
     sudo=(sudo)
 fi
 echo "setup: installing ${missing[*]}"

@@ -2,10 +2,10 @@
 """Runs the examples of README.md and the commands of the pages for operators, and checks their output.
 
 tests/guides follows deploy/guide.md word for word on new hosts, and then the other pages. The settings, units and
-compose file in deploy/ are checked against the flags of the programs. It needs root, because the hosts are namespaces.
+compose file in deploy/ are checked against the flags of the programs. The hosts are namespaces, which need root.
 
 CFGSTORE_BUILD_DIR names the folder of the programs (default: build). Arguments, if any, name the parts to run: readme,
-units, compose, guide, or one of the steps that follow the guide in tests/guides/operator_pages.py.
+units, compose, links, kubernetes, guide, or one of the steps that follow the guide in tests/guides/operator_pages.py.
 """
 
 import functools
@@ -16,6 +16,8 @@ import subprocess
 import sys
 import tempfile
 
+import needs_root
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 DEPLOY = ROOT / "deploy"
 BUILD = pathlib.Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
@@ -23,13 +25,14 @@ LIMIT_SECONDS = 240
 
 sys.path.insert(0, str(ROOT / "tests/guides"))
 from hosts import Hosts, isolate  # noqa: E402
+from kubernetes_page import kubernetes  # noqa: E402
+from links import check_links  # noqa: E402
 from operator_pages import STEPS  # noqa: E402
-from pages import Failed, blocks, matches  # noqa: E402
+from pages import Failed, example, matches  # noqa: E402
 
 
 def run_readme():
-    """Runs the PHP, Python and C examples of README.md in order, against one fresh store."""
-    examples = {language: text for _, language, text in blocks("README.md")}
+    """Runs the first PHP, Python and C examples in order, against one fresh store."""
     checks = {
         "php": ('php8.2 -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"', "db1\n5432\nfeatures changed"),
         "python": ('PYTHONPATH="$BUILD/python" python3', "db1"),
@@ -41,11 +44,11 @@ def run_readme():
         try:
             for language, (command, expected) in checks.items():
                 run = subprocess.run(
-                    command, shell=True, input=examples[language], cwd=directory, env=environment,
+                    command, shell=True, input=example(language), cwd=directory, env=environment,
                     capture_output=True, text=True, timeout=LIMIT_SECONDS, check=False,
                 )
                 if run.returncode != 0 or not matches(expected, run.stdout):
-                    raise Failed(f"the {language} example of README.md printed:\n{run.stdout}{run.stderr}")
+                    raise Failed(f"the first {language} example printed:\n{run.stdout}{run.stderr}")
         finally:
             stop = [BUILD / "cfgctl", "stop", "--all", "--data-dir", store]
             subprocess.run(stop, stdout=subprocess.DEVNULL, check=False)
@@ -122,12 +125,15 @@ def follow(step):
 
 
 def main():
-    isolate()
     steps = {step.__name__: functools.partial(follow, step) for step in STEPS}
-    parts = {"readme": run_readme, "units": check_units, "compose": check_compose} | steps
+    parts = {"readme": run_readme, "units": check_units, "compose": check_compose}
+    parts |= {"links": check_links, "kubernetes": lambda: kubernetes(hosts())} | steps
     names = sys.argv[1:] or list(parts)
     if steps.keys() & names and "guide" not in names:
         names.insert(0, "guide")
+    names = needs_root.select("scripts/test-guides.py", parts, names)
+    if {"kubernetes", *steps} & set(names):
+        isolate()
     passed = failed = 0
     for name in names:
         try:

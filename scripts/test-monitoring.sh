@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs tests/foreign/monitoring against Prometheus and Datadog's tools, which it installs first. It needs root.
+# Runs tests/foreign/monitoring against Prometheus and Datadog's tools, which it installs first. Most tests need root.
 # usage: test-monitoring.sh [--full] [TEST…]
 #   --full  also builds a DogStatsD server, Grafana's schema and an OpenTelemetry collector with Go, and
 #           tests the alerts with 150 MB of data
@@ -37,5 +37,6 @@ if [ "${1:-}" = --full ]; then
 fi
 
 export PATH=$tools/python/bin:$tools/prometheus/usr/bin:$tools/bin:$PATH:/usr/sbin
+[ "$(id -u)" -eq 0 ] || exec python run.py "$@"
 # In a network namespace, the shipped files work with their standard ports.
 exec unshare --net --mount python run.py "$@"

@@ -14,6 +14,8 @@ import tempfile
 import time
 from pathlib import Path
 
+import needs_root
+
 ROOT = Path(__file__).resolve().parent.parent
 sys.path[:0] = [str(ROOT / "tests/guides"), str(ROOT / "tests/packages")]
 import installations  # noqa: E402
@@ -22,6 +24,8 @@ from pages import Failed  # noqa: E402
 
 
 def quick_parts(build):
+    if not needs_root.select("scripts/test-packages.py", ["autostart", "destdir"]):
+        return {}
     isolate()
     out = Path(tempfile.mkdtemp(dir="/run"))
     out.chmod(0o755)

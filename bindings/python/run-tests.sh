@@ -29,8 +29,12 @@ export CFGSTORE_DATA_DIR=$directory/default
 cd "$here/tests"
 runner='
 import sys, unittest
-result = unittest.TextTestRunner(verbosity=2, stream=sys.stdout).run(unittest.defaultTestLoader.discover("."))
-failed = len(result.failures) + len(result.errors) + len(result.unexpectedSuccesses)
+sys.path.append("../../../scripts")
+from needs_root import select_cases
+tests = unittest.defaultTestLoader.discover(".")
+tests = select_cases("bindings/python/run-tests.sh", tests, tests)
+result = unittest.TextTestRunner(verbosity=2, stream=sys.stdout).run(tests)
+failed = len(result.failures) + len(result.errors) + len(result.unexpectedSuccesses) + len(result.skipped)
 print(f"{max(result.testsRun - failed, 0)} passed, {failed} failed")
 sys.exit(failed > 0 or result.testsRun == 0)'
 timeout 300 "${PYTHON:-python3}" -X faulthandler -c "$runner"

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 14] = [
     "cfgstore/v1/agent.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
+    "cfgstore/v1/keys.proto",
     "cfgstore/v1/schemas.proto",
     "cfgstore/v1/notifications.proto",
     "cfgstore/v1/zookeeper.proto",

@@ -1,4 +1,4 @@
-# A php-fpm application with an agent beside it, which follows the cluster of members.yaml (see docs/containers.md).
+# A php-fpm application with an agent beside it, which follows the cluster of members.yaml (see docs/kubernetes.md).
 # Replace both images with your own, and add your web server. It needs Kubernetes 1.29 or newer.
 apiVersion: v1
 kind: ConfigMap
@@ -39,7 +39,10 @@ spec:
           image: registry.example.org/cfgstore:TAG
           command:
             - cfgstored
-            - --endpoints=http://cfgstore-0.$(DOMAIN):2379,http://cfgstore-1.$(DOMAIN):2379,http://cfgstore-2.$(DOMAIN):2379
+            - --endpoints=https://cfgstore-0.$(DOMAIN):2379,https://cfgstore-1.$(DOMAIN):2379,https://cfgstore-2.$(DOMAIN):2379
+            - --cacert=/etc/cfgstore/tls/ca.crt
+            - --cert=/etc/cfgstore/tls/shop.crt
+            - --key=/etc/cfgstore/tls/shop.key
             - --data-dir=/var/lib/cfgstore/agent
             - --socket=/run/cfgstore/agent.sock
             - --mirror-dir=/run/cfgstore/mirror
@@ -70,6 +73,7 @@ spec:
           volumeMounts:
             - {name: agent-data, mountPath: /var/lib/cfgstore}
             - {name: cfgstore, mountPath: /run/cfgstore}
+            - {name: agent-tls, mountPath: /etc/cfgstore/tls, readOnly: true}
       containers:
         - name: php-fpm
           # Your application, on the image of deploy/php.Dockerfile.
@@ -89,5 +93,7 @@ spec:
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
         - name: agent-data
           emptyDir: {}
+        - name: agent-tls
+          secret: {secretName: shop-cfgstore}
         - name: settings
           configMap: {name: shop-cfgstore}

@@ -1,4 +1,4 @@
-# A cluster of three members, without TLS and users (see docs/containers.md). Replace the image with your own.
+# A cluster of three members, with TLS. docs/kubernetes.md creates its Secret. Replace the image with your own.
 
 # Gives each member its name in DNS.
 apiVersion: v1
@@ -105,15 +105,24 @@ spec:
             - {name: DOMAIN, value: "cfgstore-members.$(NAMESPACE).svc"}
             # The root of a volume belongs to root and may contain lost+found.
             - {name: CFGSTORE_DATA_DIR, value: /var/lib/cfgstore/data}
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "http://0.0.0.0:2379"}
-            - {name: ETCD_LISTEN_PEER_URLS, value: "http://0.0.0.0:2380"}
-            # The probes use this port, so they keep working when clients need certificates.
+            - {name: ETCD_LISTEN_CLIENT_URLS, value: "https://0.0.0.0:2379"}
+            - {name: ETCD_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380"}
+            # The probes use this port, because they have no certificate.
             - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://$(ETCD_NAME).$(DOMAIN):2379"}
+            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "https://$(ETCD_NAME).$(DOMAIN):2379"}
             - name: ETCD_INITIAL_CLUSTER
-              value: "cfgstore-0=http://cfgstore-0.$(DOMAIN):2380,\
-                cfgstore-1=http://cfgstore-1.$(DOMAIN):2380,\
-                cfgstore-2=http://cfgstore-2.$(DOMAIN):2380"
+              value: "cfgstore-0=https://cfgstore-0.$(DOMAIN):2380,\
+                cfgstore-1=https://cfgstore-1.$(DOMAIN):2380,\
+                cfgstore-2=https://cfgstore-2.$(DOMAIN):2380"
+            - {name: ETCD_CERT_FILE, value: /etc/cfgstore/tls/member.crt}
+            - {name: ETCD_KEY_FILE, value: /etc/cfgstore/tls/member.key}
+            - {name: ETCD_TRUSTED_CA_FILE, value: /etc/cfgstore/tls/ca.crt}
+            - {name: ETCD_CLIENT_CERT_AUTH, value: "true"}
+            - {name: ETCD_PEER_CERT_FILE, value: /etc/cfgstore/tls/peer.crt}
+            - {name: ETCD_PEER_KEY_FILE, value: /etc/cfgstore/tls/peer.key}
+            - {name: ETCD_PEER_TRUSTED_CA_FILE, value: /etc/cfgstore/tls/peer-ca.crt}
+            # A restarted pod has a new address, which DNS may not give yet. Only members have a certificate of this authority.
+            - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
             # Change this to "existing" when all members have started once. deploy/guide.md says why.
             - {name: ETCD_INITIAL_CLUSTER_STATE, value: new}
             - {name: ETCD_AUTO_COMPACTION_RETENTION, value: 24h}
@@ -146,7 +155,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
+            # Without subPath, the files follow changes of the Secret.
+            - {name: tls, mountPath: /etc/cfgstore/tls, readOnly: true}
       volumes:
+        - name: tls
+          secret: {secretName: cfgstore-members}
         # A mirror needs space for two copies of the store, and the default /dev/shm has 64 MiB.
         - name: shm
           emptyDir: {medium: Memory, sizeLimit: 512Mi}

@@ -77,7 +77,8 @@ pub unsafe extern "C" fn cfgstore_ttl(
 ) -> cfgstore_status_t {
     reading(error, || {
         let store = &handle(store, "store")?.store;
-        let left = store.client().ttl(key_argument(key, key_length)?)?;
+        let key = key_argument(key, key_length)?;
+        let left = store.client().run(async |client| client.ttl(key).await)?;
         set(ttl_ms, left.map_or(-1, |left| left.as_millis() as i64));
         Ok(())
     })

@@ -11,6 +11,7 @@
 #![allow(non_camel_case_types, clippy::missing_safety_doc)]
 
 mod boundary;
+mod call;
 mod error;
 mod expiry;
 mod freshness;
@@ -29,6 +30,7 @@ mod version;
 mod view;
 mod watch;
 
+pub use call::*;
 pub use error::*;
 pub use expiry::*;
 pub use freshness::*;

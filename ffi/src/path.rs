@@ -2,12 +2,12 @@
 
 use std::ffi::{c_char, c_void};
 
-use cfgstore_client::{KeyValue, PathOptions, Result};
+use cfgstore_client::{PathOptions, Result};
 use cfgstore_local::{ReadGuard, Store};
 
 use crate::boundary::{handle, out, reading, set, writing};
 use crate::error::cfgstore_error_t;
-use crate::result::{cfgstore_item_kind_t, cfgstore_result_t};
+use crate::result::cfgstore_result_t;
 use crate::status::cfgstore_status_t;
 use crate::store::{cfgstore_t, condition, key_argument, prefix_argument, read_one, value_argument};
 
@@ -61,17 +61,7 @@ pub unsafe extern "C" fn cfgstore_tree(
 
 pub(crate) fn tree(store: &Store, guard: &ReadGuard, prefix: &[u8]) -> Result<cfgstore_result_t> {
     let (json, revision) = store.tree(guard, prefix)?;
-    let kv = KeyValue {
-        key: prefix.to_vec().into(),
-        value: json.into(),
-        unopened: None,
-        create_revision: 0,
-        mod_revision: 0,
-        version: 0,
-        lease: 0,
-    };
-    let items = vec![(cfgstore_item_kind_t::CFGSTORE_ITEM_PUT, kv)];
-    Ok(cfgstore_result_t::new(items, revision, false))
+    Ok(cfgstore_result_t::of_value(prefix, json.into(), revision))
 }
 
 /// Writes JSON text at a path, and leaves every other byte of the document alone. The write is atomic beside

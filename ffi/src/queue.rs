@@ -33,7 +33,9 @@ pub unsafe extern "C" fn cfgstore_queue_put(
     writing(error, || {
         let (store, name) = named(store, name, name_length)?;
         let value = value_argument(value, value_length)?;
-        store.client().put_job(name, value).map(drop)
+        store
+            .client()
+            .run(async |client| client.put_job(name, value).await.map(drop))
     })
 }
 
@@ -49,7 +51,8 @@ pub unsafe extern "C" fn cfgstore_queue_count(
     reading(error, || {
         set(count, 0);
         let (store, name) = named(store, name, name_length)?;
-        set(count, store.client().count_jobs(name)?);
+        let jobs = store.client().run(async |client| client.count_jobs(name).await)?;
+        set(count, jobs);
         Ok(())
     })
 }
@@ -127,7 +130,8 @@ pub unsafe extern "C" fn cfgstore_job_complete(
 ) -> cfgstore_status_t {
     writing(error, || {
         let job = handle(job, "job")?;
-        job.lock.held.store().client().complete_job(&job.job)
+        let client = job.lock.held.store().client();
+        client.run(async |client| client.complete_job(&job.job).await)
     })
 }
 

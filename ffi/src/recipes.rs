@@ -3,8 +3,7 @@
 use std::ffi::c_char;
 use std::ptr;
 
-use bytes::Bytes;
-use cfgstore_client::{DoubleBarrier, Error, ErrorKind, KeyValue, LeaderLatch};
+use cfgstore_client::{DoubleBarrier, Error, ErrorKind, LeaderLatch};
 
 use crate::boundary::{handle, invalid, optional, out, reading, set, take};
 use crate::error::cfgstore_error_t;
@@ -172,19 +171,11 @@ pub unsafe extern "C" fn cfgstore_leader(
     reading(error, || {
         let result = out(result, "result")?;
         let (store, name) = named(store, name, name_length)?;
-        let Some(value) = store.client().leader(name)? else {
+        let Some(value) = store.client().run(async |client| client.leader(name).await)? else {
             let message = format!("the election \"{}\" has no candidate", name.escape_ascii());
             return Err(Error::new(ErrorKind::NotFound, message));
         };
-        result.give(cfgstore_result_t::of_one(KeyValue {
-            key: Bytes::copy_from_slice(name),
-            value,
-            unopened: None,
-            create_revision: 0,
-            mod_revision: 0,
-            version: 0,
-            lease: 0,
-        }));
+        result.give(cfgstore_result_t::of_value(name, value, 0));
         Ok(())
     })
 }

@@ -2,6 +2,7 @@
 
 use std::ffi::c_char;
 
+use bytes::Bytes;
 use cfgstore_client::{KeyValue, RangeResult};
 use cfgstore_local::{Entry, ReadGuard};
 
@@ -104,6 +105,24 @@ impl cfgstore_result_t {
 
     pub(crate) fn of_one(kv: KeyValue) -> cfgstore_result_t {
         let revision = kv.mod_revision;
+        cfgstore_result_t::new(
+            vec![(cfgstore_item_kind_t::CFGSTORE_ITEM_PUT, kv)],
+            revision,
+            false,
+        )
+    }
+
+    /// Returns one item for a value that is not stored under a key, and so has no revisions.
+    pub(crate) fn of_value(key: &[u8], value: Bytes, revision: i64) -> cfgstore_result_t {
+        let kv = KeyValue {
+            key: Bytes::copy_from_slice(key),
+            value,
+            unopened: None,
+            create_revision: 0,
+            mod_revision: 0,
+            version: 0,
+            lease: 0,
+        };
         cfgstore_result_t::new(
             vec![(cfgstore_item_kind_t::CFGSTORE_ITEM_PUT, kv)],
             revision,

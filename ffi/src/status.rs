@@ -1,6 +1,6 @@
 //! Status codes and their properties.
 
-use std::ffi::{CStr, c_char};
+use std::ffi::c_char;
 
 use cfgstore_client::{Error, ErrorKind};
 
@@ -68,102 +68,51 @@ use cfgstore_status_t::*;
 
 struct StatusInfo {
     status: cfgstore_status_t,
-    name: &'static CStr,
+    /// Ends with NUL.
+    name: &'static str,
     /// The kind of failure; `None` for success.
     kind: Option<ErrorKind>,
     maybe_committed: bool,
 }
 
-const fn certain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> StatusInfo {
-    StatusInfo {
-        status,
-        name,
-        kind: Some(kind),
-        maybe_committed: false,
-    }
+macro_rules! statuses {
+    ($($status:ident: $kind:expr,)*) => {
+        &[$(StatusInfo {
+            status: $status,
+            name: concat!(stringify!($status), "\0"),
+            kind: $kind,
+            maybe_committed: $status as i32 > 100,
+        }),*]
+    };
 }
 
-const fn uncertain(status: cfgstore_status_t, name: &'static CStr, kind: ErrorKind) -> StatusInfo {
-    StatusInfo {
-        status,
-        name,
-        kind: Some(kind),
-        maybe_committed: true,
-    }
-}
-
-const STATUSES: [StatusInfo; 25] = [
-    StatusInfo {
-        status: CFGSTORE_OK,
-        name: c"CFGSTORE_OK",
-        kind: None,
-        maybe_committed: false,
-    },
-    certain(CFGSTORE_NOT_FOUND, c"CFGSTORE_NOT_FOUND", ErrorKind::NotFound),
-    certain(CFGSTORE_CONFLICT, c"CFGSTORE_CONFLICT", ErrorKind::Conflict),
-    certain(
-        CFGSTORE_INVALID_ARGUMENT,
-        c"CFGSTORE_INVALID_ARGUMENT",
-        ErrorKind::InvalidArgument,
-    ),
-    certain(CFGSTORE_TOO_LARGE, c"CFGSTORE_TOO_LARGE", ErrorKind::TooLarge),
-    certain(
-        CFGSTORE_UNAVAILABLE,
-        c"CFGSTORE_UNAVAILABLE",
-        ErrorKind::Unavailable,
-    ),
-    certain(CFGSTORE_TIMEOUT, c"CFGSTORE_TIMEOUT", ErrorKind::Timeout),
-    certain(CFGSTORE_DENIED, c"CFGSTORE_DENIED", ErrorKind::Denied),
-    certain(CFGSTORE_COMPACTED, c"CFGSTORE_COMPACTED", ErrorKind::Compacted),
-    certain(CFGSTORE_LOCK_LOST, c"CFGSTORE_LOCK_LOST", ErrorKind::LockLost),
-    certain(CFGSTORE_EXHAUSTED, c"CFGSTORE_EXHAUSTED", ErrorKind::Exhausted),
-    certain(CFGSTORE_CORRUPT, c"CFGSTORE_CORRUPT", ErrorKind::Corrupt),
-    certain(CFGSTORE_NOT_SYNCED, c"CFGSTORE_NOT_SYNCED", ErrorKind::NotSynced),
-    certain(
-        CFGSTORE_UNSUPPORTED,
-        c"CFGSTORE_UNSUPPORTED",
-        ErrorKind::Unsupported,
-    ),
-    certain(CFGSTORE_CANCELED, c"CFGSTORE_CANCELED", ErrorKind::Canceled),
-    certain(CFGSTORE_INTERNAL, c"CFGSTORE_INTERNAL", ErrorKind::Internal),
-    certain(CFGSTORE_SEALED, c"CFGSTORE_SEALED", ErrorKind::Sealed),
-    certain(
-        CFGSTORE_SCHEMA_VIOLATION,
-        c"CFGSTORE_SCHEMA_VIOLATION",
-        ErrorKind::SchemaViolation,
-    ),
-    certain(
-        CFGSTORE_UNAUTHENTICATED,
-        c"CFGSTORE_UNAUTHENTICATED",
-        ErrorKind::Unauthenticated,
-    ),
-    certain(CFGSTORE_TLS, c"CFGSTORE_TLS", ErrorKind::Tls),
-    uncertain(
-        CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED,
-        c"CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED",
-        ErrorKind::Unavailable,
-    ),
-    uncertain(
-        CFGSTORE_TIMEOUT_MAYBE_COMMITTED,
-        c"CFGSTORE_TIMEOUT_MAYBE_COMMITTED",
-        ErrorKind::Timeout,
-    ),
-    uncertain(
-        CFGSTORE_CORRUPT_MAYBE_COMMITTED,
-        c"CFGSTORE_CORRUPT_MAYBE_COMMITTED",
-        ErrorKind::Corrupt,
-    ),
-    uncertain(
-        CFGSTORE_CANCELED_MAYBE_COMMITTED,
-        c"CFGSTORE_CANCELED_MAYBE_COMMITTED",
-        ErrorKind::Canceled,
-    ),
-    uncertain(
-        CFGSTORE_INTERNAL_MAYBE_COMMITTED,
-        c"CFGSTORE_INTERNAL_MAYBE_COMMITTED",
-        ErrorKind::Internal,
-    ),
-];
+const STATUSES: &[StatusInfo] = statuses! {
+    CFGSTORE_OK: None,
+    CFGSTORE_NOT_FOUND: Some(ErrorKind::NotFound),
+    CFGSTORE_CONFLICT: Some(ErrorKind::Conflict),
+    CFGSTORE_INVALID_ARGUMENT: Some(ErrorKind::InvalidArgument),
+    CFGSTORE_TOO_LARGE: Some(ErrorKind::TooLarge),
+    CFGSTORE_UNAVAILABLE: Some(ErrorKind::Unavailable),
+    CFGSTORE_TIMEOUT: Some(ErrorKind::Timeout),
+    CFGSTORE_DENIED: Some(ErrorKind::Denied),
+    CFGSTORE_COMPACTED: Some(ErrorKind::Compacted),
+    CFGSTORE_LOCK_LOST: Some(ErrorKind::LockLost),
+    CFGSTORE_EXHAUSTED: Some(ErrorKind::Exhausted),
+    CFGSTORE_CORRUPT: Some(ErrorKind::Corrupt),
+    CFGSTORE_NOT_SYNCED: Some(ErrorKind::NotSynced),
+    CFGSTORE_UNSUPPORTED: Some(ErrorKind::Unsupported),
+    CFGSTORE_CANCELED: Some(ErrorKind::Canceled),
+    CFGSTORE_INTERNAL: Some(ErrorKind::Internal),
+    CFGSTORE_SEALED: Some(ErrorKind::Sealed),
+    CFGSTORE_SCHEMA_VIOLATION: Some(ErrorKind::SchemaViolation),
+    CFGSTORE_UNAUTHENTICATED: Some(ErrorKind::Unauthenticated),
+    CFGSTORE_TLS: Some(ErrorKind::Tls),
+    CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED: Some(ErrorKind::Unavailable),
+    CFGSTORE_TIMEOUT_MAYBE_COMMITTED: Some(ErrorKind::Timeout),
+    CFGSTORE_CORRUPT_MAYBE_COMMITTED: Some(ErrorKind::Corrupt),
+    CFGSTORE_CANCELED_MAYBE_COMMITTED: Some(ErrorKind::Canceled),
+    CFGSTORE_INTERNAL_MAYBE_COMMITTED: Some(ErrorKind::Internal),
+};
 
 fn known(status: i32) -> Option<&'static StatusInfo> {
     STATUSES.iter().find(|known| known.status as i32 == status)
@@ -187,9 +136,8 @@ impl cfgstore_status_t {
 /// string is static and NUL-terminated.
 #[unsafe(no_mangle)]
 pub extern "C" fn cfgstore_status_name(status: i32) -> *const c_char {
-    known(status)
-        .map_or(c"CFGSTORE_UNKNOWN", |known| known.name)
-        .as_ptr()
+    let name = known(status).map_or("CFGSTORE_UNKNOWN\0", |known| known.name);
+    name.as_ptr().cast()
 }
 
 /// Returns the status without _MAYBE_COMMITTED, for use in a switch. Returns CFGSTORE_INTERNAL for an invalid
@@ -252,8 +200,8 @@ mod tests {
 
     #[test]
     fn names_match_the_enum_and_invalid_values_are_handled() {
-        for known in &STATUSES {
-            assert_eq!(known.name.to_str().unwrap(), format!("{:?}", known.status));
+        for known in STATUSES {
+            assert_eq!(known.name, format!("{:?}\0", known.status));
         }
         for invalid in [-1, 20, 101, 116, i32::MAX, i32::MIN] {
             assert!(!cfgstore_status_retryable(invalid) && !cfgstore_status_maybe_committed(invalid));

@@ -10,7 +10,8 @@ echo failure(fn () => $client->bindSchema('db/*', $schema)), "\n";
 check('checkSchema() lists existing violations', $client->checkSchema('db/*', $schema) === [['key' => '/schema/db/old', 'path' => '/password', 'message' => 'is required']]);
 $client->delete('db/old');
 check('checkSchema() passes and binds nothing', $client->checkSchema('db/*', $schema) === [] && $client->schemas() === []);
-$client->bindSchema('db/*', $schema);
+check('a keyword that checks nothing is reported', str_contains($client->bindSchema('db/*', ['requried' => []])[0], '"/requried"'));
+check('a clean schema has no warnings', $client->bindSchema('db/*', $schema) === []);
 [$bound] = $client->schemas();
 check('the schema is listed', [$bound->pattern, $bound->schema, $bound->sealed] === ['db/*', $schema, false]);
 check('below its prefix', array_column($client->withPrefix('db/')->schemas(), 'pattern') === ['*'] && $client->withPrefix('x/')->schemas() === []);
@@ -51,6 +52,8 @@ check('a new exception has no violations', (new Cfgstore\Exception\SchemaExcepti
 SchemaException: bind schema of "/schema/db/*" failed at %s: cfgstore: /schema/db/old: /password is required (schema of /schema/db/*); nothing was written: correct the value, or change the schema first
 ok - checkSchema() lists existing violations
 ok - checkSchema() passes and binds nothing
+ok - a keyword that checks nothing is reported
+ok - a clean schema has no warnings
 ok - the schema is listed
 ok - below its prefix
 ok - checkValue() lists violations

@@ -1,6 +1,6 @@
 """Servers of one build in a temporary directory, and small clients for them.
 
-scripts/test-compat.sh gives the tests their own network and /dev/shm, so every port is free and no mirror stays behind.
+With root, scripts/test-compat.sh gives the tests their own network and /dev/shm, so that the fixtures' ports are free.
 """
 
 import base64
@@ -11,9 +11,11 @@ import itertools
 import json
 import os
 import select
+import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -21,9 +23,13 @@ import unittest
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+sys.path.append(str(HERE.parents[1] / "scripts"))
+import needs_root  # noqa: E402
+
 PATIENCE = 120
 # These ports are below those that the fixtures name, and below the ephemeral range.
 PORTS = itertools.count(20000)
+RESERVATIONS = []
 
 
 class Failure(Exception):
@@ -45,7 +51,14 @@ def b64(data):
 
 def new_url():
     """Returns a loopback URL on which nothing listens yet."""
-    return f"http://127.0.0.1:{next(PORTS)}"
+    while True:
+        port, reservation = next(PORTS), socket.socket(socket.AF_UNIX)
+        RESERVATIONS.append(reservation)
+        with contextlib.suppress(OSError), socket.socket() as probe:
+            # Without root the network is shared, so this takes the same lock as tests/src/free_port.rs.
+            reservation.bind(f"\0cfgstore-test-port-{port}")
+            probe.bind(("127.0.0.1", port))
+            return f"http://127.0.0.1:{port}"
 
 
 def port_of(url):
@@ -71,6 +84,9 @@ def new_workspace(variable="CFGSTORE_BUILD_DIR", shared_directory=None):
                 if process.poll() is None:
                     os.killpg(process.pid, signal.SIGKILL)
                 process.communicate()
+            for link in Path(directory).rglob("mirror*"):
+                if link.is_symlink() and link.readlink().match("/dev/shm/cfgstore-*"):
+                    shutil.rmtree(link.readlink(), ignore_errors=True)
 
 
 class Workspace:
@@ -189,6 +205,13 @@ class Receiver:
 
 def run_unit_tests():
     """Runs the test cases of the main module, and returns the exit status."""
-    result = unittest.main(exit=False).result
-    failed = len(result.failures) + len(result.errors)
+    main = sys.modules["__main__"]
+    program, tests = f"tests/compat/{Path(main.__file__).name}", unittest.defaultTestLoader.loadTestsFromModule(main)
+
+    class Runner(unittest.TextTestRunner):
+        def run(self, wanted):
+            return super().run(needs_root.select_cases(program, tests, wanted))
+
+    result = unittest.main(exit=False, testRunner=Runner).result
+    failed = len(result.failures) + len(result.errors) + len(result.skipped)
     return report(max(result.testsRun - failed, 0), failed)

@@ -102,6 +102,12 @@ def add_tree(server, url):
     server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
 
 
+def add_draft(server, root):
+    (root / "schema").write_text('{"$schema": "http://json-schema.org/draft-04/schema#", "type": "integer"}')
+    server.cfgctl("schema", "bind", "/limits/whole/*", root / "schema")
+    (root / "schema").unlink()
+
+
 def purge_log(server):
     """Logs writes that change nothing until the first segment is gone, so that the data depends on a snapshot."""
     code = """$c = new Cfgstore\\Client();
@@ -139,8 +145,9 @@ def create(workspace, target):
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
 
     levels = [0] + [1] * knows(workspace, "\n  user ", "cfgctl") + [2] * knows(workspace, "zookeeper", "cfgstored")
+    levels += [3] * knows(workspace, "draft-04", "cfgctl", "schema", "bind")
     for level in levels:
-        label = ["", "users-", "zookeeper-"][level]
+        label = ["", "users-", "zookeeper-", "drafts-"][level]
         for ending in ("killed", "stopped"):
             root = workspace.directory / f"{label}{ending}"
             root.mkdir(mode=0o700)
@@ -153,6 +160,8 @@ def create(workspace, target):
                 add_users(server)
             if level >= 2:
                 add_tree(server, url)
+            if level >= 3:
+                add_draft(server, root)
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

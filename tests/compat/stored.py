@@ -10,7 +10,7 @@ import json
 import re
 import sys
 
-from harness import HERE, Failure, b64, new_url, new_workspace, report, wait_for
+from harness import HERE, Failure, b64, needs_root, new_url, new_workspace, report, wait_for
 from zookeeper import ZooKeeper
 
 FIXTURES = HERE / "fixtures"
@@ -76,6 +76,10 @@ def read_store(server, keyring, level, zookeeper=None):
         content["nodes"] = ZooKeeper.session(zookeeper, "root:" + PASSWORDS["root"]).nodes("/")
         code = "echo (new Cfgstore\\Client())->countJobs('mail');"
         content["jobs"] = int(server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}"))
+    if level >= 3:
+        # Only draft-04 refuses this value as an integer.
+        put = json.dumps({"key": b64("/limits/whole/a"), "value": b64("1.0")})
+        content["draft-04 applies"] = b"draft-04" in server.http("/v3/kv/put", put)[1]
     return shorten(content)
 
 
@@ -166,8 +170,8 @@ def unpack(workspace, archive, name):
 
 
 def check(workspace, names):
-    def one(path):
-        name = f"{path.parent.name}/{path.stem}"
+    def one(name):
+        path = FIXTURES / f"{name}.json"
         try:
             about = json.loads(path.read_text())
             root = unpack(workspace, path.with_suffix(".tar.gz"), name.replace("/", "-"))
@@ -178,9 +182,13 @@ def check(workspace, names):
             print(f"FAIL {name}: {fault}", flush=True)
         return not faults
 
-    paths = [p for p in sorted(FIXTURES.glob("*/*.json")) if not names or any(name in str(p) for name in names)]
+    fixtures = {f"{path.parent.name}/{path.stem}": path for path in sorted(FIXTURES.glob("*/*.json"))}
+    wanted = [fixture for fixture, path in fixtures.items() if not names or any(name in str(path) for name in names)]
+    possible = needs_root.select("tests/compat/stored.py", fixtures, wanted)
+    if wanted and not possible:
+        return 0
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        results = list(pool.map(one, paths))
+        results = list(pool.map(one, possible))
     return report(sum(results), results.count(False))
 
 

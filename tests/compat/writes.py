@@ -22,7 +22,7 @@ class Writes:
     # The kinds that need a higher feature level come later, so that each is the first to use its level.
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
-        *("membership", "rollback", "users", "logins", "queues", "zookeeper"),
+        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -180,6 +180,13 @@ class Writes:
         client.call(7, client.text(node) + client.acl([(29, "world", "anyone")]) + bytes(4))
         client.call(-11, b"")
         self.expected.update({f"/data/zk{node}": "2", f"/data/zk{node}/ephemeral": None})
+
+    def drafts(self):
+        schema = {"$schema": "http://json-schema.org/draft-04/schema#", "type": "integer"}
+        (self.clients.directory / "draft.json").write_text(json.dumps(schema))
+        self.cfgctl("schema", "bind", self.prefix + "draft", "draft.json")
+        self.every_member_refuses(self.prefix + "draft", "1.0", b"must be an integer")
+        self.put("draft", "1")
 
 
 def change_members(member, action, **request):

@@ -203,6 +203,9 @@ static cfgstore_status_t run(void) {
         TRY(cfgstore_txn_put(txn, TEXT(2), TEXT(3), &error));
         TRY(cfgstore_txn_commit(txn, &revision, &error));
         return print_number(revision);
+    } else if (IS("call")) {
+        TRY(cfgstore_call(store, TEXT(1), TEXT(2), &result, &error));
+        return print_value();
     } else if (IS("pin")) {
         TRY(cfgstore_pin(store, &revision, &error));
         return print_number(revision);

@@ -41,6 +41,7 @@ $operations = [
     'remove' => fn ($name) => $state->client->remove($name),
     'history' => fn ($key) => array_map(fn ($entry) => [$entry->value, $entry->comment], $state->client->history($key)),
     'rollback' => fn ($key, $revision, $comment) => $state->client->rollback($key, $revision, $comment),
+    'call' => fn ($method, $request = 'null') => $state->client->call($method, (array) $json($request)),
     'begin' => fn () => $state->client->beginRequest(),
     'end' => fn () => $state->client->endRequest(),
     'view' => function ($name) use ($state) {

@@ -104,6 +104,9 @@ class Interpreter:
     def rollback(self, key: str, revision: str, comment: str) -> int:
         return self.client.rollback(key, int(revision), comment=comment)
 
+    def call(self, method: str, request: str = "null") -> object:
+        return self.client.call(method, json.loads(request))
+
     def delete(self, key: str, if_revision: str = "") -> None:
         self.client.delete(key, if_revision=condition(if_revision))
 

@@ -96,6 +96,8 @@ def matches(expected: str, result: str, variables: dict[str, str]) -> bool:
         return True
     if expected.startswith(">"):
         return float(value) > float(expected[1:])
+    if expected.startswith("/"):
+        return re.search(expected[1:-1], canonical(value)) is not None
     return expected == "ok" or canonical(value) == canonical(expected)
 
 

@@ -17,12 +17,12 @@ mount -t tmpfs none /dev/shm
 
 # The machine that runs the test may have an installation.
 rm -rf /etc/cfgstore /var/lib/cfgstore* /var/backups/cfgstore /usr/{,local/}bin/{cfgstored,cfgctl} \
-    /etc/systemd/system/cfgstore* /etc/php/*/mods-available/cfgstore.ini /etc/php/*/*/conf.d/*cfgstore.ini
+    /usr/sbin/policy-rc.d /{etc,lib}/systemd/system/cfgstore* \
+    /etc/php/*/mods-available/cfgstore.ini /etc/php/*/*/conf.d/*cfgstore.ini
 sed -i '/^cfgstore:/d' /etc/{passwd,group,shadow,gshadow}
 
-install "$here/systemctl.py" /usr/bin/systemctl
-install "$here/systemctl.py" /usr/bin/journalctl
-install "$here/ssh.sh" /usr/bin/ssh
+for program in systemctl journalctl deb-systemd-{helper,invoke}; do install "$here/systemctl.py" "/usr/bin/$program"; done
+for program in apt scp ssh; do install "$here/$program.sh" "/usr/bin/$program"; done
 ln -s "$(dirname "$1")" /run/hosts
 install -d -o www-data -g www-data /run/php
 mkdir -p /etc/cron.daily

@@ -10,7 +10,10 @@ from pathlib import Path
 from pages import ROOT, Failed, matches
 
 ADMIN = "10.0.0.100"
-ADDRESSES = [ADMIN, *(f"10.0.0.{number}" for number in (1, 2, 3, 4, 11, 12, 13))]
+NAMES = {"a": 1, "b": 2, "c": 3, "d": 4, "web1": 11, "web2": 12, "single": 13}
+PODS = {"cfgstore-0": "10.0.0.20", "cfgstore-1": "10.0.0.21", "cfgstore-2": "10.0.0.22", "shop": "10.0.0.23"}
+HOSTS = {"admin": ADMIN} | {name: f"10.0.0.{number}" for name, number in NAMES.items()} | PODS
+ADDRESSES = list(HOSTS.values())
 STEP_LIMIT_SECONDS = 300
 
 
@@ -30,7 +33,7 @@ def system(line: str) -> None:
 
 
 class Hosts:
-    """The hosts of ADDRESSES on one network. The shell starts in a source directory with a build."""
+    """The hosts of ADDRESSES on one network. The shell starts in a source directory with a build and packages."""
 
     def __init__(self, build: Path) -> None:
         self.scratch = scratch = Path(os.environ["CFGSTORE_TEST_ISOLATED"])
@@ -40,11 +43,17 @@ class Hosts:
             (scratch / "source" / name).mkdir(parents=True)
             subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
         self.pids = {address: self._start(address) for address in ADDRESSES}
+        for name, address in HOSTS.items():
+            (scratch / "hosts" / name).symlink_to(address)
+        (scratch / "source/dist").mkdir()
+        for package in "cfgstore", "php8.2-cfgstore":
+            (scratch / f"source/dist/{package}_1_any.deb").write_text(package)
         enter = ["nsenter", f"--target={self.pids[ADMIN]}", "--mount", "--net"]
         environment = ["env", "-i", "-C", str(scratch / "source"), "HOME=/root", "PATH=/usr/sbin:/usr/bin"]
         self.shell = subprocess.Popen(
             [*enter, *environment, "bash", "-eu"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
+        self.run("ln -s $PWD/build/cfgctl /usr/bin/; . guides/administrator.sh")
 
     def _start(self, address: str) -> int:
         script, directory = self.scratch / "source/guides/host.sh", self.scratch / "hosts" / address

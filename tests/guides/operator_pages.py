@@ -1,12 +1,15 @@
 """Follows the deployment guide on new hosts, and then the other pages for operators on the guide's cluster."""
 
+import collections
+import re
 import socket
 import struct
 import time
 
-from hosts import Hosts
+from hosts import ADMIN, Hosts
 from pages import Failed, blocks, inline, section
 
+GUIDE = "deploy/guide.md"
 MEMBERS = A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 SPARE, WEB1, WEB2, SINGLE = "10.0.0.4", "10.0.0.11", "10.0.0.12", "10.0.0.13"
 READ = '<?php echo (new Cfgstore\\Client())->get("/shop/currency");'
@@ -37,14 +40,44 @@ def wait_for_php(hosts: Hosts, currency: str, *addresses: str) -> None:
             time.sleep(0.2)
 
 
+# What happens before a block of the guide: the steps that it gives in prose, the failures that it repairs, and checks.
+BEFORE = {
+    ("Start three members", 1): 'edit_settings a "$A"; edit_settings b "$B"; edit_settings c "$C"',
+    ("Connect PHP", 0): "cfgctl --cert ~/tls/shop.crt --key ~/tls/shop.key get other 2>&1 | grep 'permission denied'",
+    ("Renew certificates", 1): 'warnings=$(/etc/cron.daily/cfgstore-warnings); [ -z "$warnings" ]',
+    ("Upgrade", 0): 'pid=$(ssh root@c cat /run/units/cfgstored.pid)',
+    ("Replace a failed member", 0): """
+        [ ! -e "/proc/$pid" ]
+        ssh root@c 'systemctl disable --now cfgstored && rm -r /var/lib/cfgstore'
+        retry cfgctl put while-c-is-away 1""",
+    ("Recover from a wiped disk", 0): f"""
+        join d "$D"
+        ssh root@d 'systemctl stop cfgstored && rm -r /var/lib/cfgstore && systemctl start cfgstored'
+        retry ssh root@d "journalctl -u cfgstored -o cat | grep '{inline(GUIDE, "has already been")}'" """,
+    ("Grow and shrink a cluster", 0): 'serving "$D"; cfgctl --endpoints "https://$D:2379" get while-c-is-away',
+    ("Grow and shrink a cluster", 1): 'join c "$C"',
+}
+
+
 def guide(hosts: Hosts) -> None:
-    """Runs every sh block. A text block is the expected output of the block before it."""
-    found = blocks("deploy/guide.md")
+    """Runs every sh block, on the hosts that its first line names. A text block is the output of the one before."""
+    found, before, counts = blocks(GUIDE), dict(BEFORE), collections.Counter()
     for (heading, language, text), (_, next_language, next_text) in zip(found, [*found[1:], ("", "", "")], strict=True):
-        if language == "sh":
-            hosts.run(text, next_text if next_language == "text" else None)
-        elif language != "text":
+        if language == "text":
+            continue
+        if language != "sh":
             raise Failed(f"a block below {heading!r} is neither sh nor text, so it would not be tested")
+        if commands := before.pop((heading, counts[heading]), None):
+            hosts.run(commands)
+        counts[heading] += 1
+        names = re.match("# on (.*)", text)
+        for host in re.split(", | and ", names[1]) if names else [None]:
+            printed = hosts.run(text, next_text if next_language == "text" else None, on=host)
+        if "member add" in text:
+            hosts.path(ADMIN, "/root/added").write_text(printed)
+    if before:
+        raise Failed(f"the guide lacks the blocks {list(before)}")
+    hosts.run('serving "$A" "$B" "$C"; cfgctl member list | wc -l', "3")
     hosts.run("""cfgctl put /shop/currency '"CHF"'""")
     wait_for_php(hosts, "CHF", WEB1, WEB2)
 
@@ -53,13 +86,13 @@ def expiry(hosts: Hosts) -> None:
     """The guide's daily job names each kind of certificate, and the guide's renewal silences it."""
     hosts.run("""
         cfgctl tls init --dir "$TLS" --renew --days 9 --member b --client web1 --client shop
-        send_certificates b "$B"
+        send_certificates b
         send_tls "$WEB1" cfgstore web1.crt web1.key
         send_tls "$WEB2" www-data shop.crt shop.key""")
     job = "env -i HOME=/root PATH=/usr/bin /etc/cron.daily/cfgstore-warnings"
-    for part in f"{B}.*--cert-file", f"{B}.*--peer-cert-file", f"{WEB1}.*CN=web1", f"{WEB2}.*CN=shop":
+    for part in f"{B}.*--cert-file", f"{B}.*--peer-cert-file", "web1: .*CN=web1", "web2: .*CN=shop":
         hosts.run(f"{job} | grep -e '{part}.*expires in 8 days'")
-    hosts.run(section("deploy/guide.md", "Renew certificates")[-1])
+    hosts.run(section(GUIDE, "Renew certificates")[-1])
     hosts.run(f"{job} | grep -v 'of a client' | wc -l", "0")
 
 
@@ -90,21 +123,16 @@ def tls(hosts: Hosts) -> None:
 
 
 def users(hosts: Hosts) -> None:
-    """Both pages begin with a store that has no users."""
+    """The page begins with a store that has no users."""
     start = """
         cfgstored --data-dir "$(mktemp -d -p /root)" --listen-client-urls http://127.0.0.1:2379 --bcrypt-cost 4 &>log &
         trap 'kill $!; wait' EXIT
         export CFGSTORE_ENDPOINTS=http://127.0.0.1:2379
         cfgctl --timeout 60 get --prefix /
     """
-    for name, commands in [
-        ("deploy", section("docs/users.md", "Users and roles")[0]),
-        ("shop", section("docs/connecting.md", "cfgctl")[0]),
-    ]:
-        hosts.path(SPARE, "/root/commands").write_text(commands)
-        hosts.path(SPARE, "/root/password.txt").write_text("secret\n")
-        check = f"cfgctl --user {name}:secret put /shop/open true; ! cfgctl get /shop/open"
-        hosts.run(f"{start}\n{hosts.scratch}/source/guides/typist.py secret bash -eu commands\n{check}", on=SPARE)
+    hosts.path(SPARE, "/root/commands").write_text(section("docs/users.md", "Users and roles")[0])
+    check = "cfgctl --user deploy:secret put /shop/open true; ! cfgctl get /shop/open"
+    hosts.run(f"{start}\n{hosts.scratch}/source/guides/typist.py secret bash -eu commands\n{check}", on=SPARE)
     hosts.run("cfgctl user add admin:old; cfgctl user grant-role admin root")
     reset = section("docs/users.md", "A forgotten root password")[0]
     hosts.run(reset.replace("passwd root", "passwd admin"), "Password updated", on=A, typed="new\n")
@@ -118,7 +146,7 @@ def connecting(hosts: Hosts) -> None:
         cfgctl user delete shop; cfgctl user add shop:secret; cfgctl user grant-role shop shop
         cfgctl put /shop/database 1
         cfgctl tls init --dir "$TLS" --renew --member "a=$A,a" --member "b=$B,b"
-        send_certificates a "$A"; send_certificates b "$B"
+        send_certificates a; send_certificates b
         send "$WEB2" /dev/stdin /etc/shop/password 600 www-data <<<secret
         send "$WEB2" "$TLS/ca.crt" /etc/shop/ca.crt 644""")
     hosts.run(f'(cd "$TLS"; export CFGSTORE_PASSWORD=secret; {command})', "1")

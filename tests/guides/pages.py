@@ -30,6 +30,12 @@ def section(page: str, heading: str) -> list[str]:
     return found
 
 
+def example(language: str) -> str:
+    """Returns the first program that a new user of a language sees."""
+    page = "README.md" if language == "php" else "docs/c-and-python.md"
+    return next(text for _, found, text in blocks(page) if found == language)
+
+
 def inline(page: str, start: str) -> str:
     """Returns the first code in running text that begins with `start`."""
     found = re.search(f"`({re.escape(start)}[^`]*)`", (ROOT / page).read_text())

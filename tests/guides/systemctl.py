@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A substitute for systemctl and journalctl that runs a service as its unit file describes it.
+"""A substitute for systemctl, journalctl and Debian's wrappers that runs a service as its unit file describes it.
 
 It refuses a directive that it does not know, so that a unit cannot gain one whose effect goes untested.
 """
@@ -141,20 +141,31 @@ def stop(name: str) -> None:
 
 
 def main() -> None:
-    words = [word for word in sys.argv[1:] if word != "--quiet"]
+    words = [word.removesuffix(".service") for word in sys.argv[1:] if word != "--quiet"]
     match [Path(sys.argv[0]).name, *words]:
         case ["journalctl", "-u", name, "-o", "cat"]:
             os.execvp("cat", ["cat", str(STATE / f"{name}.log")])
-        case ["systemctl", "start", name] | ["systemctl", "enable", "--now", name]:
+        case ["systemctl" | "deb-systemd-invoke", "start", name]:
             start(name)
-        case ["systemctl", "stop", name] | ["systemctl", "disable", "--now", name]:
+        case ["systemctl", "stop", name]:
             stop(name)
-        case ["systemctl", "restart", name]:
+        case ["systemctl" | "deb-systemd-helper", "enable", *now, name]:
+            Path(f"/run/{name}.enabled").touch()
+            if now == ["--now"]:
+                start(name)
+        case ["systemctl", "disable", "--now", name]:
+            Path(f"/run/{name}.enabled").unlink(missing_ok=True)
+            stop(name)
+        case ["systemctl", "restart", name] | ["deb-systemd-invoke", "try-restart", name]:
             stop(name)
             start(name)
         case ["systemctl", "is-active", name]:
             sys.exit(0 if main_process(name) else 3)
-        case ["systemctl", "daemon-reload"] | ["systemctl", "reset-failed", _]:
+        case ["systemctl", "is-enabled", name]:
+            sys.exit(0 if Path(f"/run/{name}.enabled").exists() else 1)
+        case ["systemctl", "is-failed", _]:
+            sys.exit(1)
+        case ["systemctl", "daemon-reload"] | ["systemctl", "reset-failed", _] | [_, "update-state", _]:
             pass
         case command:
             sys.exit(f"the substitute does not know {command}")

@@ -20,9 +20,12 @@ from pathlib import Path
 import yaml  # Debian's python3-yaml
 from container_host import ROOT, Container, Failed, Network, build, debian, isolate, new_directory, run, tools, wait_for
 
+sys.path.insert(0, str(ROOT / "tests/guides"))
+from manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process  # noqa: E402
+from pages import section  # noqa: E402
+
 DEPLOY = ROOT / "deploy"
 COMMIT = "0123abc"
-NAMESPACE = "shop"
 WWW_DATA = "33:33"
 
 # The layout of the official images, as far as the Dockerfiles and manifests use it.
@@ -226,12 +229,6 @@ def check_compose():
     expect("the value in the repaired volumes", start_all()[1].run("cfgctl", "get", "older"), "1")
 
 
-def manifests():
-    files = sorted((DEPLOY / "kubernetes").glob("*.yaml"))
-    found = [document for file in files for document in yaml.safe_load_all(file.read_text())]
-    return {(document["kind"], document["metadata"]["name"]): document for document in found}
-
-
 def check_manifests():
     """Gives the manifests to Kubernetes' API server, whose storage is the server image."""
     network, files = Network("control"), new_directory()
@@ -275,12 +272,20 @@ def check_manifests():
         server.wait()
 
 
+@functools.cache
+def secrets():
+    """Returns a directory with the Secrets that the documentation creates."""
+    directory, (commands,) = new_directory(), section("docs/kubernetes.md", "Create the Secrets")
+    run("bash", "-ec", CREATE_SECRETS + commands, cwd=directory, env={"PATH": f"{ARGUMENTS.build}:/usr/bin"})
+    return directory / "secrets"
+
+
 class Pod:
     """Does for a workload's template what the kubelet does."""
 
     def __init__(self, workload, name, network, host):
         self.spec, self.network, self.host = workload["spec"]["template"]["spec"], network, host
-        self.fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
+        self.name = name
         self.containers = {each["name"]: each for each in self.spec.get("initContainers", []) + self.spec["containers"]}
         self.volumes = {}
         for claim in workload["spec"].get("volumeClaimTemplates", []):
@@ -289,32 +294,28 @@ class Pod:
             (volume / "lost+found").mkdir()
         for volume in self.spec["volumes"]:
             directory = self.volumes[volume["name"]] = new_directory(0o777)
+            if "secret" in volume:
+                shutil.copytree(secrets() / volume["secret"]["secretName"], directory, dirs_exist_ok=True)
             if "configMap" in volume:
                 for file, text in manifests()["ConfigMap", volume["configMap"]["name"]]["data"].items():
                     (directory / file).write_text(text)
 
     def start(self, name, image):
-        container, env = self.containers[name], {}
-        expand = functools.partial(re.sub, r"\$\((\w+)\)", lambda reference: env[reference[1]])
-        for entry in container.get("env", []):
-            source = entry.get("valueFrom")
-            env[entry["name"]] = self.fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])
+        container = self.containers[name]
+        command, env = process(container, self.name)
         mounts = container["volumeMounts"]
         return Container(
-            image, self.network, self.host, [expand(word) for word in container.get("command", [])], env=env,
+            image, self.network, self.host, command, env=env,
             volumes={each["mountPath"]: self.volumes[each["name"]] / each.get("subPath", "") for each in mounts},
             user="{runAsUser}:{runAsGroup}".format(**self.spec["securityContext"]),
             read_only=container["securityContext"].get("readOnlyRootFilesystem", False),
         )
 
-    def passes(self, name, probe):
-        container = self.containers[name]
-        get = container[f"{probe}Probe"]["httpGet"]
-        (port,) = [port["containerPort"] for port in container["ports"] if port["name"] == get["port"]]
-        return self.network.status(self.host, port, get["path"]) == 200
+    def passes(self, name, kind):
+        return self.network.status(self.host, *probe(self.containers[name], kind)) == 200
 
-    def wait_for(self, name, probe):
-        wait_for(f"the {probe} probe of {self.host}", lambda: self.passes(name, probe))
+    def wait_for(self, name, kind):
+        wait_for(f"the {kind} probe of {self.host}", lambda: self.passes(name, kind))
 
 
 def check_pods():

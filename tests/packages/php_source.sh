@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the PHP extension from source with pecl and with the steps of PIE, and uses it. It also checks the messages
-# for missing tools. Each case has its own mounts and processes, so the machine keeps nothing of it. Needs root.
+# for missing tools. A case that changes the machine has its own mounts and processes, for which it needs root.
 # usage: php_source.sh [VERSION…]        compiles for each PHP of get-php.sh; default: 8.1 8.2 8.4 8.4-zts 8.5
 #        php_source.sh --quick BUILD     takes the files from a finished build, and compiles and downloads nothing
 set -euo pipefail
@@ -76,6 +76,7 @@ follow_advice() { eval "$(grep -o 'install -d .* /var/lib/cfgstore$' "$1")"; }
 
 case_package_xml() {
     scripts/package-xml.py --check
+    source=$scratch/cfgstore
     unpack
     cargo metadata --no-deps --offline --format-version 1 --manifest-path "$source/Cargo.toml" >/dev/null
 }
@@ -202,7 +203,11 @@ case_phpize() {
     use root "$("$1" --php-binary)" "$(realpath "$prefix/bin")"
 }
 
-if [ "${1:-}" = --case ]; then
+if [ "${1:-}" = --plain-case ]; then
+    scratch=$(mktemp -d -p "${2%/*}")
+    "case_$3"
+    exit
+elif [ "${1:-}" = --case ]; then
     [ $$ -eq 1 ] || fail "a case runs only in namespaces of its own"
     scratch=$2
     mount -t tmpfs tmpfs "$scratch"
@@ -223,16 +228,21 @@ trap 'rm -rf "$work"' EXIT
 if [ -n "${build:-}" ]; then export CFGSTORE_TEST_SOURCES=$work/all/sources && source=$work/all/sources/cfgstore; fi
 mkdir -p "$work/scratch" "${source%/*}"
 passed=0 failed=0
+plain=(package_xml pie_options wrong_php wrong_rust)
+mapfile -t cases < <(compgen -A function case_)
 run() {
-    local start=$SECONDS
-    if unshare --mount --pid --fork --kill-child --mount-proc "$self" --case "$work/scratch" "$@" >"$work/log" 2>&1; then
+    local start=$SECONDS command=(unshare --mount --pid --fork --kill-child --mount-proc "$self" --case) possible
+    possible=$(scripts/needs_root.py tests/packages/php_source.sh "${cases[@]#case_}" -- "$1")
+    [ -n "$possible" ] || return 0
+    [[ " ${plain[*]} " != *" $1 "* ]] || command=("$self" --plain-case)
+    if "${command[@]}" "$work/scratch" "$@" >"$work/log" 2>&1; then
         passed=$((passed + 1)) && echo "ok      $* ($((SECONDS - start)) s)"
     else
         failed=$((failed + 1)) && echo "FAILED  $*" && tail -40 "$work/log"
     fi
 }
 
-for name in package_xml pie_options wrong_php wrong_rust missing_tools; do run $name; done
+for name in "${plain[@]}" missing_tools; do run "$name"; done
 if [ -n "${build:-}" ]; then
     run finished_build "$build"
 else

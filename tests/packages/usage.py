@@ -1,4 +1,4 @@
-"""What users do on a machine that has cfgstore: the README's examples, php-fpm, cron, and load during an upgrade."""
+"""What users do on a machine that has cfgstore: the first examples, php-fpm, cron, and load during an upgrade."""
 
 import re
 import socket
@@ -9,7 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from machine import LIMIT_SECONDS, Machine
-from pages import Failed, blocks
+from pages import Failed, example
 
 DATABASE = '{"host":"db1","port":5432}'
 CLIENT = "<?php $config = new Cfgstore\\Client(timeout: 60);"
@@ -27,10 +27,6 @@ with config.lock("python"):
     config.put("watched", 1)
     print(next(changes).key)
 """
-
-
-def example(language: str) -> str:
-    return next(text for _, found, text in blocks("README.md") if found == language)
 
 
 def request(machine: Machine, script: str) -> str:

@@ -11,7 +11,7 @@ use std::process::Command;
 /// Directory of Apache's modules on Debian.
 const MODULES: &str = "/usr/lib/apache2/modules";
 
-/// A running Apache that serves the scripts in `tests/php`. Starting it requires root.
+/// A running Apache that serves the scripts in `tests/php`.
 #[derive(Debug)]
 pub struct Apache {
     parent: Process,

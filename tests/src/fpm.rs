@@ -60,9 +60,7 @@ impl Fpm {
         let directory = host.path("fpm");
         copy_scripts(&directory);
         let root = is_root();
-        if root {
-            own_by_www_data(host);
-        }
+        own_by_www_data(host);
 
         let mut pool = String::from("[global]\ndaemonize = no\nprocess_control_timeout = 20s\n");
         let _ = writeln!(pool, "error_log = {}", directory.join("fpm.log").display());
@@ -202,8 +200,11 @@ pub(crate) fn copy_scripts(directory: &Path) -> PathBuf {
     scripts
 }
 
-/// Creates the data directory and makes the workers' user its owner.
+/// Creates the data directory and makes the workers' user its owner. Without root, the workers keep the test's user.
 pub(crate) fn own_by_www_data(host: &Host) {
+    if !is_root() {
+        return;
+    }
     std::fs::create_dir_all(host.data_dir()).expect("data directory");
     let owned = Command::new("chown")
         .args(["-R", "www-data:www-data"])

@@ -2,7 +2,7 @@
 //! lock may stay held.
 
 use cfgstore_client::{LockOptions, PutOptions};
-use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Process, Remote, StopOnDrop, wait_until};
+use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Process, Remote, StopOnDrop, is_root, wait_until};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -36,8 +36,10 @@ fn clients_survive_a_hundred_agent_restarts() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/php/watcher.php");
     // The watcher runs as the workers' user because it may have to start the agent.
     let mut watcher = std::process::Command::new("setpriv");
+    if is_root() {
+        watcher.args(["--reuid=www-data", "--regid=www-data", "--clear-groups"]);
+    }
     watcher
-        .args(["--reuid=www-data", "--regid=www-data", "--clear-groups"])
         .arg("php8.2")
         .args(remote.host.php_settings())
         .args(["-d", &remote.setting(), "-r"])

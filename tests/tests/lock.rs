@@ -92,7 +92,9 @@ fn recipes_end_with_their_request_or_their_agent() {
             .filter(|kv| kv.lease != 0)
             .map(|kv| kv.key.escape_ascii().to_string())
     };
-    client.put_job(b"r", "1".into()).unwrap();
+    client
+        .run(async |client| client.put_job(b"r", "1".into()).await)
+        .unwrap();
     for end in ["exit", "fatal", "end"] {
         wait_until("the recipes to end", || leased().count() == 0);
         fpm.get(&format!("/recipes.php?end={end}"));
@@ -123,8 +125,16 @@ fn recipes_end_with_their_request_or_their_agent() {
     idle.join().unwrap().unwrap_err();
     let (_lock, job) = client.take_job(b"r", &options).unwrap().unwrap();
     assert_eq!(job.id(), stale.id());
-    assert_eq!(client.complete_job(&stale).unwrap_err().kind, ErrorKind::LockLost);
-    client.complete_job(&job).unwrap();
+    assert_eq!(
+        client
+            .run(async |client| client.complete_job(&stale).await)
+            .unwrap_err()
+            .kind,
+        ErrorKind::LockLost
+    );
+    client
+        .run(async |client| client.complete_job(&job).await)
+        .unwrap();
 }
 
 #[test]

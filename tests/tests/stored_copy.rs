@@ -2,7 +2,7 @@
 //! status. It switches to live data when a member responds.
 
 use cfgstore_client::PutOptions;
-use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, Kind, Process, Remote, succeed, wait_until};
+use cfgstore_tests::{Cluster, Fpm, FpmOptions, Host, Kind, Process, Remote, is_root, succeed, wait_until};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -104,8 +104,10 @@ fn a_container_reads_its_seed_until_a_member_answers() {
     write(&remote, 1);
     let seed = save_seed(&remote, "seed.snap");
     remote.kill_member();
-    let owned = Command::new("chown").arg("www-data:").arg(&seed).status();
-    assert!(owned.expect("chown").success());
+    if is_root() {
+        let owned = Command::new("chown").arg("www-data:").arg(&seed).status();
+        assert!(owned.expect("chown").success());
+    }
 
     let fpm = Fpm::start(
         &remote.host,

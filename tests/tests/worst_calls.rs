@@ -1,7 +1,7 @@
 //! Sends each call its most expensive allowed request on a store with 300,000 keys, while a probe writes and reads.
 //!
 //! The test fails if a call or the probe fails. It prints the probe's longest wait but does not assert it, because
-//! that depends on the machine. `docs/reliability.md` has the target and the measured values.
+//! that depends on the machine. `docs/performance.md` has the measured values.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -6,7 +6,7 @@
 namespace Cfgstore;
 
 /**
- * The calls of an application: Client without history, schemas, notifications and status.
+ * The calls of an application: Client without history, schemas, notifications, call() and status.
  */
 interface ClientInterface extends ReaderInterface, \ArrayAccess
 {

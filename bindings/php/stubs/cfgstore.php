@@ -794,18 +794,20 @@ namespace Cfgstore {
         public function ttl(string $key): ?float {}
 
         /**
-         * Binds a JSON Schema (2020-12) to keys. The store then rejects values that violate it, from every client.
+         * Binds a JSON Schema to keys. The store then rejects values that violate it, from every client.
          * Replaces any schema bound to the same pattern.
          *
          * @param string $pattern A key, or a prefix followed by "*", below the client's prefix.
          * @param array  $schema  The schema. Write an empty object as `(object) []`, because `[]` is a list.
+         *
+         * @return list<string> A warning for each keyword that checks nothing, with its location.
          *
          * @throws Exception\SchemaException           Existing values violate it, and nothing was bound; violations() names them.
          * @throws Exception\InvalidArgumentException  The schema is invalid or too expensive to evaluate. The message
          *                                             names the location.
          * @throws Exception\ExceptionInterface        See put().
          */
-        public function bindSchema(string $pattern, array $schema): void {}
+        public function bindSchema(string $pattern, array $schema): array {}
 
         /**
          * Requires sealed values for the keys of a pattern, instead of a schema. This prevents a client without a
@@ -1052,6 +1054,22 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface        See put(). If mayHaveHappened() is true, some may have been sent.
          */
         public function retryDeadLetters(string $name, array $ids = [], bool $forget = false): int {}
+
+        /**
+         * Calls a method of the server's JSON gateway, for administration. See docs/etcd.md for the encoding: bytes are
+         * base64, and 64-bit numbers are strings. Neither the prefix nor the keyring applies, and reads may include a
+         * write only after sync().
+         *
+         * @param string $method The path below /v3/, in upper or lower case, such as 'history/listretention'.
+         * @param array<string, mixed>|null $request An empty object inside it is `new \stdClass()`.
+         *
+         * @return array<mixed> The response, or for a stream the list of its messages. Its JSON has at most 64 MiB.
+         *
+         * @throws Exception\UnsupportedException     The server or the agent has no such method.
+         * @throws Exception\InvalidArgumentException The name or the request is invalid, or the stream never ends.
+         * @throws Exception\ExceptionInterface       See put().
+         */
+        public function call(string $method, #[\SensitiveParameter] ?array $request = null): array {}
 
         /**
          * Watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across

@@ -174,7 +174,7 @@ impl Client {
     /// Asks the server in how many seconds a key expires. Returns None if it does not, and raises NotFound if the
     /// key does not exist.
     fn ttl(&self, py: Python<'_>, key: Key) -> PyResult<Option<f64>> {
-        let left = self.0.call(py, move |store| store.client().ttl(&key.0))?;
+        let left = self.0.run(py, async move |client| client.ttl(&key.0).await)?;
         Ok(left.map(|left| left.as_secs_f64()))
     }
 
@@ -203,7 +203,7 @@ impl Client {
             newest_first: true,
             ..HistoryQuery::of(range(key, prefix))
         };
-        let changes = self.0.call(py, move |store| store.client().history(&query))?;
+        let changes = self.0.run(py, async move |client| client.history(&query).await)?;
         Ok(changes.into_iter().map(HistoryEntry).collect())
     }
 
@@ -224,6 +224,26 @@ impl Client {
         let (range, comment) = (range(key, prefix), comment.to_owned());
         self.0
             .call(py, move |store| store.rollback(&range, revision, &comment))
+    }
+
+    /// Calls a method of the server's JSON gateway, for administration. method is its path below /v3/, in upper or
+    /// lower case, such as "history/listretention". Bytes are base64, and 64-bit numbers are strings.
+    ///
+    /// Returns a dict, or for a stream the list of its messages, from at most 64 MiB of JSON. Neither the prefix nor
+    /// the keyring applies, and reads may include a write only after sync(). Raises Unsupported if the server or agent
+    /// has no such method, and InvalidArgument for a stream that never ends.
+    #[pyo3(signature = (method, request=None))]
+    fn call<'py>(
+        &self,
+        py: Python<'py>,
+        method: Key,
+        request: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let json = request.map(value::encode).transpose()?.unwrap_or_default();
+        let response = self
+            .0
+            .run(py, async move |client| client.call_json(&method.0, json).await)?;
+        value::decode(py, &response)
     }
 
     /// Returns an empty Transaction.
@@ -322,7 +342,7 @@ impl Client {
 
     /// Returns the id of an election's leader, or None if it has no candidate.
     fn leader<'py>(&self, py: Python<'py>, name: Key) -> PyResult<Option<Bound<'py, PyString>>> {
-        let id = self.0.call(py, move |store| store.client().leader(&name.0))?;
+        let id = self.0.run(py, async move |client| client.leader(&name.0).await)?;
         id.map(|id| value::key(py, &id)).transpose()
     }
 
@@ -352,7 +372,7 @@ impl Client {
     fn put_job(&self, py: Python<'_>, queue: Key, value: &Bound<'_, PyAny>) -> PyResult<String> {
         let encoded = value::encode(value)?;
         self.0
-            .call(py, move |store| store.client().put_job(&queue.0, encoded))
+            .run(py, async move |client| client.put_job(&queue.0, encoded).await)
     }
 
     /// Takes the oldest available Job of a queue, or returns None after wait seconds. ttl is as in lock().
@@ -370,7 +390,8 @@ impl Client {
 
     /// Returns the number of jobs that are not completed, including those that workers hold.
     fn count_jobs(&self, py: Python<'_>, queue: Key) -> PyResult<i64> {
-        self.0.call(py, move |store| store.client().count_jobs(&queue.0))
+        self.0
+            .run(py, async move |client| client.count_jobs(&queue.0).await)
     }
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.

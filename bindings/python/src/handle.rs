@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_client::Result;
+use cfgstore_client::{Client, Result};
 use cfgstore_local::{Cursor, ReadGuard, Store};
 use pyo3::prelude::*;
 
@@ -85,6 +85,15 @@ impl Handle {
         let store = self.store(py)?;
         // The clone may be the last one by now, so it is also dropped without the GIL.
         waiting(py, move || call(&store))?.into_python(py)
+    }
+
+    /// Like [`Handle::call`], with the asynchronous client.
+    pub fn run<T: Send + 'static>(
+        &self,
+        py: Python<'_>,
+        call: impl AsyncFnOnce(Client) -> Result<T> + Send + 'static,
+    ) -> PyResult<T> {
+        self.call(py, move |store| store.client().run(call))
     }
 
     /// Like [`Handle::call`], for a read, which is traced only if it goes to the server.

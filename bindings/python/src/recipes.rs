@@ -158,8 +158,11 @@ impl Job {
     fn complete(&self, py: Python<'_>) -> PyResult<()> {
         let Held { recipe, lock } = &self.0;
         let recipe = recipe.clone();
-        lock.get()
-            .call(py, move |store| store.client().complete_job(&recipe))?;
+        lock.get().call(py, move |store| {
+            store
+                .client()
+                .run(async |client| client.complete_job(&recipe).await)
+        })?;
         lock.get().discard();
         Ok(())
     }

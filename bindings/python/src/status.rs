@@ -1,103 +1,64 @@
 //! The status of the server and of the mirror.
 
+use std::ffi::OsString;
+
 use pyo3::prelude::*;
 
 /// The status that a server reports. The agent's attributes are None if the server is not this host's agent.
-#[pyclass(frozen, module = "cfgstore")]
+#[pyclass(frozen, get_all, module = "cfgstore")]
 pub(crate) struct Status {
-    status: cfgstore_client::Status,
+    /// The address at which the server was reached.
+    endpoint: String,
+    /// The version of etcd's interface that it reports.
+    version: String,
+    /// Its member id.
+    member_id: u64,
+    /// The leader's member id, or 0 if no leader is known.
+    leader_id: u64,
+    /// Revision of its store.
+    revision: i64,
+    /// Raft term.
+    term: u64,
+    /// Size of its stored data.
+    db_size_bytes: i64,
+    /// The agent's version of cfgstore.
+    agent_version: Option<String>,
+    /// The agent's process id.
+    agent_pid: Option<u32>,
+    /// The agent's data directory.
+    data_dir: Option<OsString>,
+    /// Directory of the shared-memory mirror.
+    mirror_dir: Option<OsString>,
+    /// Revision of the mirror, or 0 if nothing has been published.
+    mirror_revision: Option<i64>,
 }
 
 impl Status {
     pub fn new(status: cfgstore_client::Status) -> Status {
-        Status { status }
+        let agent = status.agent.as_ref();
+        Status {
+            endpoint: status.endpoint,
+            version: status.version,
+            member_id: status.member_id,
+            leader_id: status.leader_id,
+            revision: status.revision,
+            term: status.term,
+            db_size_bytes: status.db_size_bytes,
+            agent_version: agent.map(|agent| agent.version.clone()),
+            agent_pid: agent.map(|agent| agent.pid),
+            data_dir: agent.map(|agent| agent.data_dir.clone().into()),
+            mirror_dir: agent.map(|agent| agent.mirror_dir.clone().into()),
+            mirror_revision: agent.map(|agent| agent.mirror_revision),
+        }
     }
 }
 
 #[pymethods]
 impl Status {
-    /// The address at which the server was reached.
-    #[getter]
-    fn endpoint(&self) -> &str {
-        &self.status.endpoint
-    }
-
-    /// The version of etcd's interface that it reports.
-    #[getter]
-    fn version(&self) -> &str {
-        &self.status.version
-    }
-
-    /// Its member id.
-    #[getter]
-    fn member_id(&self) -> u64 {
-        self.status.member_id
-    }
-
-    /// The leader's member id, or 0 if no leader is known.
-    #[getter]
-    fn leader_id(&self) -> u64 {
-        self.status.leader_id
-    }
-
-    /// Revision of its store.
-    #[getter]
-    fn revision(&self) -> i64 {
-        self.status.revision
-    }
-
-    /// Raft term.
-    #[getter]
-    fn term(&self) -> u64 {
-        self.status.term
-    }
-
-    /// Size of its stored data.
-    #[getter]
-    fn db_size_bytes(&self) -> i64 {
-        self.status.db_size_bytes
-    }
-
-    /// The agent's version of cfgstore.
-    #[getter]
-    fn agent_version(&self) -> Option<&str> {
-        self.status.agent.as_ref().map(|agent| agent.version.as_str())
-    }
-
-    /// The agent's process id.
-    #[getter]
-    fn agent_pid(&self) -> Option<u32> {
-        self.status.agent.as_ref().map(|agent| agent.pid)
-    }
-
-    /// The agent's data directory.
-    #[getter]
-    fn data_dir(&self) -> Option<std::ffi::OsString> {
-        self.status
-            .agent
-            .as_ref()
-            .map(|agent| agent.data_dir.clone().into_os_string())
-    }
-
-    /// Directory of the shared-memory mirror.
-    #[getter]
-    fn mirror_dir(&self) -> Option<std::ffi::OsString> {
-        self.status
-            .agent
-            .as_ref()
-            .map(|agent| agent.mirror_dir.clone().into_os_string())
-    }
-
-    /// Revision of the mirror, or 0 if nothing has been published.
-    #[getter]
-    fn mirror_revision(&self) -> Option<i64> {
-        self.status.agent.as_ref().map(|agent| agent.mirror_revision)
-    }
-
     fn __repr__(&self) -> String {
         format!(
             "<cfgstore.Status of {} at revision {}>",
-            self.status.endpoint, self.status.revision
+            self.endpoint, self.revision
         )
     }
 }

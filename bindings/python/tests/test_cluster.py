@@ -93,6 +93,10 @@ class ClusterTest(unittest.TestCase):
         for prefix in ["", "agent:"]:
             with self.subTest(address=prefix):
                 self.use(self.open(prefix + cluster.urls[0]), between=lambda: None)
+        for method in ["history/listretention", "kv/put"]:
+            with self.assertRaisesRegex(cfgstore.Unsupported, "lacks this JSON path") as raised:
+                self.open(cluster.urls[0]).call(method)
+            self.assertFalse(raised.exception.maybe_committed)
 
 
 if __name__ == "__main__":

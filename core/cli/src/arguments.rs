@@ -1,9 +1,13 @@
 //! Command-line arguments. The doc comments are the help texts.
 
 mod backup;
+mod browse;
+mod change;
+mod doctor;
 mod documents;
 mod history;
 mod keyring;
+mod keys;
 mod notify;
 mod operate;
 mod paths;
@@ -20,9 +24,13 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 
 pub use backup::{Migrate, Restore, SnapshotCommand};
-pub use documents::{Apply, DocumentsCommand, Export};
+pub use browse::{BrowseCommand, Search};
+pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
+pub use doctor::DoctorCommand;
+pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
 pub use keyring::KeyringCommand;
+pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use paths::{InLayers, PathWrite};
@@ -38,6 +46,10 @@ Examples:
   cfgctl put database '{\"host\": \"db1\"}'         write a value and print the new revision
   cfgctl get database                             print it
   cfgctl get --prefix feature/                    print every key with this prefix
+  cfgctl tree /shop/                              show the keys below a prefix
+  cfgctl search db1                               find keys by name or value
+  cfgctl edit database                            change a value in $EDITOR
+  cfgctl doctor                                   examine this host
   cfgctl watch --prefix '' --json                 print every change as it happens, one JSON object per line
   cfgctl apply -f config/ --prefix /shop/ --dry-run
                                                   show what a directory of files would change
@@ -64,7 +76,9 @@ Exit codes:
   10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
 `diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
 `zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
-`lock` with a command exits with the command's exit code (128 + the signal number if it was killed).";
+`lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
+`exec` exits with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
+`ls`, `tree` and `search` exit with 1 if they find nothing, and `doctor` if it finds a problem.";
 
 /// Command-line client for cfgstore and etcd.
 #[derive(Debug, Parser)]
@@ -124,6 +138,10 @@ pub enum Command {
     #[command(flatten)]
     Keys(KeysCommand),
     #[command(flatten)]
+    Browse(BrowseCommand),
+    #[command(flatten)]
+    Change(ChangeCommand),
+    #[command(flatten)]
     Documents(DocumentsCommand),
     #[command(flatten)]
     History(HistoryCommand),
@@ -138,6 +156,8 @@ pub enum Command {
     },
     /// Print the server's status
     Status,
+    #[command(flatten)]
+    Doctor(DoctorCommand),
     /// Stop this host's embedded store or agent, and wait until it has exited
     ///
     /// The command sends SIGTERM to the cfgstored that has locked the data directory, and succeeds if none runs.
@@ -207,114 +227,6 @@ pub enum MirrorCommand {
     Save {
         /// The file
         file: PathBuf,
-    },
-}
-
-/// Commands that read, write, watch and lock keys.
-#[derive(Debug, Subcommand)]
-pub enum KeysCommand {
-    /// Print the value of a key, or of every key with a prefix
-    Get {
-        /// The key, or with --prefix a key prefix, which may be empty
-        key: String,
-        /// Select all keys that start with KEY
-        #[arg(long)]
-        prefix: bool,
-        /// Read at this revision [default: current]
-        #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
-        rev: Option<i64>,
-        /// Maximum number of keys [default: all]
-        #[arg(long, requires = "prefix", value_name = "KEYS", value_parser = clap::value_parser!(u32).range(1..))]
-        limit: Option<u32>,
-        /// Print only the keys
-        #[arg(long)]
-        keys_only: bool,
-        #[command(flatten)]
-        from: InLayers,
-    },
-    /// Write a key, and print the new revision
-    ///
-    /// Values are stored as unmodified bytes. By convention they are JSON. PHP reads other text as a string.
-    /// A value that begins with { or [ and is not JSON is stored with a warning.
-    Put {
-        /// The key
-        key: String,
-        /// The value; - reads it from standard input, @FILE from a file
-        #[arg(allow_hyphen_values = true)]
-        value: OsString,
-        /// Fail unless the key was last changed at this revision
-        #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
-        if_revision: Option<i64>,
-        /// Fail if the key exists
-        #[arg(long, conflicts_with = "if_revision")]
-        if_absent: bool,
-        /// Delete the key after this many seconds [default: never]
-        #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
-        ttl: Option<f64>,
-        /// Reason for the change, recorded in the history
-        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-        comment: String,
-        #[command(flatten)]
-        wait: Wait,
-    },
-    /// Write a value at a path in a document, such as database.port, and print the new revision
-    ///
-    /// The rest of the document stays as it is, even if others write it at the same time. Text that is not JSON
-    /// is stored as a string.
-    Set {
-        #[command(flatten)]
-        target: PathWrite,
-        /// The value; - reads it from standard input, @FILE from a file
-        #[arg(allow_hyphen_values = true)]
-        value: OsString,
-    },
-    /// Remove a path from a document, and print the new revision
-    Unset(PathWrite),
-    /// Delete a key, and print the new revision
-    Del {
-        /// The key
-        key: String,
-        /// Fail unless the key was last changed at this revision
-        #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
-        if_revision: Option<i64>,
-        /// Reason for the change, recorded in the history
-        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-        comment: String,
-    },
-    /// Print changes to a key or a prefix as they happen
-    ///
-    /// The watch reconnects automatically, without gaps or duplicates. To resume after stopping it, pass the
-    /// last printed revision plus one to --from-revision.
-    Watch {
-        /// The key, or with --prefix a key prefix, which may be empty
-        key: String,
-        /// Select all keys that start with KEY
-        #[arg(long)]
-        prefix: bool,
-        /// Start at this revision, which may be in the past [default: the next change]
-        #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
-        from_revision: Option<i64>,
-        /// Exit after this many changes [default: never]
-        #[arg(long, value_name = "CHANGES", value_parser = clap::value_parser!(u64).range(1..))]
-        max_changes: Option<u64>,
-    },
-    /// Hold a lock while a program runs
-    ///
-    /// The program receives the fencing token in $CFGSTORE_LOCK_TOKEN. The token increases with every holder,
-    /// so the protected resource can reject earlier holders. If the lock is lost, the program gets SIGTERM.
-    /// Without a program, the lock is held until standard input is closed.
-    Lock {
-        /// Name of the lock
-        name: String,
-        /// Seconds until the lock expires if its holder crashes
-        #[arg(long, default_value = "10", value_parser = positive_seconds, value_name = "SECONDS")]
-        ttl: f64,
-        /// Seconds to wait while another client holds the lock
-        #[arg(long, default_value = "0", value_parser = seconds, value_name = "SECONDS")]
-        wait: f64,
-        /// The program and its arguments
-        #[arg(last = true)]
-        command: Vec<OsString>,
     },
 }
 

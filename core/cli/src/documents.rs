@@ -1,11 +1,14 @@
 //! `cfgctl apply` and `cfgctl export`, which convert between files and keys.
 
 mod apply;
+mod consul;
 mod difference;
 mod directory;
 mod export;
 mod names;
+mod plan;
 mod show;
+mod source;
 
 use std::process::ExitCode;
 
@@ -15,6 +18,7 @@ use crate::arguments::DocumentsCommand;
 use crate::failure::Failure;
 use crate::output::Output;
 pub use difference::{JsonDifference, counts};
+pub use directory::single_document;
 pub use show::{Style, shown};
 
 pub async fn run(

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::seal::KeyringError;
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_common::printable_lines;
 use cfgstore_etcd_snapshot::SnapshotError;
 use serde::Serialize;
 
@@ -124,6 +125,10 @@ impl Failure {
         ExitCode::from(OTHER)
     }
 
+    pub fn message(&self) -> &str {
+        &self.message
+    }
+
     /// Prints the failure to stderr and returns its exit code.
     pub fn report(&self, output: &Output) -> ExitCode {
         if self.silent {
@@ -135,8 +140,8 @@ impl Failure {
             maybe_committed: self.maybe_committed,
         };
         match serde_json::to_string(&report) {
-            Ok(report) if output.is_json() => eprintln!("{report}"),
-            _ => eprintln!("cfgctl: {}", self.message),
+            Ok(report) if output.is_json() => eprintln!("{}", printable_lines(&report)),
+            _ => eprintln!("cfgctl: {}", printable_lines(&self.message)),
         }
         ExitCode::from(self.code)
     }

@@ -80,6 +80,12 @@ impl<'a> From<&'a Author> for JsonAuthor<'a> {
     }
 }
 
+/// Returns whether a prefix ends inside a word, so that `/shop/prod` also covers `/shop/production/`. One that
+/// ends in any separator is deliberate.
+pub fn is_open_ended(prefix: &str) -> bool {
+    prefix.ends_with(char::is_alphanumeric)
+}
+
 /// Fails if `prefix` covers cfgstore's reserved keys.
 pub fn check_prefix(operation: &str, prefix: &str) -> Result<(), Failure> {
     if !RESERVED_PREFIX.starts_with(prefix.as_bytes()) {

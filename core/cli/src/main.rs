@@ -1,13 +1,20 @@
 //! `cfgctl`, the command line of cfgstore.
 
 mod arguments;
+mod browse;
+mod change;
+mod completion;
+mod doctor;
 mod documents;
 mod endpoint;
 mod endpoints;
 mod failure;
+mod hints;
 mod history;
 mod hosts;
+mod input;
 mod keyring;
+mod keys;
 mod lease;
 mod lock;
 mod migrate;
@@ -16,6 +23,7 @@ mod notify;
 mod operate;
 mod output;
 mod paths;
+mod progress;
 mod retry;
 mod schema;
 mod security;
@@ -33,18 +41,19 @@ mod zookeeper;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cfgstore_client::{
-    Address, Client, DeleteOptions, Error, Options, PutOptions, Range, Selection, WatchOptions,
-};
+use cfgstore_client::{Address, Client, Options, Selection};
 use clap::{CommandFactory, FromArgMatches};
 
-use arguments::{Arguments, Command, Connection, KeysCommand, SnapshotCommand, TlsCommand, ZookeeperCommand};
+use arguments::{Arguments, Command, Connection, SnapshotCommand, TlsCommand, ZookeeperCommand};
 use failure::Failure;
-use hosts::Waiter;
 use output::Output;
 
 fn main() -> ExitCode {
-    if let Some(code) = cfgstore_process::write_manuals_if_asked(Arguments::command) {
+    if let Some(code) = cfgstore_process::write_manuals_if_asked(Arguments::command, Some(completion::script))
+    {
+        return code;
+    }
+    if let Some(code) = completion::complete_if_asked() {
         return code;
     }
     let mut command = Arguments::command().version(cfgstore_process::version!());
@@ -68,6 +77,9 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
             arguments.connection
         }
+        Command::Browse(arguments::BrowseCommand::Completion { .. }) => arguments.connection,
+        // It reports a broken settings file instead of failing on it.
+        Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
     };
     let done = match arguments.command {
@@ -105,140 +117,15 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Documents(command) => {
             return documents::run(&connect_with_keyring(connection)?, command, output).await;
         }
+        Command::Browse(command) => return browse::run(connection, command, output).await,
+        Command::Change(command) => return change::run(connection, command, output).await,
+        Command::Doctor(command) => return doctor::run(connection, command, output).await,
         Command::Keyring { prefix, command } => keyring::run(connection, &prefix, command, output).await,
-        Command::Keys(command) => return keys(&connect_with_keyring(connection)?, command, output).await,
+        Command::Keys(command) => {
+            return keys::run(&connect_with_keyring(connection)?, command, output).await;
+        }
     };
     done.map(|()| ExitCode::SUCCESS)
-}
-
-async fn keys(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
-    match command {
-        KeysCommand::Get { key, rev, from, .. } if !from.layers.is_empty() => {
-            paths::get(client, &key, rev.unwrap_or(0), from, output).await?;
-        }
-        KeysCommand::Set { target, value } => {
-            paths::write(client, target, Some(value::read(&value)?), output).await?;
-        }
-        KeysCommand::Unset(target) => paths::write(client, target, None, output).await?,
-        KeysCommand::Get {
-            key,
-            prefix,
-            rev,
-            limit,
-            keys_only,
-            ..
-        } => {
-            let mut range = if prefix {
-                Range::prefix(&key)
-            } else {
-                Range::key(&key)
-            };
-            range = range.revision(rev.unwrap_or(0)).limit(limit.unwrap_or(0));
-            if keys_only {
-                range = range.keys_only();
-            }
-            let found = client.range(&range).await?;
-            if prefix {
-                output.range(&found, keys_only)?;
-                if found.kvs.iter().any(|kv| kv.unopened.is_some()) {
-                    return Ok(Failure::code_of_unopened());
-                }
-            } else {
-                let kv = found.kvs.first().ok_or_else(|| Failure::not_found(&key))?;
-                if let Some(error) = &kv.unopened {
-                    return Err(Error::clone(error).into());
-                }
-                output.value(kv, keys_only)?;
-            }
-        }
-        KeysCommand::Put {
-            key,
-            value,
-            if_revision,
-            if_absent,
-            ttl,
-            comment,
-            wait,
-        } => {
-            let value = value::read(&value)?;
-            let json_error = value::json_error(&value);
-            let if_revision = if if_absent { Some(0) } else { if_revision };
-            let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
-            let revision = client
-                .put(
-                    &key,
-                    value,
-                    &PutOptions {
-                        if_revision,
-                        comment,
-                        ttl: ttl.map(seconds),
-                        ..PutOptions::default()
-                    },
-                )
-                .await?;
-            if let Some(error) = json_error {
-                eprintln!("cfgctl: warning: the value was stored, but it is not valid JSON: {error}");
-            }
-            paths::warn_if_shadowing(client, &key).await;
-            // A closed output ends the command successfully, so it must not skip the wait.
-            let printed = output.written(revision);
-            if let Some(waiter) = waiter {
-                waiter.wait(revision, output).await?;
-            }
-            printed?;
-        }
-        KeysCommand::Del {
-            key,
-            if_revision,
-            comment,
-        } => {
-            let options = DeleteOptions { if_revision, comment };
-            let deleted = client.delete(&key, &options).await?;
-            if !deleted.deleted {
-                return Err(Failure::not_found(&key));
-            }
-            output.written(deleted.revision)?;
-        }
-        KeysCommand::Watch {
-            key,
-            prefix,
-            from_revision,
-            max_changes,
-        } => {
-            let options = if prefix {
-                WatchOptions::prefix(&key)
-            } else {
-                WatchOptions::key(&key)
-            };
-            let mut watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
-            let mut left = max_changes.unwrap_or(u64::MAX);
-            while left > 0 {
-                for change in watch
-                    .next()
-                    .await?
-                    .changes
-                    .iter()
-                    .take(left.try_into().unwrap_or(usize::MAX))
-                {
-                    output.change(change)?;
-                    left -= 1;
-                }
-            }
-        }
-        KeysCommand::Lock {
-            name,
-            ttl,
-            wait,
-            command,
-        } => {
-            let options = cfgstore_client::LockOptions {
-                ttl: seconds(ttl),
-                wait: seconds(wait),
-            };
-            return lock::run(client, &name, &options, &command, output).await;
-        }
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Applies the host's settings file, unless the arguments choose a store.

@@ -13,6 +13,7 @@ use serde_json::json;
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::progress::Progress;
 use crate::signals::Signals;
 use crate::{connect, options_for, security};
 use leases::Leases;
@@ -32,7 +33,7 @@ struct Counts {
 
 pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output) -> Result<(), Failure> {
     let target = connect(connection)?;
-    let source = Source::open(connection, migrate).await?;
+    let source = Source::open(connection, migrate, output).await?;
     let mut signals = Signals::new()?;
     if migrate.follow && source.client().is_none() {
         return Err(Failure::invalid(
@@ -51,7 +52,7 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
     let mut writer = Writer::new(target.clone(), migrate.dry_run);
     let mut leases = Leases::new(&source, &target, migrate);
     let counts = tokio::select! {
-        copied = copy(&source, &target, migrate, &mut leases, &mut writer) => copied?,
+        copied = copy(&source, &target, migrate, &mut leases, &mut writer, output) => copied?,
         _ = signals.next() => return Err(Failure::new("interrupted before all keys were copied; run it again with --force to continue")),
     };
     report(&source, &counts, &leases, migrate, output)?;
@@ -86,12 +87,20 @@ async fn copy(
     migrate: &Migrate,
     leases: &mut Leases<'_>,
     writer: &mut Writer,
+    output: &Output,
 ) -> Result<Counts, Failure> {
+    let label = if migrate.dry_run {
+        "Comparing keys"
+    } else {
+        "Copying keys"
+    };
+    let progress = Progress::items(output, label, source.key_count(&migrate.prefix));
     let mut counts = Counts::default();
     let mut source_keys = source.pages(&migrate.prefix);
     let mut target_keys = Pages::of(target.clone(), &migrate.prefix, 0);
     let mut next_target = target_keys.next().await?;
     while let Some(kv) = source_keys.next().await? {
+        progress.advance(1);
         renew_if_due(leases, writer).await?;
         while let Some(other) = next_target.take_if(|other| other.key < kv.key) {
             counts.kept += 1;

@@ -1,12 +1,14 @@
 //! Text and JSON output.
 
-use std::io::{self, StdoutLock, Write};
+use std::io::{self, IsTerminal, StdoutLock, Write};
 
 use cfgstore_client::{Change, ChangeKind, Error, KeyValue, RangeResult, Status};
+use cfgstore_common::{printable, printable_lines};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::failure::Failure;
+use crate::progress;
 use crate::value::{to_json, to_line, to_text};
 
 /// Standard output in text or JSON mode. A failed write stops the command.
@@ -84,13 +86,20 @@ impl Output {
         self.json
     }
 
-    /// Prints one key. Text mode prints only the raw value.
+    /// Prints one key. Text mode prints only the value, which is raw unless it goes to a terminal.
     pub fn value(&mut self, kv: &KeyValue, keys_only: bool) -> io::Result<()> {
         if self.json {
             return self.json(&json_value(kv, !keys_only));
         }
-        self.out.write_all(if keys_only { &kv.key } else { &kv.value })?;
-        self.end_line()
+        let bytes = if keys_only { &kv.key } else { &kv.value };
+        if !self.out.is_terminal() {
+            self.out.write_all(bytes)?;
+            return self.end_line();
+        }
+        match std::str::from_utf8(bytes) {
+            Ok(text) => self.line(&text.replace("\r\n", "\n")),
+            Err(_) => self.line(&to_line(bytes)),
+        }
     }
 
     pub fn range(&mut self, found: &RangeResult, keys_only: bool) -> io::Result<()> {
@@ -196,7 +205,7 @@ impl Output {
         writeln!(self.out, "revision   {}", status.revision)?;
         writeln!(self.out, "data       {} bytes", status.db_size_bytes)?;
         for warning in &status.warnings {
-            writeln!(self.out, "warning    {warning}")?;
+            writeln!(self.out, "warning    {}", printable(warning))?;
         }
         if let Some(agent) = agent {
             writeln!(
@@ -219,7 +228,7 @@ impl Output {
     /// Prints a non-fatal error to stderr.
     pub fn warn(&mut self, message: &str) {
         let _ = self.out.flush();
-        eprintln!("cfgctl: {message}");
+        progress::above(|| eprintln!("cfgctl: {}", printable_lines(message)));
     }
 
     fn warn_if_error(&mut self, error: Option<&Error>) {
@@ -228,8 +237,13 @@ impl Output {
         }
     }
 
-    /// Prints one line of text.
+    /// Prints text and a line end. Control characters are escaped, except line feeds and tabs.
     pub fn line(&mut self, text: &str) -> io::Result<()> {
+        self.styled_line(&printable_lines(text))
+    }
+
+    /// Prints a line with colour codes. The caller has escaped the text between them.
+    pub fn styled_line(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())?;
         self.end_line()
     }
@@ -246,8 +260,8 @@ impl Output {
 
     /// Prints one line of JSON.
     pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
-        serde_json::to_writer(&mut self.out, value).map_err(io::Error::from)?;
-        self.end_line()
+        // JSON itself escapes only the control characters below U+0020.
+        self.line(&serde_json::to_string(value)?)
     }
 
     /// Flushes after each line, so that consumers of a watch see changes immediately.

@@ -1,13 +1,16 @@
-//! Paths and layers on the command line: `set`, `unset`, `get --layers`, and the warning of `put`.
+//! Paths and layers on the command line: `get`, `set`, `unset`, and the warning of `put`.
+
+use std::process::ExitCode;
 
 use bytes::Bytes;
-use cfgstore_client::documents::{Value, leaves};
+use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path};
-use cfgstore_client::{Client, Error, KeyValue, PathOptions, Range};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, PathOptions, Range};
 use serde::Serialize;
 
 use crate::arguments::{InLayers, PathWrite};
 use crate::failure::Failure;
+use crate::hints;
 use crate::output::Output;
 use crate::value::{self, to_line};
 
@@ -17,18 +20,44 @@ pub async fn write(
     target: PathWrite,
     value: Option<Vec<u8>>,
     output: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<ExitCode, Failure> {
     let PathWrite {
         path,
         if_revision,
         comment,
     } = target;
     let json = value.map(as_json).transpose()?;
+    // The write itself reports whatever hinders this read.
+    if json.is_some()
+        && path.matches('.').count() > 1
+        && let Ok(Some(document)) = Reader::new(client, &[], false, 0)?.find(&path).await
+        && let Some(meant) = document.with_dots_in_name(&path)
+    {
+        return Err(Failure::invalid(format!(
+            "the document has a member with dots in its name, and this would add nested members beside it; write \
+             '{meant}'"
+        )));
+    }
     let options = PathOptions { if_revision, comment };
-    let revision = client
+    match client
         .write_path(b"", path.as_bytes(), json.as_deref(), &options)
-        .await?;
-    Ok(output.written(revision)?)
+        .await
+    {
+        Err(error) if error.kind == ErrorKind::NotFound => {
+            let code = Failure::from(error).report(output);
+            let mut reader = Reader::new(client, &[], false, 0)?;
+            if !output.is_json()
+                && let Ok(found) = reader.find(&path).await
+            {
+                reader.hint(&path, found, "name one of them").await;
+            }
+            Ok(code)
+        }
+        written => {
+            output.written(written?)?;
+            Ok(ExitCode::SUCCESS)
+        }
+    }
 }
 
 /// Readers take other text for a string, so it becomes one. A broken document is more likely a mistake.
@@ -47,6 +76,19 @@ fn as_json(value: Vec<u8>) -> Result<Vec<u8>, Failure> {
     }
 }
 
+/// Fails if a name that is no key is a path, for a command that takes only keys.
+pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
+    match Reader::new(client, &[], false, 0)?.find(name).await {
+        Ok(Some(document)) if document.path.is_some() && document.selected().is_some() => {
+            Err(Failure::invalid(format!(
+                "{name:?} is a path in the key {}, and this command takes whole keys; name that key, or use `cfgctl set`",
+                to_line(&document.layers[0].1.key)
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Warns if a key that was just written hides a path of the same name.
 pub async fn warn_if_shadowing(client: &Client, key: &str) {
     let documents = path::documents(key.as_bytes()).take_while(|(_, path)| !path.contains(&b'/'));
@@ -58,7 +100,7 @@ pub async fn warn_if_shadowing(client: &Client, key: &str) {
         if json::find(&found.value, path).is_some() {
             eprintln!(
                 "cfgctl: warning: the key {document} also has a value at {path}, which readers of the whole document \
-                 still get; to change that value, delete this key and use `cfgctl set` in place of `put`",
+                 still get; to change that value, delete this key and use `cfgctl set`",
                 document = to_line(document),
                 path = to_line(path),
             );
@@ -74,55 +116,248 @@ struct Origin<'a> {
     value: Box<serde_json::value::RawValue>,
 }
 
-/// Prints the value that a reader with these layers gets for a key, or the layer of each of its leaves.
+/// The key that a name selects.
+struct Document<'a> {
+    /// The key in each layer that counts, with that layer's prefix. There is at least one.
+    layers: Vec<(&'a str, KeyValue)>,
+    /// The value that these layers give together.
+    value: Bytes,
+    /// The rest of the name, unless the name is the key.
+    path: Option<&'a [u8]>,
+}
+
+impl Document<'_> {
+    fn at_path<'v>(&self, value: &'v [u8]) -> Option<&'v [u8]> {
+        self.path.map_or(Some(value), |path| json::find(value, path))
+    }
+
+    fn selected(&self) -> Option<&[u8]> {
+        self.at_path(&self.value)
+    }
+
+    /// Returns `name` with its last dots escaped, if only that exists, as it does in a `.properties` file.
+    fn with_dots_in_name(&self, name: &str) -> Option<String> {
+        let path = str::from_utf8(self.path?)
+            .ok()
+            .filter(|_| self.selected().is_none())?;
+        let starts = [0]
+            .into_iter()
+            .chain(path.match_indices('.').map(|(at, _)| at + 1));
+        let meant = starts
+            .map(|at| format!("{}{}", &path[..at], path[at..].replace('.', "\\.")))
+            .find(|meant| json::find(&self.value, meant.as_bytes()).is_some())?;
+        Some(format!("{}{meant}", name.strip_suffix(path)?))
+    }
+}
+
+/// Resolves names as the libraries do, with all reads at one revision.
+struct Reader<'a> {
+    client: &'a Client,
+    prefixes: Vec<&'a str>,
+    layers: Layers,
+    /// 0 until the first read has chosen one.
+    revision: i64,
+    /// Why the document at the start of the name could not be examined.
+    obstacle: Option<Error>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(
+        client: &'a Client,
+        layers: &'a [String],
+        merge: bool,
+        revision: i64,
+    ) -> Result<Reader<'a>, Error> {
+        let mut prefixes: Vec<&str> = layers.iter().map(String::as_str).collect();
+        if prefixes.is_empty() {
+            prefixes.push("");
+        }
+        let layers = Layers::new(prefixes.iter().map(|&prefix| prefix.into()).collect(), merge)?;
+        Ok(Reader {
+            client,
+            prefixes,
+            layers,
+            revision,
+            obstacle: None,
+        })
+    }
+
+    /// Returns the longest key at the start of a name. A key that the caller may not read is skipped, unless
+    /// another layer has it.
+    ///
+    /// Scripts rely on the exit code for a missing or refused key, so a shorter key changes it only if it has the path.
+    async fn find(&mut self, name: &'a str) -> Result<Option<Document<'a>>, Error> {
+        let (mut found, denial) = self.read(name.as_bytes(), None).await?;
+        for (key, path) in path::documents(name.as_bytes()) {
+            if found.is_some() || self.obstacle.is_some() {
+                break;
+            }
+            match self.read(key, Some(path)).await {
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
+                    self.obstacle = Some(error);
+                }
+                read => found = read?.0,
+            }
+        }
+        match denial {
+            Some(denial) if found.as_ref().and_then(Document::selected).is_none() => Err(denial),
+            _ => Ok(found),
+        }
+    }
+
+    /// Returns a key in the layers that count, or else the first refusal of a layer, if any.
+    async fn read(
+        &mut self,
+        key: &[u8],
+        path: Option<&'a [u8]>,
+    ) -> Result<(Option<Document<'a>>, Option<Error>), Error> {
+        let (mut found, mut denial) = (Vec::new(), None);
+        for &prefix in &self.prefixes {
+            let range = Range::key([prefix.as_bytes(), key].concat()).revision(self.revision);
+            let mut read = match self.client.range(&range).await {
+                Err(error) if error.kind == ErrorKind::Denied => {
+                    denial = denial.or(Some(error));
+                    continue;
+                }
+                read => read?,
+            };
+            if self.revision == 0 {
+                self.revision = read.revision;
+            }
+            if let Some(kv) = read
+                .kvs
+                .pop()
+                .filter(|_| found.is_empty() || self.layers.merges())
+            {
+                if let Some(error) = kv.unopened {
+                    return Err(*error);
+                }
+                found.push((prefix, kv));
+            }
+        }
+        let value = self.layers.combine(found.iter().map(|(_, kv)| &kv.value[..]));
+        match (value.map(|value| Bytes::from(value.into_owned())), denial) {
+            (None, denial) => Ok((None, denial)),
+            (Some(_), Some(denial)) => Err(denial),
+            (Some(value), None) => {
+                let layers = found;
+                Ok((Some(Document { layers, value, path }), None))
+            }
+        }
+    }
+
+    /// Explains why [`Reader::find`] has found no value for a name.
+    async fn hint(&self, name: &str, found: Option<Document<'_>>, for_prefix: &str) {
+        if let Some(error) = &self.obstacle {
+            hints::hint(&format!(
+                "it may be a path into a key that cannot be read: {error}"
+            ));
+        } else if let Some(meant) = found
+            .as_ref()
+            .and_then(|document| document.with_dots_in_name(name))
+        {
+            hints::hint(&format!(
+                "did you mean '{meant}'? A dot in a member's name is written as \\."
+            ));
+        } else if let Some(document) = found
+            && let Some(path) = document.path
+        {
+            let key = String::from_utf8_lossy(&document.layers[0].1.key);
+            hints::about_path(&key, &document.value, path);
+        } else {
+            hints::about_key(self.client, &format!("{}{name}", self.prefixes[0]), for_prefix).await;
+        }
+    }
+}
+
+/// How `get` prints a value as text.
+#[derive(Clone, Copy)]
+pub enum Shape {
+    Stored,
+    /// A JSON string loses its quotes and escapes.
+    Raw,
+    File(Format),
+}
+
+impl Shape {
+    fn of(self, name: &str, value: &[u8]) -> Result<Bytes, Failure> {
+        let bad = |why: String| Failure::invalid(format!("{name:?} can't be converted: {why}"));
+        Ok(match (self, serde_json::from_slice::<String>(value)) {
+            (Shape::Raw, Ok(text)) => text.into(),
+            (Shape::File(format), _) => {
+                let value = Value::of_stored(value).map_err(|error| bad(error.to_string()))?;
+                let text = format.print(&value).map_err(|error| bad(error.to_string()))?;
+                text.strip_suffix('\n').unwrap_or(&text).to_owned().into()
+            }
+            _ => Bytes::copy_from_slice(value),
+        })
+    }
+}
+
+/// Prints the value that a reader with these layers gets for a key or a path, or the layer of each of its leaves.
 pub async fn get(
     client: &Client,
-    key: &str,
-    mut revision: i64,
-    from: InLayers,
+    name: &str,
+    revision: i64,
+    from: &InLayers,
+    shape: Shape,
     output: &mut Output,
-) -> Result<(), Failure> {
-    let prefixes = from.layers.iter().map(|layer| layer.as_bytes().to_vec());
-    let layers = Layers::new(prefixes.collect(), from.merge).map_err(Error::from)?;
-    let mut found: Vec<(&str, KeyValue)> = Vec::new();
-    for layer in &from.layers {
-        let mut read = client
-            .range(&Range::key(format!("{layer}{key}")).revision(revision))
-            .await?;
-        if revision == 0 {
-            revision = read.revision;
+) -> Result<ExitCode, Failure> {
+    let mut reader = Reader::new(client, &from.layers, from.merge, revision)?;
+    let found = reader.find(name).await?;
+    let at_path = found
+        .as_ref()
+        .and_then(|document| Some((document, document.selected()?)));
+    let Some((document, value)) = at_path else {
+        let code = Failure::not_found(name).report(output);
+        // The search for similar keys reads the present.
+        if !output.is_json() && (found.is_some() || reader.obstacle.is_some() || revision == 0) {
+            reader
+                .hint(name, found, "`cfgctl get --prefix` prints them")
+                .await;
         }
-        if found.is_empty() || layers.merges() {
-            found.extend(read.kvs.pop().map(|kv| (layer.as_str(), kv)));
-        }
-    }
-    if let Some(error) = found.iter().find_map(|(_, kv)| kv.unopened.as_deref()) {
-        return Err(error.clone().into());
-    }
-    let value = layers
-        .combine(found.iter().map(|(_, kv)| &kv.value[..]))
-        .ok_or_else(|| Failure::not_found(key))?;
-    if !from.explain {
-        let value = Bytes::copy_from_slice(&value);
-        return Ok(output.value(
+        return Ok(code);
+    };
+    if from.explain {
+        explain(name, document, value, output)?;
+    } else {
+        let shape = if output.is_json() { Shape::Stored } else { shape };
+        let value = shape.of(name, value)?;
+        output.value(
             &KeyValue {
                 value,
-                ..found[0].1.clone()
+                ..document.layers[0].1.clone()
             },
             false,
-        )?);
+        )?;
     }
-    let document = Value::of_stored(&value)
+    Ok(ExitCode::SUCCESS)
+}
+
+fn explain(name: &str, document: &Document<'_>, value: &[u8], output: &mut Output) -> Result<(), Failure> {
+    let value = Value::of_stored(value)
         .map_err(|error| Failure::invalid(format!("cannot explain the value: {error}")))?;
-    for (path, leaf) in leaves(&document) {
-        let has_leaf = |(_, kv): &&(&str, KeyValue)| json::find(&kv.value, path.as_bytes()).is_some();
+    // In an object, the empty path belongs to a member without a name.
+    let is_whole = !matches!(&value, Value::Object(members) if !members.is_empty());
+    for (path, leaf) in leaves(&value) {
+        let has_leaf = |(_, kv): &&(&str, KeyValue)| {
+            let part = document.at_path(&kv.value);
+            part.is_some_and(|part| {
+                (is_whole && path.is_empty()) || json::find(part, path.as_bytes()).is_some()
+            })
+        };
         let origin = Origin {
-            layer: found.iter().find(has_leaf).unwrap_or(&found[0]).0,
+            layer: document
+                .layers
+                .iter()
+                .find(has_leaf)
+                .unwrap_or(&document.layers[0])
+                .0,
             value: value::to_json(leaf.to_json().as_bytes()).0,
             path: if path.is_empty() {
-                key.to_owned()
+                name.to_owned()
             } else {
-                format!("{key}.{path}")
+                format!("{name}.{path}")
             },
         };
         if output.is_json() {

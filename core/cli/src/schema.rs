@@ -1,12 +1,16 @@
 //! `cfgctl schema`.
 
-use std::ffi::{OsStr, OsString};
+use std::path::Path;
 
-use cfgstore_client::{BoundSchema, Client, Violations};
+use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violations};
+use cfgstore_common::printable;
+use cfgstore_documents::Format;
 use serde_json::{Value, json};
 
 use crate::arguments::SchemaCommand;
 use crate::failure::Failure;
+use crate::hints;
+use crate::input::{Input, is_json};
 use crate::output::Output;
 use crate::value;
 
@@ -20,19 +24,32 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
         } => {
             let schema = BoundSchema {
                 schema: match file {
-                    Some(file) => read(&file)?.into(),
+                    Some(file) => read_schema(&file)?.into(),
                     None => Default::default(),
                 },
                 sealed,
                 pattern,
             };
-            client.bind_schema(&schema, dry_run).await?;
+            let warnings = client.bind_schema(&schema, dry_run).await?;
             let pattern = schema.pattern;
+            if pattern.ends_with('/') && !output.is_json() {
+                hints::hint(&format!(
+                    "this pattern is one key; for the keys below it, write '{pattern}*'"
+                ));
+            }
             let text = match dry_run {
                 true => format!("{pattern} can be bound: no existing value violates it"),
                 false => format!("bound to {pattern}"),
             };
-            output.print(text, json!({ "pattern": pattern, "bound": !dry_run }))
+            let mut json = json!({ "pattern": pattern, "bound": !dry_run });
+            if !output.is_json() {
+                for warning in &warnings {
+                    output.warn(&format!("warning: {}", printable(warning)));
+                }
+            } else if !warnings.is_empty() {
+                json["warnings"] = warnings.into();
+            }
+            output.print(text, json)
         }
         SchemaCommand::Unbind { pattern } => {
             client.unbind_schema(&pattern).await?;
@@ -43,9 +60,11 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
         }
         SchemaCommand::List => list(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
-            let violations = client.check_value(&key, read(&file)?).await?;
+            let (value, unreadable) = read_value(&file)?;
+            let violations = client.check_value(&key, value).await?;
             if violations.count > 0 {
-                return Err(Failure::schema_violation(describe(&violations)));
+                let lines: Vec<_> = [describe(&violations)].into_iter().chain(unreadable).collect();
+                return Err(Failure::schema_violation(lines.join("\n")));
             }
             output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
         }
@@ -69,7 +88,7 @@ fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
             true => "sealed values only".to_owned(),
             false => value::to_line(&schema.schema),
         };
-        output.line(&format!("{}\t{text}", schema.pattern))?;
+        output.line(&format!("{}\t{}", printable(&schema.pattern), printable(&text)))?;
     }
     Ok(())
 }
@@ -84,10 +103,11 @@ fn describe(violations: &Violations) -> String {
                 "" => "the value",
                 path => path,
             };
-            format!(
+            let line = format!(
                 "{subject} {} (schema of {} at {:?})",
                 violation.message, violation.pattern, violation.schema_path
-            )
+            );
+            printable(&line).into_owned()
         })
         .collect();
     let more = violations.count - violations.list.len() as u64;
@@ -97,12 +117,33 @@ fn describe(violations: &Violations) -> String {
     lines.join("\n")
 }
 
-/// Reads a file, or standard input if the name is `-`.
-fn read(file: &OsStr) -> Result<Vec<u8>, Failure> {
-    if file == "-" {
-        return value::read(file);
+fn format_of(file: &Path) -> Format {
+    let extension = file.extension().unwrap_or_default().to_string_lossy();
+    match Format::of_extension(&extension) {
+        Some(Format::Yaml) => Format::Yaml,
+        _ => Format::Json,
     }
-    let mut argument = OsString::from("@");
-    argument.push(file);
-    value::read(&argument)
+}
+
+/// Reads a schema as JSON. Clean JSON keeps its bytes, unless it may fit only without its white space.
+fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
+    let input = Input::of_file(file)?;
+    if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
+        return Ok(input.bytes);
+    }
+    Ok(input.document(format_of(file))?.into_bytes())
+}
+
+/// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
+/// not JSON too, and the cause is returned with them.
+fn read_value(file: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
+    let (input, format) = (Input::of_file(file)?, format_of(file));
+    if is_json(&input.bytes) {
+        return Ok((input.bytes, None));
+    }
+    match input.document(format) {
+        Ok(json) => Ok((json.into_bytes(), None)),
+        Err(failure) if format == Format::Yaml => Err(failure),
+        Err(failure) => Ok((input.bytes, Some(failure.message().to_owned()))),
+    }
 }

@@ -22,7 +22,7 @@ pub struct Process {
 
 impl Process {
     /// Returns `None` if the process has exited.
-    fn find(id: u32) -> Option<Process> {
+    pub fn find(id: u32) -> Option<Process> {
         let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
         let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
@@ -87,7 +87,7 @@ impl Process {
             .find_map(|line| line.strip_prefix("btime "))?
             .parse()
             .ok()?;
-        Some(boot_secs + i64::try_from(self.start_ticks / crate::sys::clock_ticks_per_sec()).ok()?)
+        Some(boot_secs + i64::try_from(self.start_ticks / cfgstore_os::clock_ticks_per_sec()).ok()?)
     }
 }
 

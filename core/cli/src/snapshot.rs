@@ -14,6 +14,7 @@ use crate::arguments::{Connection, Restore, SnapshotCommand};
 use crate::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
+use crate::progress::Progress;
 use crate::sys::sync_parent;
 
 pub async fn run(
@@ -23,7 +24,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Save { file } => {
-            save(&connect_running(connection)?, &file).await?;
+            save(&connect_running(connection)?, &file, output).await?;
             let text = format!("Snapshot saved at {}", file.display());
             output.print(text, json!({ "saved": file.display().to_string() }))
         }
@@ -46,7 +47,7 @@ fn io_failure<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Fail
 }
 
 /// Downloads to a temporary file, which gets its final name only after it is synced and verified.
-async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
+async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failure> {
     let exists = || {
         Failure::invalid(format!(
             "{} exists already; choose another name, or remove it",
@@ -60,7 +61,8 @@ async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
     part.push(".part");
     let part = PathBuf::from(part);
     let written = async {
-        receive(client, &part).await?;
+        receive(client, &part, output).await?;
+        let _progress = Progress::spinner(output, "Verifying the snapshot");
         SnapshotFile::open(&part, false)?;
         // Unlike a rename, a hard link does not overwrite a file that was created in the meantime.
         match fs::hard_link(&part, path) {
@@ -80,7 +82,8 @@ async fn save(client: &Client, path: &Path) -> Result<(), Failure> {
     sync_parent(path).map_err(io_failure("sync the directory of", path))
 }
 
-async fn receive(client: &Client, part: &Path) -> Result<(), Failure> {
+async fn receive(client: &Client, part: &Path, output: &Output) -> Result<(), Failure> {
+    let progress = Progress::bytes(output, "Saving the snapshot", None);
     let mut snapshot = client.snapshot().await?;
     // The snapshot may hold secrets. Reusing an existing file would keep its mode or follow a link.
     let _ = fs::remove_file(part);
@@ -92,6 +95,7 @@ async fn receive(client: &Client, part: &Path) -> Result<(), Failure> {
         .map_err(io_failure("create", part))?;
     while let Some(chunk) = snapshot.next().await? {
         file.write_all(&chunk).map_err(io_failure("write", part))?;
+        progress.advance(chunk.len() as u64);
     }
     file.sync_all().map_err(io_failure("sync", part))
 }
@@ -141,6 +145,7 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
             token: restore.initial_cluster_token.clone(),
         };
     }
+    let progress = Progress::spinner(output, "Reading the snapshot");
     let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
     loaded
         .store
@@ -150,8 +155,11 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     // has 32 bits.
     loaded.source.backup ^= restore.bump_revision.rotate_left(32);
     loaded.store.succeed(loaded.source);
+    drop(progress);
+    let progress = Progress::spinner(output, "Writing the data directory");
     let member = cfgstore_replica::restore(&config, &loaded.store)
         .map_err(|error| Failure::invalid(error.to_string()))?;
+    drop(progress);
     let state = loaded.store.state();
     let cluster_id = state.cluster_id(member.group_id);
     let text = format!(

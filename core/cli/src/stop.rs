@@ -42,7 +42,7 @@ pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> R
     let (dir, reported_id) = locate(crate::options(connection, false)?).await?;
     stop_in(&dir, reported_id, limit, output).await?;
     let has_server =
-        |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(sys::try_lock_exclusive(&lock), Ok(false)));
+        |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(cfgstore_os::try_lock(&lock), Ok(false)));
     for agent in agents_in(&store).filter(has_server) {
         output.warn(&format!(
             "an agent runs in {}; --all stops it too",
@@ -133,7 +133,7 @@ async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
     };
     let mut holder = None;
     for _ in 0..ATTEMPTS {
-        if sys::try_lock_exclusive(&lock).map_err(|error| failed(dir, &error))? {
+        if cfgstore_os::try_lock(&lock).map_err(|error| failed(dir, &error))? {
             return Ok(None);
         }
         holder = Process::locking(&lock).map_err(|error| failed(dir, &error))?;

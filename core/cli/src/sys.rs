@@ -1,11 +1,15 @@
 //! Operating system helpers. All unsafe code of this program is in this module.
 
+pub mod host;
+
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 
 /// Syncs the directory that contains `path`, which makes the file's name durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
@@ -24,47 +28,18 @@ pub fn send_signal(process: u32, signal: libc::c_int) {
 
 /// Sends SIGTERM to one process. It is no error if that has already exited.
 pub fn terminate(process: u32) -> io::Result<()> {
-    let process = libc::pid_t::try_from(process).ok().filter(|id| *id > 0);
-    let process = process.ok_or(io::ErrorKind::InvalidInput)?;
-    // SAFETY: the call takes no pointers.
-    if unsafe { libc::kill(process, libc::SIGTERM) } == 0 {
-        return Ok(());
+    let process = i32::try_from(process).ok().and_then(Pid::from_raw);
+    match kill_process(process.ok_or(io::ErrorKind::InvalidInput)?, Signal::TERM) {
+        Err(Errno::SRCH) => Ok(()),
+        sent => Ok(sent?),
     }
-    match io::Error::last_os_error() {
-        error if error.raw_os_error() == Some(libc::ESRCH) => Ok(()),
-        error => Err(error),
-    }
-}
-
-/// Returns the unit of the times in `/proc`.
-pub fn clock_ticks_per_sec() -> u64 {
-    // SAFETY: the call takes no pointers.
-    unsafe { libc::sysconf(libc::_SC_CLK_TCK) }.max(1).unsigned_abs()
 }
 
 /// Makes the child receive SIGTERM when this process dies, so that it does not keep running without the lock.
 pub fn terminate_with_parent(command: &mut Command) {
-    let set_signal = || {
-        // SAFETY: the call takes no pointers and is async-signal-safe.
-        match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM) } {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
-        }
-    };
+    let set_signal = || Ok(set_parent_process_death_signal(Some(Signal::TERM))?);
     // SAFETY: `set_signal` makes one async-signal-safe call and allocates nothing.
     unsafe { command.pre_exec(set_signal) };
-}
-
-/// Acquires an exclusive `flock` without blocking. Returns false if another process holds it.
-pub fn try_lock_exclusive(file: &File) -> io::Result<bool> {
-    // SAFETY: `file` is open.
-    if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-        return Ok(true);
-    }
-    match io::Error::last_os_error() {
-        error if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
-        error => Err(error),
-    }
 }
 
 /// Runs `read` while the terminal on standard input shows only the line breaks of what is typed.

@@ -1,52 +1,13 @@
-//! Reads values from arguments and formats them for output.
+//! Formats values for output.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
-use std::fs;
-use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use cfgstore_common::{is_unprintable, printable};
 use serde_json::value::RawValue;
-
-use crate::failure::Failure;
-
-/// This is far above any server's limit. It keeps `put k @/dev/zero` from exhausting memory.
-const MAX_INPUT_BYTES: u64 = 64 << 20;
-
-/// Reads a value argument: `-` is standard input, `@file` is a file, and anything else is literal.
-pub fn read(argument: &OsStr) -> Result<Vec<u8>, Failure> {
-    let bytes = argument.as_bytes();
-    match bytes.strip_prefix(b"@") {
-        _ if bytes == b"-" => read_all(io::stdin().lock(), "standard input"),
-        Some(path) => {
-            let path = Path::new(OsStr::from_bytes(path));
-            let name = path.display().to_string();
-            let file = fs::File::open(path).map_err(|error| unreadable(&name, &error))?;
-            read_all(file, &name)
-        }
-        None => Ok(bytes.to_vec()),
-    }
-}
-
-fn read_all(from: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    from.take(MAX_INPUT_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| unreadable(name, &error))?;
-    if bytes.len() as u64 > MAX_INPUT_BYTES {
-        return Err(Failure::invalid(format!(
-            "{name} has more than {MAX_INPUT_BYTES} bytes"
-        )));
-    }
-    Ok(bytes)
-}
-
-fn unreadable(name: &str, error: &io::Error) -> Failure {
-    Failure::invalid(format!("cannot read {name}: {error}"))
-}
 
 /// Returns the syntax error of a value that begins like a JSON object or array.
 pub fn json_error(bytes: &[u8]) -> Option<serde_json::Error> {
@@ -78,12 +39,25 @@ pub fn to_text(bytes: &[u8]) -> (Cow<'_, str>, &'static str) {
 /// Formats bytes on one line, as compact JSON, escaped text or base64.
 pub fn to_line(bytes: &[u8]) -> String {
     if let Some(json) = compact_json(bytes) {
-        return json;
+        return printable(&json).into_owned();
     }
     match std::str::from_utf8(bytes) {
-        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
+        Ok(text) if !text.contains(is_unprintable) => text.to_owned(),
         Ok(text) => text.escape_debug().to_string(),
         Err(_) => format!("base64:{}", STANDARD.encode(bytes)),
+    }
+}
+
+/// Returns a path or name as one word of a shell command.
+pub fn quoted(word: impl AsRef<OsStr>) -> String {
+    let word = word.as_ref().as_bytes();
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.,:=@+_-".contains(c);
+    match str::from_utf8(word) {
+        Ok(text) if !text.is_empty() && text.chars().all(is_plain) => text.to_owned(),
+        Ok(text) if !text.contains(is_unprintable) => {
+            format!("'{}'", text.replace('\'', r"'\''"))
+        }
+        _ => format!("$'{}'", word.escape_ascii()),
     }
 }
 
@@ -140,6 +114,7 @@ mod tests {
             to_line("zwei\nZeilen \u{1b}[31m".as_bytes()),
             "zwei\\nZeilen \\u{1b}[31m"
         );
+        assert_eq!(to_line("\"\u{9b}\u{7f}\"".as_bytes()), r#""\u009b\u007f""#);
         assert_eq!(to_line(&[255]), "base64:/w==");
     }
 }

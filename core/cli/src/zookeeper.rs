@@ -15,6 +15,7 @@ mod source;
 mod target;
 mod version;
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -24,6 +25,7 @@ use tokio::time::sleep;
 use crate::arguments::{Connection, Import};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::progress::{self, Progress};
 use crate::signals::Signals;
 use crate::{connect, seconds};
 use copier::{Copier, Counts};
@@ -70,7 +72,12 @@ pub async fn import(connection: &Connection, import: &Import, output: &mut Outpu
 }
 
 async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> Result<(), Failure> {
-    scan(copier).await?;
+    let label = if import.dry_run {
+        "Comparing nodes"
+    } else {
+        "Copying nodes"
+    };
+    scan(copier, label, output).await?;
     if import.dry_run {
         return report("dry run", copier, output);
     }
@@ -84,7 +91,7 @@ async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> R
         tokio::select! {
             result = async {
                 follow(copier, seconds(import.rescan_interval), stopped).await?;
-                finish(copier).await
+                finish(copier, output).await
             } => result?,
             _ = async {
                 signals.next().await;
@@ -93,17 +100,22 @@ async fn run(copier: &mut Copier<'_>, import: &Import, output: &mut Output) -> R
             } => return Err(Failure::new("interrupted before the copy was in sync; run the import again")),
         }
     } else {
-        finish(copier).await?;
+        finish(copier, output).await?;
     }
     report("in sync", copier, output)
 }
 
 /// Completes one scan, and returns whether it proved that the copy is current.
-async fn scan(copier: &mut Copier<'_>) -> Result<bool, Failure> {
+async fn scan(copier: &mut Copier<'_>, label: &'static str, output: &Output) -> Result<bool, Failure> {
     let mut connections = 0;
     loop {
         connections += 1;
-        match copier.scan(&|| false).await {
+        let progress = Progress::items(output, label, None);
+        let visited = |count| {
+            progress.advance(count);
+            ControlFlow::Continue(())
+        };
+        match copier.scan(&visited).await {
             Ok(is_current) => return Ok(is_current),
             Err(Interruption::Failed(failure)) => return Err(failure),
             Err(Interruption::Disconnected(why)) if connections == CONNECTIONS_PER_SCAN => {
@@ -133,7 +145,11 @@ async fn follow(
         let result = match changed {
             Some(paths) => copier.refresh(paths).await,
             None => {
-                let result = copier.scan(&|| *stopped.borrow()).await;
+                let visited = |_| match *stopped.borrow() {
+                    true => ControlFlow::Break(()),
+                    false => ControlFlow::Continue(()),
+                };
+                let result = copier.scan(&visited).await;
                 rescan.set(sleep(interval));
                 result.map(drop)
             }
@@ -146,9 +162,10 @@ async fn follow(
     }
 }
 
-async fn finish(copier: &mut Copier<'_>) -> Result<(), Failure> {
+async fn finish(copier: &mut Copier<'_>, output: &Output) -> Result<(), Failure> {
     for _ in 0..FINAL_SCANS {
-        if is_quiet(copier).await? {
+        if is_quiet(copier, output).await? {
+            let _progress = Progress::spinner(output, "Verifying the copy");
             return copier.verify_target().await;
         }
     }
@@ -160,20 +177,21 @@ async fn finish(copier: &mut Copier<'_>) -> Result<(), Failure> {
 }
 
 /// Returns whether the copy is current and stays so for [`QUIET_PERIOD`].
-async fn is_quiet(copier: &mut Copier<'_>) -> Result<bool, Failure> {
+async fn is_quiet(copier: &mut Copier<'_>, output: &Output) -> Result<bool, Failure> {
+    let label = "Looking for changes";
     let started = Instant::now();
-    let is_current = scan(copier).await?;
+    let is_current = scan(copier, label, output).await?;
     match QUIET_PERIOD.checked_sub(started.elapsed()) {
         Some(rest) if is_current => {
             sleep(rest).await;
-            Ok(scan(copier).await? && !copier.found_changes())
+            Ok(scan(copier, label, output).await? && !copier.found_changes())
         }
         _ => Ok(is_current),
     }
 }
 
 async fn pause(why: &str) {
-    eprintln!("cfgctl: warning: {why}; connecting again");
+    progress::above(|| eprintln!("cfgctl: warning: {why}; connecting again"));
     sleep(RECONNECT_PAUSE).await;
 }
 

@@ -180,6 +180,23 @@ fn diff_and_blame_compare_revisions() {
 }
 
 #[test]
+fn a_rollback_warns_if_it_takes_a_neighbour_along() {
+    let server = Server::cfgstored();
+    let warning = |prefix| {
+        let output = server.run(&["rollback", "--prefix", prefix, "--to", "2", "--dry-run"]);
+        assert_eq!(output.status.code(), Some(1));
+        String::from_utf8(output.stderr).unwrap()
+    };
+    for key in ["other", "/shop/prod", "/shop/prod/db"] {
+        server.ok(&["put", key, "1"]);
+    }
+    assert_eq!(warning("/shop/prod"), "");
+    server.ok(&["put", "/shop/production/db", "1"]);
+    assert!(warning("/shop/prod").contains("such as /shop/production/db"));
+    assert_eq!(warning("/shop/prod/"), "");
+}
+
+#[test]
 fn a_prefix_is_rolled_back() {
     let server = sample_server();
     let rollback =

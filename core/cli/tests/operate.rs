@@ -1,5 +1,6 @@
 //! Tests the administration commands, comparing their output with etcdctl's on the same etcd.
 
+mod browse;
 mod hosts;
 #[allow(dead_code, reason = "a part is used here")]
 #[path = "../../../tests/src/sink.rs"]

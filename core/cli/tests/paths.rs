@@ -1,5 +1,6 @@
-//! Tests writes by path, layers and keys that expire through `cfgctl`.
+//! Tests paths, layers, keys that expire, and the commands that edit, copy and use keys, through `cfgctl`.
 
+mod change;
 mod support;
 
 use support::*;
@@ -53,6 +54,8 @@ fn layers_are_merged_and_explained() {
         get(&["--merge", "--explain"]),
         "db.host\t/prod/\t\"b\"\ndb.pool.size\t/base/\t1\n"
     );
+    server.ok(&["put", "/base/db", r#"{"":1}"#]);
+    assert!(get(&["--merge", "--explain"]).contains("db\t/base/\t1\n"));
 }
 
 #[test]
@@ -71,5 +74,54 @@ fn a_key_with_a_ttl_has_a_lease_of_its_own() {
             Some(&*format!("{lease:016x}"))
         );
         assert_eq!(server.ok(&["lease", "list"]).matches("7ec000").count(), 1);
+    }
+}
+
+#[test]
+fn get_takes_paths() {
+    for server in [Server::etcd(), Server::cfgstored()] {
+        let document = r#"{"html":{"title":"a","x":1},"n":1.10,"list":[{"h":"b"}],"a.b":null}"#;
+        let first = json(&server.ok(&["--json", "put", "page", document]))["revision"].to_string();
+        server.ok(&["put", "page.html", r#"{"title":"c"}"#]);
+        for (name, value) in [
+            ("page.n", "1.10"),
+            ("page.list.0.h", "\"b\""),
+            ("page.a\\.b", "null"),
+            ("page.html.title", "\"c\""),
+        ] {
+            assert_eq!(server.ok(&["get", name]), format!("{value}\n"));
+        }
+        for missing in ["page.html.x", "page.list.00", "page.n.x", "page."] {
+            assert_eq!(server.fails(&["get", missing]).0, 1, "{missing}");
+        }
+        assert_eq!(
+            server.ok(&["get", "page.html.title", "--raw", "--rev", &first]),
+            "a\n"
+        );
+        let found = json(&server.ok(&["--json", "get", "page.list.0"]));
+        assert_eq!(
+            (&found["key"], &found["value"]),
+            (&"page".into(), &json(r#"{"h":"b"}"#))
+        );
+
+        server.ok(&["put", "/base/db", r#"{"pool":{"size":1,"x":2}}"#]);
+        server.ok(&["put", "/prod/db", r#"{"pool":{"x":3}}"#]);
+        assert_eq!(
+            server
+                .fails(&["get", "db.pool.size", "--layers", "/prod/,/base/"])
+                .0,
+            1
+        );
+        assert_eq!(
+            server.ok(&[
+                "get",
+                "db.pool",
+                "--layers",
+                "/prod/,/base/",
+                "--merge",
+                "--explain"
+            ]),
+            "db.pool.size\t/base/\t1\ndb.pool.x\t/prod/\t3\n"
+        );
     }
 }

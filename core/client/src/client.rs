@@ -330,7 +330,7 @@ impl Client {
     }
 
     /// Commits a transaction atomically, in one revision. Fails with [`ErrorKind::Conflict`] if a condition
-    /// is false and there is no else branch. [`Error::conflicts`] then lists the actual revisions.
+    /// is false. [`Error::conflicts`] then lists the actual revisions.
     pub async fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
         self.commit("transaction", b"", txn).await
     }

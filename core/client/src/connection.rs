@@ -4,7 +4,6 @@
 //! report whether a request was sent, so this crate uses hyper directly.
 
 use std::error::Error as _;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -24,12 +23,12 @@ use tower::Service;
 
 use crate::TlsOptions;
 use crate::endpoint::Endpoint;
+use crate::first_read::{AlertFlag, FirstRead, Speaks};
 use crate::fork::SocketFd;
-use crate::login::{Token, has_token};
+use crate::login::{TOKEN_HEADER, Token, has_token};
 use crate::options::Options;
-use crate::plain::{AlertFlag, PlainSocket};
 use crate::refusal::{Effect, Failure, NO_USER};
-use crate::tls::TlsSocket;
+use crate::tls::Records;
 use crate::trace;
 
 /// HTTP/2 receive windows, in bytes.
@@ -62,25 +61,13 @@ const CLIENT_NAME_HEADER: &str = "cfgstore-client-name";
 const CLIENT_NAME_MAX_BYTES: usize = 128;
 
 /// A connection failure during a request.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the connection {}: {cause}", if *.sent { "broke" } else { "was already closed" })]
 pub(crate) struct TransportError {
     /// The request may have reached the server.
     pub sent: bool,
     pub cause: String,
 }
-
-impl fmt::Display for TransportError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = if self.sent {
-            "the connection broke"
-        } else {
-            "the connection was already closed"
-        };
-        write!(f, "{what}: {}", self.cause)
-    }
-}
-
-impl std::error::Error for TransportError {}
 
 /// Returns whether the server refused the stream without processing it, for example at its connection limit or
 /// because it stops. `h2` reports a server's GOAWAY only to the streams after the last one that it has processed.
@@ -131,13 +118,14 @@ impl Connection {
         let alert = AlertFlag::default();
         let (socket, acceptance): (Box<dyn Transport>, _) = match endpoint {
             Endpoint::Tcp(member) if member.tls => {
-                let (socket, acceptance) =
-                    TlsSocket::connect(setup.connector()?, &member.host, socket).await?;
+                let stream = setup.connector()?.connect(&member.host, Records(socket)).await?;
+                let (socket, acceptance) = FirstRead::new(stream, Speaks::Tls);
                 (Box::new(socket), Some(acceptance))
             }
             Endpoint::Tcp(_) => {
-                let (socket, acceptance) = PlainSocket::new(socket, &setup.alert, &alert);
-                (Box::new(socket), acceptance)
+                let (socket, acceptance) =
+                    FirstRead::new(socket, Speaks::Plain([setup.alert.clone(), alert.clone()]));
+                (Box::new(socket), setup.alert.is_set().then_some(acceptance))
             }
             Endpoint::Unix(_) => (Box::new(socket), None),
         };
@@ -192,6 +180,10 @@ impl Connection {
             self.token = None;
         }
         Connection { metadata, ..self }
+    }
+
+    pub fn token(&self) -> Option<&HeaderValue> {
+        self.token.as_ref()?.header.as_ref()
     }
 
     pub fn without_token(self) -> Connection {
@@ -259,8 +251,8 @@ impl Service<Request<Body>> for Connection {
         if let Some(name) = &self.shared.client_name {
             headers.insert(CLIENT_NAME_HEADER, name.clone());
         }
-        if let Some(token) = &self.token {
-            token.add_to(headers);
+        if let Some(token) = self.token() {
+            headers.insert(TOKEN_HEADER, token.clone());
         }
         if let Some(metadata) = &self.metadata {
             headers.extend(HeaderMap::clone(metadata));

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cfgstore_common::text::{self, Encoding};
 use zeroize::Zeroizing;
 
 use crate::error::{Error, Result};
@@ -23,22 +24,27 @@ impl Secret {
         Secret(Arc::new(Zeroizing::new(text.into())))
     }
 
-    /// Reads one line of at most 4,096 bytes of UTF-8, and removes its line ending. Nothing after the line is
-    /// consumed.
+    /// Reads one line of at most 4,096 bytes, in any encoding that [`text::decode`] reads, and removes its line
+    /// ending. Nothing after a line feed is consumed.
     pub fn read_line(mut source: impl Read) -> io::Result<Secret> {
-        let invalid = |why| io::Error::new(io::ErrorKind::InvalidData, why);
-        let mut line = Zeroizing::new(Vec::with_capacity(MAX_LINE_BYTES));
+        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why);
+        let mut line = Zeroizing::new(Vec::with_capacity(MAX_LINE_BYTES + 1));
         let mut byte = [0];
-        while source.read(&mut byte)? == 1 && byte != *b"\n" {
-            if line.len() == MAX_LINE_BYTES {
+        while source.read(&mut byte)? == 1 {
+            line.push(byte[0]);
+            let encoding = Encoding::of(&line);
+            let last = line.chunks(encoding.unit_bytes()).next_back().unwrap_or_default();
+            if last.len() == encoding.unit_bytes() && encoding.unit(last) == u32::from(b'\n') {
+                break;
+            }
+            if line.len() > MAX_LINE_BYTES {
                 return Err(invalid("the line is too long for a password"));
             }
-            line.push(byte[0]);
         }
-        match std::str::from_utf8(line.strip_suffix(b"\r").unwrap_or(&line)) {
-            Ok("") => Err(invalid("the password is empty")),
-            Ok(text) => Ok(Secret::new(text)),
-            Err(_) => Err(invalid("the password is not UTF-8")),
+        let text = text::decode(&line).map_err(|error| invalid(&format!("the password: {}", error.cause)))?;
+        match Zeroizing::new(text.into_owned()).lines().next() {
+            None | Some("") => Err(invalid("the password is empty")),
+            Some(text) => Ok(Secret::new(text)),
         }
     }
 
@@ -130,6 +136,13 @@ mod tests {
         assert_eq!(Secret::read_line(&mut source).unwrap().expose(), " two words ");
         assert_eq!(Secret::read_line(&mut source).unwrap().expose(), "next");
         Secret::read_line(&mut source).unwrap_err();
+        for text in ["\u{feff}pä\u{a0a}ss\r\nnext", "pä\u{a0a}ss\rnext"] {
+            let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+            for saved in [text.as_bytes().to_vec(), little, big] {
+                assert_eq!(Secret::read_line(&saved[..]).unwrap().expose(), "pä\u{a0a}ss");
+            }
+        }
         Secret::read_line(&b"\xff"[..]).unwrap_err();
         Secret::read_line(io::repeat(b'x')).unwrap_err();
     }

@@ -114,7 +114,7 @@ impl Client {
         outcome: Result<TxnOutcome>,
     ) -> Result<TxnOutcome> {
         match &outcome {
-            Ok(done) if done.succeeded => {}
+            Ok(_) => {}
             Err(error) if error.maybe_committed => {}
             // A store that does not respond would hold the caller for a second timeout.
             Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {}

@@ -8,8 +8,6 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::Once;
 use std::sync::atomic::{AtomicI32, AtomicU32, Ordering};
 
-use crate::sys;
-
 /// Number of forks that the handler has seen in this process and its ancestors.
 static EPOCH: AtomicU32 = AtomicU32::new(0);
 
@@ -41,7 +39,7 @@ extern "C" fn after_fork_in_child() {
     for slot in &SOCKETS {
         let fd = slot.swap(NONE, Ordering::Relaxed);
         if fd != NONE {
-            sys::close(fd);
+            cfgstore_os::close(fd);
         }
     }
 }
@@ -49,7 +47,7 @@ extern "C" fn after_fork_in_child() {
 fn watch_for_forks() {
     static ONCE: Once = Once::new();
     // If registration fails for lack of memory, forks are still detected by the process id.
-    ONCE.call_once(|| drop(sys::on_fork_in_child(after_fork_in_child)));
+    ONCE.call_once(|| drop(cfgstore_os::on_fork_in_child(after_fork_in_child)));
 }
 
 /// A socket's entry in `SOCKETS`. It does not own the socket, and must be dropped before the socket is
@@ -119,7 +117,8 @@ impl SocketFd {
     /// Shuts the connection down in both directions. Does nothing in a forked child.
     pub fn shut_down(&self) {
         if let Some(fd) = self.get() {
-            sys::shut_down(fd);
+            // This affects all descriptors of the socket.
+            let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
         }
     }
 }

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 pub use denial::explain_denial;
 pub use process::{Process, Subject};
 
+use cfgstore_os::effective_user_id;
+
 use crate::address::MemberAddress;
 use crate::{Options, TlsOptions};
 
@@ -23,7 +25,7 @@ const RULE_LINK_PREFIX: &str = "mirror-for-";
 pub fn default_data_dir() -> PathBuf {
     resolve_data_dir(
         path_variable,
-        Path::new(SYSTEM_DATA_DIR).exists() || crate::sys::effective_user_id() == 0,
+        Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0,
     )
 }
 
@@ -41,7 +43,7 @@ pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
     if data_dir_variable().is_some() || !Path::new(AGENTS_DIR).is_dir() {
         return None;
     }
-    let user = crate::sys::effective_user_id();
+    let user = effective_user_id();
     let own = Path::new(AGENTS_DIR).join(user.to_string());
     Some(if user == 0 || own.is_dir() {
         own
@@ -142,7 +144,7 @@ pub(crate) fn agent_dir_for(data_dir: &Path, options: &Options) -> PathBuf {
         identity.extend(file.unwrap_or_default().as_os_str().as_bytes());
     }
     let parent = match options.has_private_agent() {
-        true => format!("agents-{}", crate::sys::effective_user_id()),
+        true => format!("agents-{}", effective_user_id()),
         false => "agents".to_owned(),
     };
     data_dir

@@ -7,17 +7,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_common::namespace::{LOCK_PREFIX, RESERVED_PREFIX, is_reserved};
+pub(crate) use cfgstore_common::{prefix_range_end as end_of_prefix, quoted_key as printable};
 use cfgstore_seal::LiveKeyring;
 
 use crate::error::{Error, ErrorKind, Result};
 
 /// Maximum key length, including the client's prefix.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
-
-/// Prefix of cfgstore's internal keys. Ranges and watches on shorter prefixes omit them.
-pub const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
-
-const LOCKS: &[u8] = b"lock/";
 
 /// The part of the key space below one prefix, and the keyring for its values.
 #[derive(Debug, Clone)]
@@ -99,9 +96,7 @@ impl Keyspace {
     }
 
     fn keyring_of(&self, key: &[u8]) -> Option<&LiveKeyring> {
-        self.keyring
-            .as_deref()
-            .filter(|_| !key.starts_with(RESERVED_PREFIX))
+        self.keyring.as_deref().filter(|_| !is_reserved(key))
     }
 
     /// Validates `key` and prepends the prefix.
@@ -113,7 +108,7 @@ impl Keyspace {
     /// Returns the range of keys that start with `below`, which may be empty.
     pub fn below(&self, below: &[u8]) -> Result<Span> {
         let start = self.joined(below)?;
-        let hides_reserved = !start.starts_with(RESERVED_PREFIX) && RESERVED_PREFIX.starts_with(&start);
+        let hides_reserved = !is_reserved(&start) && RESERVED_PREFIX.starts_with(&start);
         if start.is_empty() {
             let every = Bytes::from_static(b"\0");
             return Ok(Span {
@@ -134,7 +129,7 @@ impl Keyspace {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
-        let whole = [RESERVED_PREFIX, LOCKS, &self.prefix, name].concat();
+        let whole = [LOCK_PREFIX, &self.prefix, name].concat();
         // The server appends "/" and the lease id in up to 16 hexadecimal digits.
         if whole.len() + 17 > MAX_KEY_BYTES {
             return Err(too_large(whole.len() + 17));
@@ -166,7 +161,7 @@ impl Keyspace {
 impl Span {
     /// Returns false for reserved keys that the caller did not request.
     pub fn wants(&self, key: &[u8]) -> bool {
-        !(self.hides_reserved && key.starts_with(RESERVED_PREFIX))
+        !(self.hides_reserved && is_reserved(key))
     }
 }
 
@@ -180,30 +175,6 @@ fn too_large(length: usize) -> Error {
 /// Returns the smallest key that sorts after all reserved keys.
 pub(crate) fn after_reserved() -> Bytes {
     end_of_prefix(RESERVED_PREFIX)
-}
-
-/// Returns the smallest key that sorts after all keys with `prefix`.
-pub(crate) fn end_of_prefix(prefix: &[u8]) -> Bytes {
-    match prefix.iter().rposition(|&byte| byte != 0xff) {
-        Some(last) => {
-            let mut end = prefix[..=last].to_vec();
-            end[last] += 1;
-            end.into()
-        }
-        // No such key exists. In etcd, "\0" means the end of the key space.
-        None => Bytes::from_static(b"\0"),
-    }
-}
-
-/// Quotes, escapes and truncates a key for use in a message.
-pub(crate) fn printable(key: &[u8]) -> String {
-    const SHOWN: usize = 120;
-    let shown = &key[..key.len().min(SHOWN)];
-    let cut = if key.len() > SHOWN { "…" } else { "" };
-    match std::str::from_utf8(shown) {
-        Ok(text) => format!("{text:?}{cut}"),
-        Err(_) => format!("\"{}\"{cut}", shown.escape_ascii()),
-    }
 }
 
 #[cfg(test)]

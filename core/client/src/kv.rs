@@ -99,7 +99,6 @@ pub struct Range {
     pub(crate) limit: i64,
     pub(crate) revision: i64,
     pub(crate) keys_only: bool,
-    pub(crate) serializable: bool,
 }
 
 impl Range {
@@ -111,7 +110,6 @@ impl Range {
             limit: 0,
             revision: 0,
             keys_only: false,
-            serializable: false,
         }
     }
 
@@ -150,13 +148,6 @@ impl Range {
         self
     }
 
-    /// Reads from the member's local state. This is faster and works without a leader, but may return stale
-    /// data.
-    pub fn serializable(mut self) -> Range {
-        self.serializable = true;
-        self
-    }
-
     pub(crate) fn span(&self, keyspace: &Keyspace) -> Result<Span> {
         if self.single {
             let key = keyspace.key(&self.start)?;
@@ -182,7 +173,6 @@ impl Range {
             limit: self.limit,
             revision: self.revision,
             keys_only: self.keys_only,
-            serializable: self.serializable,
             ..pb::RangeRequest::default()
         }
     }

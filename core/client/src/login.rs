@@ -20,7 +20,7 @@ use crate::credentials::Credentials;
 use crate::error::{Error, ErrorKind, Result};
 use crate::refusal::Failure;
 
-const TOKEN_HEADER: &str = "token";
+pub(crate) const TOKEN_HEADER: &str = "token";
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// Sent in place of a token while authentication is off. Servers reject it once authentication is on, which
@@ -38,7 +38,7 @@ pub(crate) fn has_token(headers: &HeaderMap) -> bool {
 /// The result of one login.
 pub(crate) struct Token {
     /// `None` for etcd 3.4 while authentication is off, because it then rejects every token.
-    header: Option<HeaderValue>,
+    pub header: Option<HeaderValue>,
     rejected: AtomicBool,
 }
 
@@ -46,12 +46,6 @@ impl Token {
     fn new(header: Option<HeaderValue>) -> Arc<Token> {
         let rejected = AtomicBool::new(false);
         Arc::new(Token { header, rejected })
-    }
-
-    pub fn add_to(&self, headers: &mut HeaderMap) {
-        if let Some(header) = &self.header {
-            headers.insert(TOKEN_HEADER, header.clone());
-        }
     }
 
     /// Makes the next call log in again, unless the token has been replaced already.

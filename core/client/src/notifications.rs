@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
+pub use cfgstore_proto::cfgstore::v1::DeadLetter;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_proto::cfgstore::v1::notifications_client::NotificationsClient;
 
@@ -40,23 +41,6 @@ pub struct NotificationStatus {
     /// Error of the last delivery attempt. Empty if it succeeded, or if the responding member is not the
     /// leader.
     pub last_error: String,
-}
-
-/// A notification that could not be delivered.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeadLetter {
-    /// Rule name.
-    pub name: String,
-    /// First revision in the notification.
-    pub from_revision: i64,
-    /// Last revision in the notification.
-    pub to_revision: i64,
-    /// Why it could not be delivered.
-    pub reason: String,
-    /// Time when delivery was abandoned, in milliseconds since the Unix epoch.
-    pub time_unix_ms: i64,
-    /// Id of the dead letter, unique within its rule.
-    pub id: u64,
 }
 
 impl Client {
@@ -113,15 +97,7 @@ impl Client {
         let response = self
             .call(call, attempt!(NotificationsClient, dead_letters, request))
             .await?;
-        let letter = |letter: pb::DeadLetter| DeadLetter {
-            name: letter.name,
-            from_revision: letter.from_revision,
-            to_revision: letter.to_revision,
-            reason: letter.reason,
-            time_unix_ms: letter.time_unix_ms,
-            id: letter.id,
-        };
-        Ok(response.dead_letters.into_iter().map(letter).collect())
+        Ok(response.dead_letters)
     }
 
     /// Resends a rule's dead letters for a few seconds and removes the delivered ones. With `only_forget`,

@@ -23,7 +23,7 @@ use crate::{Client, etcd, listed_members};
 /// backups it was restored. The value is a comma-separated list of hexadecimal ids.
 pub const ANCESTORS_HEADER: &str = "cfgstore-ancestors";
 
-/// Restricts clients to one cluster: a given one, or the first that they reach. Clones share their state.
+/// Restricts clients to the first cluster that they reach. Clones share their state.
 ///
 /// Revisions of different clusters are unrelated, so a copy of one cluster must not receive changes from
 /// another at the same addresses. The cluster id of every connection is checked before use. The pin moves
@@ -49,14 +49,6 @@ struct Pinned {
 }
 
 impl ClusterPin {
-    /// Pins the cluster `id`, or the first cluster reached if `id` is 0.
-    pub fn new(id: u64) -> ClusterPin {
-        ClusterPin(Arc::new(Mutex::new(Pinned {
-            id,
-            ..Pinned::default()
-        })))
-    }
-
     /// Returns the pinned cluster id, or 0 if no cluster is known yet.
     pub fn id(&self) -> u64 {
         self.pinned().id

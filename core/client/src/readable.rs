@@ -12,7 +12,7 @@ use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::call::{Call, attempt, on};
 use crate::connection::Connection;
@@ -35,24 +35,7 @@ impl Client {
         roles: &[String],
         mut report: impl FnMut(WatchAccessResponse),
     ) -> Result<()> {
-        let open = |connection: Connection| {
-            let mut request = Request::new(WatchAccessRequest {
-                roles: roles.to_vec(),
-            });
-            // A member without a leader does not learn about withdrawn permissions.
-            request
-                .metadata_mut()
-                .insert("hasleader", MetadataValue::from_static("true"));
-            async move {
-                let mut stream = on!(AccessClient, connection).watch(request).await?.into_inner();
-                let first = stream
-                    .message()
-                    .await?
-                    .ok_or_else(|| Status::unavailable("the stream ended"))?;
-                Ok(Response::new((first, stream)))
-            }
-        };
-        match self.call(Call::read("permission check", b""), open).await {
+        match self.watch_access(roles).await {
             Ok((first, mut stream)) => {
                 report(first);
                 while let Ok(Some(next)) = stream.message().await {
@@ -75,6 +58,40 @@ impl Client {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// Returns the ranges that this client may read now. They may overlap.
+    pub(crate) async fn readable(&self) -> Result<Vec<ReadableRange>> {
+        match self.watch_access(&[]).await {
+            Ok((first, _)) => Ok(first.readable),
+            Err(error) if error.kind == ErrorKind::Unsupported => self.readable_in_etcd().await,
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the first report of a cfgstore member, and the stream of later ones.
+    async fn watch_access(
+        &self,
+        roles: &[String],
+    ) -> Result<(WatchAccessResponse, Streaming<WatchAccessResponse>)> {
+        let open = |connection: Connection| {
+            let mut request = Request::new(WatchAccessRequest {
+                roles: roles.to_vec(),
+            });
+            // A member without a leader does not learn about withdrawn permissions.
+            request
+                .metadata_mut()
+                .insert("hasleader", MetadataValue::from_static("true"));
+            async move {
+                let mut stream = on!(AccessClient, connection).watch(request).await?.into_inner();
+                let first = stream
+                    .message()
+                    .await?
+                    .ok_or_else(|| Status::unavailable("the stream ended"))?;
+                Ok(Response::new((first, stream)))
+            }
+        };
+        self.call(Call::read("permission check", b""), open).await
     }
 
     async fn readable_in_etcd(&self) -> Result<Vec<ReadableRange>> {

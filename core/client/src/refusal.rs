@@ -171,8 +171,13 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     if text.starts_with(NOT_KEPT) {
         return (ErrorKind::Compacted, Refused);
     }
-    // These are the message size errors of grpc-go and tonic.
-    if text.contains("message larger than max") || text.contains("message length too large") {
+    // These are the message size errors of grpc-go, tonic and the JSON gateway.
+    let sizes = [
+        "message larger than max",
+        "message length too large",
+        "body is larger than",
+    ];
+    if sizes.iter().any(|size| text.contains(size)) {
         return (ErrorKind::TooLarge, Refused);
     }
     match code {

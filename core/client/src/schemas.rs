@@ -2,33 +2,23 @@
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
+pub use cfgstore_proto::cfgstore::v1::Violation;
 use cfgstore_proto::cfgstore::v1::schemas_client::SchemasClient;
 use prost::Message;
 use tonic::Status;
 
 use crate::call::{Call, attempt};
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 
-/// One schema violation in a value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Violation {
-    /// The key, without the client's prefix.
-    pub key: Bytes,
-    /// JSON Pointer (RFC 6901) to the invalid or missing part of the value. Empty for the whole value.
-    pub path: String,
-    /// Description of the violation, phrased to follow the path. It never quotes the value.
-    pub message: String,
-    /// Pattern of the violated schema, including the client's prefix.
-    pub pattern: String,
-    /// JSON Pointer to the violated keyword in the schema.
-    pub schema_path: String,
-}
+/// Maximum size of a schema's text that a server binds, in bytes.
+pub const MAX_SCHEMA_TEXT_BYTES: usize = 1 << 20;
 
 /// A list of schema violations, possibly truncated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Violations {
-    /// The first violations: at most 100, and in an error only as many as fit in 4 kB.
+    /// The first violations: at most 100, and in an error only as many as fit in 4 kB. Their keys lack the
+    /// client's prefix, and their patterns include it.
     pub list: Vec<Violation>,
     /// Total number of violations.
     pub count: u64,
@@ -39,7 +29,7 @@ pub struct Violations {
 pub struct BoundSchema {
     /// A key, or a prefix followed by `*`, below the client's prefix.
     pub pattern: String,
-    /// The JSON Schema (2020-12). Empty if `sealed`.
+    /// The JSON Schema. Empty if `sealed`.
     pub schema: Bytes,
     /// Only sealed values may be put.
     pub sealed: bool,
@@ -47,15 +37,8 @@ pub struct BoundSchema {
 
 impl Violations {
     fn of_wire(violations: pb::Violations) -> Violations {
-        let one = |violation: pb::Violation| Violation {
-            key: violation.key,
-            path: violation.path,
-            message: violation.message,
-            pattern: violation.pattern,
-            schema_path: violation.schema_path,
-        };
         Violations {
-            list: violations.violations.into_iter().map(one).collect(),
+            list: violations.violations,
             count: violations.count,
         }
     }
@@ -75,8 +58,8 @@ impl Client {
     /// Binds a schema to a pattern, replacing any previous one. Fails with
     /// [`SchemaViolation`](crate::ErrorKind::SchemaViolation) if existing values violate it, and with
     /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if it is invalid or too expensive to evaluate.
-    /// With `dry_run`, only performs these checks.
-    pub async fn bind_schema(&self, schema: &BoundSchema, dry_run: bool) -> Result<()> {
+    /// With `dry_run`, only performs these checks. Returns a warning for each keyword that checks nothing.
+    pub async fn bind_schema(&self, schema: &BoundSchema, dry_run: bool) -> Result<Vec<String>> {
         let request = pb::BindSchemaRequest {
             schema: Some(pb::Schema {
                 pattern: self.whole_pattern(&schema.pattern)?,
@@ -89,8 +72,19 @@ impl Client {
             writes: !dry_run,
             ..Call::write("bind schema", schema.pattern.as_bytes())
         };
-        self.call(call, attempt!(SchemasClient, bind, request)).await?;
-        Ok(())
+        let response = self.call(call, attempt!(SchemasClient, bind, request)).await;
+        response.map(|response| response.warnings).map_err(|mut error| {
+            // The server refuses such a request unread, so its message cannot speak of schemas.
+            if error.kind == ErrorKind::TooLarge {
+                error.message += &format!(
+                    "; the schema has {} bytes, and the limit is {MAX_SCHEMA_TEXT_BYTES}, or the server's \
+                     --max-request-bytes if that is lower: remove white space and descriptions, or bind smaller \
+                     schemas to narrower patterns",
+                    schema.schema.len()
+                );
+            }
+            error
+        })
     }
 
     /// Unbinds the schema of a pattern. Fails with [`ErrorKind::NotFound`](crate::ErrorKind::NotFound) if no

@@ -5,6 +5,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_common::text::{self, Encoding};
+
 use crate::error::{Error, ErrorKind, Result};
 use crate::{Address, SecuritySettings, host};
 
@@ -111,14 +113,14 @@ fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
             "it is larger than {MAX_FILE_BYTES} bytes; is it the right file?"
         ));
     }
-    if bytes.contains(&0) {
-        return Err("it contains NUL bytes, as UTF-16 does; save it as UTF-8".to_owned());
-    }
-    // A comment may be in any encoding.
-    let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
+    // A comment may be in any encoding. `setting` refuses the replaced characters elsewhere.
+    let lossy = String::from_utf8_lossy(bytes);
+    let is_wide = Encoding::of(bytes).unit_bytes() > 1;
+    let text =
+        text::decode(if is_wide { bytes } else { lossy.as_bytes() }).map_err(|error| error.to_string())?;
     let mut selection = Selection::default();
     let mut seen: Vec<(&str, usize)> = Vec::new();
-    for (line, number) in text.trim_start_matches('\u{feff}').split(['\n', '\r']).zip(1..) {
+    for (line, number) in text.lines().zip(1..) {
         let at = |reason: String| format!("line {number}: {reason}");
         let Some((name, value)) = setting(line).map_err(|reason| at(reason.to_owned()))? else {
             continue;
@@ -184,6 +186,7 @@ mod tests {
             CLEAN.replace('\n', "\r").into_bytes(),
             format!("\u{feff}{CLEAN}").into_bytes(),
             [b"; caf\xe9\n", CLEAN.as_bytes()].concat(),
+            CLEAN.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             quoted.into(),
         ] {
             assert_eq!(parse(&saved).as_ref(), Ok(&clean), "{saved:?}");
@@ -204,7 +207,6 @@ mod tests {
 
     #[test]
     fn a_bad_file_is_refused_with_the_line_and_the_cause() {
-        let utf16: Vec<u8> = CLEAN.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (bytes, expected) in [
             (&b"\r\nendpoint = a"[..], "line 2: \"endpoint\" is not a setting"),
             (b"hunter2", "line 1: expected `name = value`"),
@@ -216,7 +218,7 @@ mod tests {
             (b"user = \"a", "closing quote is missing"),
             (b"user = \"a\"b", "text follows"),
             (b"data_dir = /caf\xe9", "not UTF-8"),
-            (&utf16, "UTF-16"),
+            (b"user = a\n\0", "line 2: a zero byte"),
             (&[b'#'; MAX_FILE_BYTES as usize + 1], "larger than"),
         ] {
             let reason = parse(bytes).unwrap_err();

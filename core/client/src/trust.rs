@@ -7,42 +7,31 @@
 //! world-writable.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
+use cfgstore_os::effective_user_id;
 use tokio::net::UnixStream;
 
 use crate::host::private_agent_advice;
-use crate::sys;
 
 const WORLD_WRITABLE: u32 = 0o002;
 /// The kernel's limit on symbolic links per path.
 const MAX_LINKS: usize = 40;
 
 /// An entry of a world-writable directory that belongs to an untrusted user.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{path} belongs to user {owner} and is in a world-writable directory, so any user could have created it: use a \
+     directory that only its owner may write to"
+)]
 pub struct UntrustedPath {
     /// Path of the entry.
     pub path: PathBuf,
     /// User id of its owner.
     pub owner: u32,
 }
-
-impl fmt::Display for UntrustedPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} belongs to user {} and is in a world-writable directory, so any user could have created \
-             it: use a directory that only its owner may write to",
-            self.path.display(),
-            self.owner
-        )
-    }
-}
-
-impl std::error::Error for UntrustedPath {}
 
 impl From<UntrustedPath> for io::Error {
     fn from(untrusted: UntrustedPath) -> io::Error {
@@ -65,9 +54,9 @@ pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     for path in dir.ancestors() {
         if let Ok(found) = path.metadata()
-            && ![0, sys::effective_user_id()].contains(&found.uid())
+            && ![0, effective_user_id()].contains(&found.uid())
         {
-            let user = sys::effective_user_id();
+            let user = effective_user_id();
             let shared = match user {
                 0 => format!("; {}", private_agent_advice(found.uid())),
                 _ => String::new(),
@@ -88,7 +77,7 @@ pub(crate) fn check_private(dir: &Path) -> crate::Result<()> {
 /// can replace the agent at any time after [`check_private`].
 pub(crate) fn check_private_peer(stream: &UnixStream) -> io::Result<()> {
     let peer = stream.peer_cred()?.uid();
-    if [0, sys::effective_user_id()].contains(&peer) {
+    if [0, effective_user_id()].contains(&peer) {
         return Ok(());
     }
     let message = format!(
@@ -109,7 +98,7 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let dir = path.parent().unwrap_or(Path::new("/"));
     if std::fs::metadata(dir).is_ok_and(|dir| is_world_writable(&dir)) {
         let owner = stream.peer_cred()?.uid();
-        if ![0, sys::effective_user_id()].contains(&owner) {
+        if ![0, effective_user_id()].contains(&owner) {
             let path = path.to_path_buf();
             return Err(UntrustedPath { path, owner }.into());
         }
@@ -172,7 +161,7 @@ impl Walk {
                 return Ok(());
             };
             let (open, owner) = (is_world_writable(&dir), found.uid());
-            if open && ![Some(0), Some(sys::effective_user_id()), self.link_owner].contains(&Some(owner)) {
+            if open && ![Some(0), Some(effective_user_id()), self.link_owner].contains(&Some(owner)) {
                 return Err(UntrustedPath { path, owner });
             }
             if !found.is_symlink() {

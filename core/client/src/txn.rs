@@ -1,4 +1,4 @@
-//! Transactions: conditions, then one of two lists of writes, in one revision.
+//! Transactions: conditions, then writes, in one revision.
 
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use crate::lock::lost;
 pub struct Txn {
     conditions: Vec<Condition>,
     then: Vec<Write>,
-    otherwise: Vec<Write>,
     comment: String,
 }
 
@@ -55,8 +54,6 @@ enum Write {
 pub struct TxnOutcome {
     /// Revision of the store after the transaction.
     pub revision: i64,
-    /// Whether all conditions were true. If not, the else branch was applied.
-    pub succeeded: bool,
 }
 
 impl Txn {
@@ -91,7 +88,7 @@ impl Txn {
     }
 
     /// Requires that the lock with this [`key`](crate::Lock::key) and [`token`](crate::Lock::token) is still
-    /// held. Otherwise a transaction without an else branch fails with [`ErrorKind::LockLost`].
+    /// held. Otherwise the transaction fails with [`ErrorKind::LockLost`].
     pub fn if_held(mut self, key: impl AsRef<[u8]>, token: i64) -> Txn {
         self.conditions.push(Condition {
             key: key.as_ref().to_vec(),
@@ -170,31 +167,13 @@ impl Txn {
         self
     }
 
-    /// Writes a value if a condition does not hold, instead of failing.
-    pub fn else_put(mut self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Txn {
-        self.otherwise.push(Write::Put {
-            key: key.as_ref().to_vec(),
-            value: value.into(),
-            lease: 0,
-        });
-        self
-    }
-
-    /// Deletes a key if a condition does not hold, instead of failing.
-    pub fn else_delete(mut self, key: impl AsRef<[u8]>) -> Txn {
-        self.otherwise.push(Write::Delete {
-            key: key.as_ref().to_vec(),
-        });
-        self
-    }
-
     /// Returns whether the transaction has no conditions and no writes.
     pub fn is_empty(&self) -> bool {
         self.conditions.is_empty() && !self.writes()
     }
 
     pub(crate) fn writes(&self) -> bool {
-        !(self.then.is_empty() && self.otherwise.is_empty())
+        !self.then.is_empty()
     }
 
     pub(crate) fn to_wire(&self, keyspace: &Keyspace) -> Result<pb::TxnRequest> {
@@ -205,30 +184,24 @@ impl Txn {
         for write in &self.then {
             request.success.push(write.to_wire(keyspace)?);
         }
-        for write in &self.otherwise {
-            request.failure.push(write.to_wire(keyspace)?);
-        }
-        if self.otherwise.is_empty() {
-            // Read the actual revisions in the same transaction, for the error message.
-            for compare in &request.compare {
-                let read = pb::RangeRequest {
-                    key: compare.key.clone(),
-                    keys_only: true,
-                    ..Default::default()
-                };
-                request.failure.push(pb::RequestOp {
-                    request: Some(Request::RequestRange(read)),
-                });
-            }
+        // Read the actual revisions in the same transaction, for the error message.
+        for compare in &request.compare {
+            let read = pb::RangeRequest {
+                key: compare.key.clone(),
+                keys_only: true,
+                ..Default::default()
+            };
+            request.failure.push(pb::RequestOp {
+                request: Some(Request::RequestRange(read)),
+            });
         }
         Ok(request)
     }
 
     pub(crate) fn outcome(&self, response: pb::TxnResponse) -> Result<TxnOutcome> {
-        if response.succeeded || !self.otherwise.is_empty() {
+        if response.succeeded {
             return Ok(TxnOutcome {
                 revision: revision(response.header),
-                succeeded: response.succeeded,
             });
         }
         if response.responses.len() != self.conditions.len() {

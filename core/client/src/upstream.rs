@@ -1,13 +1,12 @@
 //! Forwards calls unchanged from a host's agent to the members.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_http::observed;
 use http_body_util::Full;
-use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use hyper::body::{Body as HttpBody, Incoming};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http::header::{CONNECTION, CONTENT_LENGTH, HOST};
@@ -146,17 +145,12 @@ impl Forwarder {
         let request = request(&connection, path, headers, Body::new(messages));
         match connection.call(request).await {
             Ok(response) => {
-                let guarded = |body| GuardedBody {
-                    body,
-                    forwarder: self.clone(),
-                    connection: connection.clone(),
-                };
                 if Status::from_header_map(response.headers())
                     .is_some_and(|status| status.code() == Code::Unavailable)
                 {
                     self.shared.streams.abandon(&connection);
                 }
-                response.map(|body| Body::new(guarded(body)))
+                response.map(|body| guarded(body, self.clone(), connection))
             }
             Err(error) => {
                 self.shared.streams.abandon(&connection);
@@ -241,16 +235,10 @@ impl Drop for StallGuard<'_> {
     }
 }
 
-/// A streaming response body. If it ends with `Unavailable`, for example because the member has no leader,
-/// later streams go to another member.
-struct GuardedBody {
-    body: Incoming,
-    forwarder: Forwarder,
-    connection: Connection,
-}
-
-impl GuardedBody {
-    fn inspect(&self, frame: &Option<std::result::Result<Frame<Bytes>, hyper::Error>>) {
+/// Wraps the body of a stream. If it ends with `Unavailable`, for example because the member has no leader, later
+/// streams go to another member.
+fn guarded(body: Incoming, forwarder: Forwarder, connection: Connection) -> Body {
+    Body::new(observed(body, move |frame| {
         let unavailable = match frame {
             Some(Ok(frame)) => frame
                 .trailers_ref()
@@ -260,29 +248,7 @@ impl GuardedBody {
             None => false,
         };
         if unavailable {
-            self.forwarder.shared.streams.abandon(&self.connection);
+            forwarder.shared.streams.abandon(&connection);
         }
-    }
-}
-
-impl HttpBody for GuardedBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<std::result::Result<Frame<Bytes>, hyper::Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        self.inspect(&frame);
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
+    }))
 }

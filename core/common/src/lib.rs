@@ -3,11 +3,19 @@
 //! An item belongs here only if it is needed by crates that do not otherwise depend on each other.
 
 mod hash;
+mod key;
 mod key_lease;
+pub mod namespace;
 mod pattern;
 mod poison;
+mod printable;
+mod stat;
+pub mod text;
 
 pub use hash::fnv1a;
+pub use key::{prefix_range_end, quoted_key};
 pub use key_lease::{is_key_lease, key_lease_id};
 pub use pattern::{MAX_PATTERN_BYTES, Pattern, PatternError};
 pub use poison::IgnorePoison;
+pub use printable::{is_unprintable, printable, printable_lines};
+pub use stat::Stat;

@@ -31,18 +31,18 @@ impl Difference<'_> {
 /// if the documents are equal. A sealed value is compared as a whole.
 pub fn diff<'a>(before: &'a Value, after: &'a Value) -> Vec<Difference<'a>> {
     let mut found = Vec::new();
-    compare(String::new(), before, after, &mut found);
+    if before != after {
+        compare(String::new(), before, after, &mut found);
+    }
     found
 }
 
+/// Compares two values that differ.
 fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Vec<Difference<'a>>) {
-    if before == after {
-        return;
-    }
     match (before, after) {
         (Value::Array(old), Value::Array(new)) => {
             for i in 0..old.len().max(new.len()) {
-                compare_optional(join_path(&path, &i.to_string()), old.get(i), new.get(i), found);
+                compare_member(&path, &i.to_string(), old.get(i), new.get(i), found);
             }
         }
         (Value::Object(old), Value::Object(new)) if !before.is_sealed() && !after.is_sealed() => {
@@ -55,8 +55,9 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
             };
             let (old_names, new_names) = (names(old), names(new));
             for (name, value) in old {
-                compare_optional(
-                    join_path(&path, name),
+                compare_member(
+                    &path,
+                    name,
                     Some(value),
                     new_names.get(name.as_str()).copied(),
                     found,
@@ -66,7 +67,7 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
                 .iter()
                 .filter(|(name, _)| !old_names.contains_key(name.as_str()))
             {
-                compare_optional(join_path(&path, name), None, Some(value), found);
+                compare_member(&path, name, None, Some(value), found);
             }
             if found.len() == known {
                 found.push(Difference {
@@ -84,12 +85,18 @@ fn compare<'a>(path: String, before: &'a Value, after: &'a Value, found: &mut Ve
     }
 }
 
-fn compare_optional<'a>(
-    path: String,
+fn compare_member<'a>(
+    parent: &str,
+    name: &str,
     before: Option<&'a Value>,
     after: Option<&'a Value>,
     found: &mut Vec<Difference<'a>>,
 ) {
+    // A path for every equal member would take quadratic time below a long name.
+    if before == after {
+        return;
+    }
+    let path = join_path(parent, name);
     match (before, after) {
         (Some(before), Some(after)) => compare(path, before, after, found),
         _ => found.push(Difference { path, before, after }),

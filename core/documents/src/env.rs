@@ -1,219 +1,199 @@
-//! `.env` files: `NAME=value` lines with string values. Variables and commands are not expanded.
+//! Reads `.env` files as phpdotenv and Symfony Dotenv do: `NAME=value` lines with string values.
+//!
+//! The format has no specification. A form that only one of the two accepts has that reader's meaning, and a
+//! form to which they give different meanings is refused. Nothing depends on the environment of the process.
 
-use std::collections::HashSet;
+use indexmap::IndexMap;
 
-use crate::error::{ParseError, PrintError};
+use crate::budget::Budget;
+use crate::env_value::{MARK, MARK_INSIDE, ValueReader};
+use crate::error::ParseError;
 use crate::scanner::{Scanner, is_blank};
-use crate::value::{Value, join_path, repeated};
+use crate::value::{MAX_DOCUMENT_BYTES, Value};
 
-pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
+pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
-    let (mut members, mut seen) = (Vec::new(), HashSet::new());
+    let mut variables = IndexMap::new();
+    let (mut size_bytes, mut open) = (0, None);
     loop {
-        scanner.take_while(|c| is_blank(c) || c == '\n');
+        scanner.take_while(|c| c.is_ascii_whitespace() || c == '\x0b');
+        let start = scanner.offset();
         match scanner.peek() {
-            None => return Ok(Value::Object(members)),
-            Some('#') => {
-                scanner.take_while(|c| c != '\n');
-                continue;
+            None => break,
+            Some('#') => {}
+            Some(_) => {
+                let name = name(&mut scanner)?;
+                let value = ValueReader::read(&mut scanner, &variables, budget)?;
+                size_bytes += value.len();
+                // In both readers, a repeated name keeps its first place and gets its last value.
+                size_bytes -= variables.insert(name, value).map_or(0, |old| old.len());
             }
-            Some(_) => {}
         }
-        let line = scanner.line();
-        let mut name = scanner.take_while(is_name_char);
-        if name == "export" && scanner.peek().is_some_and(is_blank) {
-            scanner.take_while(is_blank);
-            name = scanner.take_while(is_name_char);
+        if size_bytes > MAX_DOCUMENT_BYTES {
+            let message =
+                format!("the variables expand to more than {MAX_DOCUMENT_BYTES} bytes; repeat less");
+            return Err(scanner.error_at(start, message));
         }
-        if !is_name(name) || !scanner.eat("=") {
-            return Err(scanner.error("expected NAME=value, with no blank before the ="));
+        scanner.take_while(|c| c != '\n' && c != MARK);
+        refuse_mark(&scanner)?;
+        let entry = &text[start..scanner.offset()];
+        let open_before = open;
+        open = unclosed_for_phpdotenv(entry, start, open);
+        // A group of comments alone, such as a disabled value of several lines, loses nothing.
+        if let Some(at) = open_before.or(open).filter(|_| !entry.starts_with('#')) {
+            return Err(scanner.error_at(
+                at,
+                "phpdotenv finds no end to this \" and drops lines, but Symfony does not; \
+                 add the comment # \" to the line that ends the value or comment",
+            ));
         }
-        if !seen.insert(name) {
-            return Err(repeated(line, name));
-        }
-        members.push((name.to_owned(), Value::String(value(&mut scanner)?)));
+    }
+    let member = |(name, value): (&str, String)| (name.to_owned(), Value::String(value));
+    Ok(Value::Object(variables.into_iter().map(member).collect()))
+}
+
+/// Reads a name and its `=`.
+fn name<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
+    if let Some(rest) = scanner.rest().strip_prefix("export")
+        && rest.starts_with(is_blank)
+        && !rest.trim_start_matches(is_blank).starts_with('=')
+    {
+        scanner.eat("export");
         scanner.take_while(is_blank);
-        if scanner.peek() == Some('#') {
-            scanner.take_while(|c| c != '\n');
-        }
-        if !matches!(scanner.peek(), None | Some('\n')) {
-            return Err(scanner.error("unexpected text after the quoted value"));
-        }
     }
+    let quote = ["'", "\""].into_iter().find(|quote| scanner.eat(quote));
+    let name = scanner.take_while(is_name_char);
+    let is_whole = !name.is_empty() && quote.is_none_or(|quote| scanner.eat(quote));
+    scanner.take_while(is_blank);
+    if is_whole && scanner.eat("=") {
+        return Ok(name);
+    }
+    refuse_mark(scanner)?;
+    // The name is not quoted, because the line may be a part of a value that lacks its quotes.
+    Err(scanner.error(match scanner.peek() {
+        None | Some('\n' | '#') => {
+            "expected NAME=value, but the line has no =; write NAME= for an empty value"
+        }
+        _ => "expected NAME=value, where the name has only the letters A to Z, digits, _ and .",
+    }))
 }
 
-fn value(scanner: &mut Scanner) -> Result<String, ParseError> {
-    if scanner.eat("'") {
-        let open = scanner.error("the ' is not closed");
-        return Ok(scanner.take_until("'").ok_or(open)?.to_owned());
-    }
-    if scanner.eat("\"") {
-        return double_quoted(scanner);
-    }
-    let mut text = scanner.take_while(|c| c != '\n');
-    if let Some(comment) = text.find(" #").or_else(|| text.find("\t#")) {
-        text = &text[..comment];
-    }
-    let text = text.trim_matches(is_blank);
-    match text.find(['$', '`', '"', '\'', '\\']) {
-        Some(_) => Err(scanner.error(
-            "a value with $, `, \\ or quotes in it must be in single quotes: variables are not expanded",
-        )),
-        None if text.starts_with('#') => Ok(String::new()),
-        None => Ok(text.to_owned()),
-    }
-}
-
-fn double_quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
-    let open = scanner.error("the \" is not closed");
-    let mut text = String::new();
-    loop {
-        match scanner.next().ok_or_else(|| open.clone())? {
-            '"' => return Ok(text),
-            '\\' => match scanner.next() {
-                Some('n') => text.push('\n'),
-                Some('r') => text.push('\r'),
-                Some('t') => text.push('\t'),
-                Some(c @ ('"' | '\\' | '$' | '`')) => text.push(c),
-                _ => {
-                    return Err(
-                        scanner.error("unknown escape: expected \\n, \\r, \\t, \\\", \\\\, \\$ or \\`")
-                    );
-                }
-            },
-            '$' | '`' => {
-                return Err(scanner.error(
-                    "variables and commands are not expanded: write \\$ or \\`, or use single quotes",
-                ));
-            }
-            c => text.push(c),
-        }
-    }
-}
-
-fn is_name_char(c: char) -> bool {
+pub(crate) fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '.')
 }
 
-fn is_name(name: &str) -> bool {
-    !name.is_empty()
-        && name.chars().all(is_name_char)
-        && !name.starts_with(|c: char| c.is_ascii_digit() || c == '.')
+fn refuse_mark(scanner: &Scanner) -> Result<(), ParseError> {
+    match scanner.peek() {
+        Some(MARK) => Err(scanner.error(MARK_INSIDE)),
+        _ => Ok(()),
+    }
 }
 
-pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
-    let Value::Object(members) = value else {
-        return Err(PrintError::new(
-            "",
-            "a .env file holds names and strings, and this value is not an object; use another format",
-        ));
-    };
-    let mut out = String::new();
-    for (name, value) in members {
-        let path = join_path("", name);
-        if !is_name(name) {
-            return Err(PrintError::new(
-                path,
-                "a name in a .env file has letters, digits, _ and . only, a letter or _ first",
-            ));
+/// Returns the offset of a `"` that makes phpdotenv join the following lines to this variable or comment.
+/// The entry begins at `offset`, and `open` is the result for the entry before it.
+///
+/// phpdotenv groups lines before it parses them. A line with `="` and no second quote opens a group, also in
+/// a comment, in single quotes, or at the end of a value. A group that is never closed is silently dropped.
+pub(crate) fn unclosed_for_phpdotenv(
+    entry: &str,
+    mut offset: usize,
+    mut open: Option<usize>,
+) -> Option<usize> {
+    for line in entry.split('\n') {
+        if let Some(at) = line.find("=\"").filter(|_| counted_quotes(line) < 2) {
+            open = Some(offset + at + 1);
+        } else if open.is_some() && (line == "\"" || counted_quotes(line) > 0) {
+            open = None;
+        } else if open.is_some() && line.replace("\\\\", "").starts_with('"') {
+            open = line.find('"').map(|at| offset + at);
         }
-        let Value::String(text) = value else {
-            return Err(PrintError::new(
-                path,
-                "a .env file holds strings only; use another format",
-            ));
-        };
-        out.push_str(name);
-        out.push('=');
-        if !text.contains(|c: char| c == '\'' || c.is_control()) {
-            out.extend(["'", text, "'"]);
-        } else {
-            out.push('"');
-            for c in text.chars() {
-                match c {
-                    '\n' => out.push_str("\\n"),
-                    '\r' => out.push_str("\\r"),
-                    '\t' => out.push_str("\\t"),
-                    '"' | '\\' | '$' | '`' => out.extend(['\\', c]),
-                    c if c.is_control() => {
-                        return Err(PrintError::new(
-                            path,
-                            "a .env file can't hold a control character; use another format",
-                        ));
-                    }
-                    c => out.push(c),
-                }
-            }
-            out.push('"');
-        }
-        out.push('\n');
+        offset += line.len() + 1;
     }
-    Ok(out)
+    open
+}
+
+/// phpdotenv counts the quotes that follow a character other than a backslash, so none that begins a line.
+fn counted_quotes(line: &str) -> usize {
+    let line = line.replace("\\\\", "");
+    let pairs = line.as_bytes().windows(2);
+    pairs.filter(|pair| pair[0] != b'\\' && pair[1] == b'"').count()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
-    fn parsed(text: &str) -> String {
-        match parse(text) {
-            Ok(value) => value.to_json(),
-            Err(error) => error.to_string(),
-        }
-    }
+    use crate::Format;
 
     #[test]
-    fn lines_are_names_and_strings() {
-        assert_eq!(
-            parsed("# comment\n\nA=1\r\nexport B = 'x'\n"),
-            "line 4: expected NAME=value, with no blank before the ="
-        );
-        assert_eq!(
-            parsed(
-                "A=1\r\nexport B='a # $b' # comment\n_c.d=  x y  # c\nE=\nF=\"a\\n\\\"\\$b\nc\"\nG=#\nH=a#b"
+    fn ordinary_forms_are_read() {
+        for (text, json) in [
+            ("", "{}"),
+            ("# K=\"x\n# y\"\nA=1\n# B=\"", r#"{"A":"1"}"#),
+            (
+                "# c\n\n export A = 1\nB= \"x y\" # c\nexport=2",
+                r#"{"A":"1","B":"x y","export":"2"}"#,
             ),
-            r##"{"A":"1","B":"a # $b","_c.d":"x y","E":"","F":"a\n\"$b\nc","G":"","H":"a#b"}"##
-        );
-        assert_eq!(parsed(""), "{}");
-    }
-
-    #[test]
-    fn shell_expansions_are_refused() {
-        for (text, line) in [
-            ("A=$HOME", 1),
-            ("\nA=`id`", 2),
-            ("A=\"${B}\"", 1),
-            ("A=\"`id`\"", 1),
-            ("A=a\\ b", 1),
-            ("A='x'y", 1),
+            ("a.b=  x y  # c\n2FA=\n'Q'=#c", r#"{"a.b":"x y","2FA":"","Q":""}"#),
+            ("A=1\nB=${A}\nA=\"${A}${B}\"", r#"{"A":"11","B":"1"}"#),
+            (
+                "A='a # $b ${c}\n'\nB=\"a\\n\\\"\\$b\nc\"",
+                r#"{"A":"a # $b ${c}\n","B":"a\n\"$b\nc"}"#,
+            ),
+            (r#"A=C:\new\table"#, r#"{"A":"C:\\new\\table"}"#),
+            (r#"A="App\Models\\User""#, r#"{"A":"App\\Models\\User"}"#),
+            (r"A='it'\''s'", r#"{"A":"it's"}"#),
+            ("A=it's\nB=5$\nC=`id`$1", r#"{"A":"it's","B":"5$","C":"`id`$1"}"#),
+            ("A=\"x\ny=\" # \"", r#"{"A":"x\ny="}"#),
         ] {
-            assert_eq!(parse(text).unwrap_err().line, line, "{text}");
-        }
-        for text in [
-            "A='x",
-            "A=\"x",
-            "A=\"\\q\"",
-            "1A=x",
-            "=x",
-            "A",
-            "A-B=x",
-            "A=1\nA=2",
-        ] {
-            assert!(parse(text).is_err(), "{text}");
+            let read = Format::Env.parse(text.as_bytes());
+            assert_eq!(read.map(|value| value.to_json()).as_deref(), Ok(json), "{text}");
         }
     }
 
     #[test]
-    fn unrepresentable_values_are_not_printed() {
-        for json in [
-            "[]",
-            "{\"a b\":\"\"}",
-            "{\"A\":1}",
-            "{\"A\":{}}",
-            "{\"A\":\"\\u0000\"}",
-            "{\"1\":\"\"}",
+    fn a_refusal_has_its_place_and_cause_and_no_value() {
+        for (text, line, column, cause) in [
+            ("A=1\nB=secret#42", 2, 9, "this #"),
+            ("A='secret'#c", 1, 11, "this #"),
+            ("A=x$secret", 1, 4, "without braces"),
+            ("A=\"$(secret)\"", 1, 4, "$(command)"),
+            ("A=${B}\nB=1", 1, 3, "\"B\""),
+            ("B=\nA=${B:-secret}", 2, 3, "default"),
+            ("A=${secret", 1, 3, "no }"),
+            (r#"A="secret\t""#, 1, 10, r"\t"),
+            (r#"A="secret\\n""#, 1, 10, r"\\n"),
+            (r#"A="secret\`""#, 1, 10, r"\`"),
+            (r#"A="C:\secret\new""#, 1, 13, "line break"),
+            (r"A=\\secret", 1, 3, "this \\"),
+            ("A={\"secret\":1}", 1, 4, "quote"),
+            ("A=\"{\"secret\":1}\"", 1, 12, "quote"),
+            ("A='secret' x", 1, 12, "after the closing quote"),
+            ("\nA='secret\nB=1", 2, 3, "not closed"),
+            ("A=\"secret\\", 1, 3, "not closed"),
+            ("A=\u{a0}secret", 1, 3, "U+00A0"),
+            ("A=secret\u{200b} # c", 1, 9, "U+200B"),
+            ("A=“secret”", 1, 3, "curly"),
+            ("A=1\n\u{feff}B=2", 2, 1, "byte order mark"),
+            ("A=1\u{feff}B=2", 1, 4, "byte order mark"),
+            ("# c\u{feff}B=2", 1, 4, "byte order mark"),
+            ("# A=\"secret\nB=1", 1, 5, "drops lines"),
+            ("A=\"secret\nx=\"", 2, 3, "drops lines"),
+            ("secret", 1, 7, "no ="),
+            ("A-B=secret", 1, 2, "name"),
         ] {
-            assert!(print(&crate::json::parse(json).unwrap()).is_err(), "{json}");
+            let error = Format::Env.parse(text.as_bytes()).unwrap_err();
+            assert_eq!((error.line, error.column), (line, column), "{text}: {error}");
+            assert!(error.message.contains(cause), "{text}: {error}");
+            assert!(!error.message.contains("secret"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn references_are_bounded() {
+        let doubled = format!("A=x\n{}", "A=${A}${A}\n".repeat(60));
+        let wide = format!("A={}\nB={}", "x".repeat(1 << 20), "${A}".repeat(1000));
+        for text in [doubled, wide] {
+            let error = Format::Env.parse(text.as_bytes()).unwrap_err();
+            assert!(error.message.contains("expand to more than"), "{error}");
         }
     }
 }

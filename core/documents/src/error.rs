@@ -7,7 +7,9 @@ use std::fmt;
 pub struct ParseError {
     /// The line number, starting at 1, or 0 if the error concerns the whole input.
     pub line: usize,
-    /// The problem and how to fix it.
+    /// The position in that line, in characters and starting at 1, or 0 if it is not known.
+    pub column: usize,
+    /// The problem and how to fix it. It may quote a name but never a value, which may be a secret.
     pub message: String,
 }
 
@@ -24,8 +26,23 @@ impl ParseError {
     pub(crate) fn new(line: usize, message: impl Into<String>) -> ParseError {
         ParseError {
             line,
+            column: 0,
             message: message.into(),
         }
+    }
+
+    /// Returns an error at a byte of a text.
+    pub(crate) fn at_offset(text: &str, offset: usize, message: impl Into<String>) -> ParseError {
+        let before = &text.as_bytes()[..offset.min(text.len())];
+        let mut lines = before.rsplit(|&byte| byte == b'\n');
+        let characters = String::from_utf8_lossy(lines.next().unwrap_or_default())
+            .chars()
+            .count();
+        ParseError::new(1 + lines.count(), message).at_column(1 + characters)
+    }
+
+    pub(crate) fn at_column(self, column: usize) -> ParseError {
+        ParseError { column, ..self }
     }
 }
 

@@ -1,8 +1,11 @@
 //! The supported file formats and their extensions.
 
+use cfgstore_common::text;
+
+use crate::budget::Budget;
 use crate::error::{ParseError, PrintError};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
-use crate::{env, ini, json, php, php_print, yaml, yaml_print};
+use crate::{env, env_print, ini, json, php, properties, toml, toml_print, yaml, yaml_print};
 
 /// A file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,27 +14,40 @@ pub enum Format {
     Json,
     /// YAML 1.2 with its core schema.
     Yaml,
-    /// INI as PHP's `parse_ini_file` reads it with sections and `INI_SCANNER_TYPED`, without constants and
-    /// operators.
+    /// INI as PHP's `parse_ini_file` reads it with sections and `INI_SCANNER_TYPED`.
     Ini,
-    /// `NAME=value` lines; every value is a string.
+    /// `NAME=value` lines as phpdotenv and Symfony Dotenv read them; every value is a string.
     Env,
-    /// A PHP file that returns a literal.
+    /// A PHP file whose value needs no execution.
     Php,
+    /// TOML 1.1. Dates and times are strings.
+    Toml,
+    /// Java's `.properties`, as `Properties.load(Reader)` reads them; every value is a string.
+    Properties,
 }
 
 impl Format {
     /// Every format.
-    pub const ALL: [Format; 5] = [Format::Json, Format::Yaml, Format::Ini, Format::Env, Format::Php];
+    pub const ALL: [Format; 7] = [
+        Format::Json,
+        Format::Yaml,
+        Format::Ini,
+        Format::Env,
+        Format::Php,
+        Format::Toml,
+        Format::Properties,
+    ];
 
-    /// Returns the format of files with this extension (without the dot).
+    /// Returns the format of files with this extension (without the dot), in upper or lower case.
     pub fn of_extension(extension: &str) -> Option<Format> {
-        match extension {
+        match extension.to_ascii_lowercase().as_str() {
             "json" => Some(Format::Json),
             "yaml" | "yml" => Some(Format::Yaml),
             "ini" => Some(Format::Ini),
             "env" => Some(Format::Env),
             "php" => Some(Format::Php),
+            "toml" => Some(Format::Toml),
+            "properties" => Some(Format::Properties),
             _ => None,
         }
     }
@@ -44,11 +60,18 @@ impl Format {
             Format::Ini => "ini",
             Format::Env => "env",
             Format::Php => "php",
+            Format::Toml => "toml",
+            Format::Properties => "properties",
         }
     }
 
-    /// Parses the content of a file.
+    /// Parses the content of a file, in any encoding and with any line ends.
     pub fn parse(self, bytes: &[u8]) -> Result<Value, ParseError> {
+        self.parse_within(bytes, &mut Budget::default())
+    }
+
+    /// Like [`Format::parse`], for one of several files.
+    pub fn parse_within(self, bytes: &[u8], budget: &mut Budget) -> Result<Value, ParseError> {
         if bytes.len() > MAX_DOCUMENT_BYTES {
             return Err(ParseError::new(
                 0,
@@ -58,21 +81,16 @@ impl Format {
                 ),
             ));
         }
-        let text = std::str::from_utf8(bytes).map_err(|error| {
-            let line = 1 + bytes[..error.valid_up_to()]
-                .iter()
-                .filter(|&&byte| byte == b'\n')
-                .count();
-            ParseError::new(line, "not UTF-8")
-        })?;
-        // Some Windows editors write a byte order mark.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let text =
+            &text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
         match self {
             Format::Json => json::parse(text),
-            Format::Yaml => yaml::parse(text),
+            Format::Yaml => yaml::parse(text, budget),
             Format::Ini => ini::parse(text),
-            Format::Env => env::parse(text),
-            Format::Php => php::parse(text),
+            Format::Env => env::parse(text, budget),
+            Format::Toml => toml::parse(text),
+            Format::Properties => properties::parse(text),
+            Format::Php => php::parse(text, budget),
         }
     }
 
@@ -80,10 +98,12 @@ impl Format {
     pub fn print(self, value: &Value) -> Result<String, PrintError> {
         match self {
             Format::Json => Ok(json::print(value)),
-            Format::Yaml => Ok(yaml_print::print(value)),
+            Format::Yaml => yaml_print::print(value),
             Format::Ini => ini::print(value),
-            Format::Env => env::print(value),
-            Format::Php => Ok(php_print::print(value)),
+            Format::Env => env_print::print(value),
+            Format::Toml => toml_print::print(value),
+            Format::Properties => properties::print(value),
+            Format::Php => Ok(php::print(value)),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::value::RawValue;
 
 use crate::error::ParseError;
+use crate::json_error::{self, Bracket};
 use crate::number::Number;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
@@ -15,11 +16,18 @@ pub(crate) fn is_json(text: &str) -> bool {
 
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
+    skip(&mut scanner);
+    if scanner.peek().is_none() {
+        return Err(ParseError::new(
+            0,
+            "not JSON: the file is empty; write {} or null",
+        ));
+    }
     let value = value(&mut scanner, 0)?;
     skip(&mut scanner);
     match scanner.peek() {
         None => Ok(value),
-        Some(_) => Err(scanner.error("not JSON: unexpected text after the value")),
+        Some(_) => Err(json_error::after_document(&scanner)),
     }
 }
 
@@ -29,108 +37,99 @@ fn skip(scanner: &mut Scanner) {
 
 /// This function is recursive, so its stack frame must stay small.
 fn value(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
-    skip(scanner);
-    if scanner.eat("[") {
-        array(scanner, depth)
-    } else if scanner.eat("{") {
-        object(scanner, depth)
-    } else {
-        scalar(scanner)
+    match scanner.peek() {
+        Some('[' | '{') if depth >= MAX_DEPTH => Err(too_deep(scanner.line())),
+        Some('[') => array(scanner, depth),
+        Some('{') => object(scanner, depth),
+        Some('"') => string(scanner).map(Value::String),
+        _ => word(scanner),
     }
 }
 
 fn array(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
-    if depth >= MAX_DEPTH {
-        return Err(too_deep(scanner.line()));
-    }
-    let mut items = Vec::new();
-    skip(scanner);
-    if scanner.eat("]") {
-        return Ok(Value::Array(items));
-    }
-    loop {
+    let (open, mut items) = (Bracket::open(scanner, ']'), Vec::new());
+    while has_more(scanner, open, items.is_empty())? {
         items.push(value(scanner, depth + 1)?);
-        skip(scanner);
-        if scanner.eat("]") {
-            return Ok(Value::Array(items));
-        }
-        if !scanner.eat(",") {
-            return Err(scanner.error("not JSON: expected , or ]"));
-        }
     }
+    items.shrink_to_fit();
+    Ok(Value::Array(items))
 }
 
 fn object(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
-    if depth >= MAX_DEPTH {
-        return Err(too_deep(scanner.line()));
-    }
-    let (mut members, mut seen) = (Vec::new(), HashSet::new());
-    skip(scanner);
-    if scanner.eat("}") {
-        return Ok(Value::Object(members));
-    }
-    loop {
-        skip(scanner);
-        let name =
-            string(scanner)?.ok_or_else(|| scanner.error("not JSON: expected a name in double quotes"))?;
-        if !seen.insert(name.clone()) {
-            return Err(repeated(scanner.line(), &name));
-        }
-        skip(scanner);
-        if !scanner.eat(":") {
-            return Err(scanner.error("not JSON: expected :"));
-        }
+    let (open, mut members, mut seen) = (Bracket::open(scanner, '}'), Vec::new(), HashSet::new());
+    while has_more(scanner, open, members.is_empty())? {
+        let name = name(scanner, open, &mut seen)?;
         members.push((name, value(scanner, depth + 1)?));
-        skip(scanner);
-        if scanner.eat("}") {
-            return Ok(Value::Object(members));
-        }
-        if !scanner.eat(",") {
-            return Err(scanner.error("not JSON: expected , or }"));
-        }
+    }
+    members.shrink_to_fit();
+    Ok(Value::Object(members))
+}
+
+/// Moves to the next item, or past the closing bracket.
+fn has_more(scanner: &mut Scanner, open: Bracket, is_first: bool) -> Result<bool, ParseError> {
+    let end = scanner.offset();
+    skip(scanner);
+    if scanner.peek() == Some(open.closer) {
+        scanner.next();
+        return Ok(false);
+    }
+    let comma = scanner.offset();
+    if !is_first && !scanner.eat(",") {
+        return Err(json_error::after_item(scanner, open, end));
+    }
+    skip(scanner);
+    match scanner.peek() {
+        Some(next) if next == open.closer => Err(json_error::trailing_comma(scanner, comma)),
+        None | Some(']' | '}') => Err(json_error::not_closed(scanner, open)),
+        Some(_) => Ok(true),
     }
 }
 
-fn scalar(scanner: &mut Scanner) -> Result<Value, ParseError> {
-    if let Some(text) = string(scanner)? {
-        return Ok(Value::String(text));
+/// Reads a name and its colon, and moves to the value.
+fn name(scanner: &mut Scanner, open: Bracket, seen: &mut HashSet<String>) -> Result<String, ParseError> {
+    if scanner.peek() != Some('"') {
+        return Err(json_error::no_name(scanner));
     }
-    let word = scanner.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.'));
+    let start = scanner.offset();
+    let name = string(scanner)?;
+    if !seen.insert(name.clone()) {
+        return Err(scanner.error_at(start, repeated(0, &name).message));
+    }
+    skip(scanner);
+    let has_colon = scanner.eat(":");
+    skip(scanner);
+    match scanner.peek() {
+        None => Err(json_error::not_closed(scanner, open)),
+        Some(_) if has_colon => Ok(name),
+        Some(_) => Err(json_error::no_colon(scanner)),
+    }
+}
+
+fn word(scanner: &mut Scanner) -> Result<Value, ParseError> {
+    let word = scanner.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.' | '_'));
     match word {
         "null" => Ok(Value::Null),
         "true" => Ok(Value::Bool(true)),
         "false" => Ok(Value::Bool(false)),
-        "" => Err(scanner.error("not JSON: expected a value")),
-        _ => Number::of_json(word).map(Value::Number).ok_or_else(|| {
-            let why = if is_json(word) {
-                "is beyond the range of a 64-bit float; write it as a string"
-            } else {
-                "is not JSON"
-            };
-            scanner.error(format!("{word} {why}"))
-        }),
+        _ => Number::of_json(word)
+            .map(Value::Number)
+            .ok_or_else(|| json_error::no_value(scanner, word)),
     }
 }
 
-/// Parses a string, or returns `None` if the next token is not a string.
-fn string(scanner: &mut Scanner) -> Result<Option<String>, ParseError> {
+/// Parses the string whose opening quote comes next.
+fn string(scanner: &mut Scanner) -> Result<String, ParseError> {
     let rest = scanner.rest();
-    if !rest.starts_with('"') {
-        return Ok(None);
-    }
     let mut escaped = false;
     let end = rest.bytes().skip(1).position(|byte| {
         let ends = byte == b'"' && !escaped;
         escaped = byte == b'\\' && !escaped;
         ends
     });
-    let quoted = end
-        .map(|end| &rest[..end + 2])
-        .ok_or_else(|| scanner.error("not JSON: the string is not closed"))?;
-    let text = serde_json::from_str(quoted)
-        .map_err(|_| scanner.error("not JSON: a control character or an unknown escape in a string"))?;
+    let quoted = end.map_or(rest, |end| &rest[..end + 2]);
+    let text = serde_json::from_str(quoted).map_err(|_| json_error::bad_string(scanner, quoted))?;
     scanner.eat(quoted);
-    Ok(Some(text))
+    Ok(text)
 }
 
 /// Appends `text` as a JSON string.
@@ -140,43 +139,44 @@ pub(crate) fn quote(text: &str, out: &mut String) {
 
 pub(crate) fn print(value: &Value) -> String {
     let mut out = String::new();
-    print_value(value, 0, &mut out);
+    write(value, Some(0), &mut out);
     out.push('\n');
     out
 }
 
-fn print_value(value: &Value, depth: usize, out: &mut String) {
-    let indent = |depth: usize, out: &mut String| {
-        out.push('\n');
-        out.extend(std::iter::repeat_n("    ", depth));
+/// Appends `value` as JSON, which is compact unless it has a depth of indentation.
+pub(crate) fn write(value: &Value, depth: Option<usize>, out: &mut String) {
+    let indent = |depth: Option<usize>, out: &mut String| {
+        if let Some(depth) = depth {
+            out.push('\n');
+            out.extend(std::iter::repeat_n("    ", depth));
+        }
     };
+    let inner = depth.map(|depth| depth + 1);
     match value {
-        Value::Array(items) if !items.is_empty() => {
-            out.push('[');
+        Value::Null => out.push_str("null"),
+        Value::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+        Value::Number(number) => out.push_str(number.as_str()),
+        Value::String(text) => quote(text, out),
+        Value::Array(items) => {
             for (i, item) in items.iter().enumerate() {
-                if i > 0 {
-                    out.push(',');
-                }
-                indent(depth + 1, out);
-                print_value(item, depth + 1, out);
+                out.push(if i == 0 { '[' } else { ',' });
+                indent(inner, out);
+                write(item, inner, out);
             }
-            indent(depth, out);
-            out.push(']');
+            indent(depth.filter(|_| !items.is_empty()), out);
+            out.push_str(if items.is_empty() { "[]" } else { "]" });
         }
-        Value::Object(members) if !members.is_empty() => {
-            out.push('{');
+        Value::Object(members) => {
             for (i, (name, value)) in members.iter().enumerate() {
-                if i > 0 {
-                    out.push(',');
-                }
-                indent(depth + 1, out);
+                out.push(if i == 0 { '{' } else { ',' });
+                indent(inner, out);
                 quote(name, out);
-                out.push_str(": ");
-                print_value(value, depth + 1, out);
+                out.push_str(if depth.is_some() { ": " } else { ":" });
+                write(value, inner, out);
             }
-            indent(depth, out);
-            out.push('}');
+            indent(depth.filter(|_| !members.is_empty()), out);
+            out.push_str(if members.is_empty() { "{}" } else { "}" });
         }
-        plain => out.push_str(&plain.to_json()),
     }
 }

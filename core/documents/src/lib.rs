@@ -1,29 +1,39 @@
 //! Parses, prints and compares configuration documents. This crate does no I/O.
 //!
 //! A [`Value`] is a JSON value that preserves member order and the digits of numbers. [`Format`] converts it
-//! to and from JSON, YAML, INI, `.env` and PHP files that return a literal. Parsers never execute code or
-//! expand variables, and a conversion that would lose information fails. [`diff()`] compares two documents.
+//! to and from JSON, YAML, TOML, INI, `.env`, `.properties` and PHP files. Parsers never execute code or read
+//! the environment, and a conversion that would lose information fails. [`diff()`] compares two documents.
 //!
-//! Documents are limited by [`MAX_DOCUMENT_BYTES`] and [`MAX_DEPTH`], also after expanding YAML aliases.
+//! Documents are limited by [`MAX_DOCUMENT_BYTES`] and [`MAX_DEPTH`], also after expanding aliases and variables.
 
+mod budget;
 mod diff;
 mod env;
+mod env_print;
+mod env_value;
 mod error;
+mod excerpt;
 mod format;
 mod ini;
 mod json;
+mod json_error;
 mod leaves;
 mod number;
+mod pasted;
 mod php;
-mod php_print;
+mod properties;
 mod scanner;
+mod toml;
+mod toml_print;
 mod value;
 mod yaml;
 mod yaml_print;
 
+pub use budget::{Budget, MAX_EXPANSION_BYTES};
 pub use diff::{Difference, diff};
 pub use error::{ParseError, PrintError};
 pub use format::Format;
 pub use leaves::leaves;
 pub use number::Number;
 pub use value::{MAX_DEPTH, MAX_DOCUMENT_BYTES, Value};
+pub use yaml::parse_yaml_as_text;

@@ -51,7 +51,8 @@ impl<'a> Scanner<'a> {
         Some(taken)
     }
 
-    fn advance(&mut self, bytes: usize) {
+    /// Consumes a number of bytes, which must end at a character's boundary.
+    pub fn advance(&mut self, bytes: usize) {
         let read = &self.text.as_bytes()[self.at..self.at + bytes];
         self.line += read.iter().filter(|&&byte| byte == b'\n').count();
         self.at += bytes;
@@ -62,11 +63,26 @@ impl<'a> Scanner<'a> {
     }
 
     pub fn error(&self, message: impl Into<String>) -> ParseError {
-        ParseError::new(self.line(), message)
+        self.error_at(self.offset(), message)
+    }
+
+    /// Returns the number of bytes read.
+    pub fn offset(&self) -> usize {
+        self.at
+    }
+
+    /// Returns an error at an offset. This reads the text up to there, so call it only to fail.
+    pub fn error_at(&self, offset: usize, message: impl Into<String>) -> ParseError {
+        ParseError::at_offset(self.text, offset, message)
     }
 }
 
 /// Returns whether `c` is whitespace within a line.
 pub(crate) fn is_blank(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\r')
+}
+
+/// Returns as much of a name as a message may quote.
+pub(crate) fn shortened(name: &str) -> &str {
+    name.char_indices().nth(60).map_or(name, |(at, _)| &name[..at])
 }

@@ -1,7 +1,5 @@
 //! The document model.
 
-use std::fmt::Write;
-
 use crate::error::ParseError;
 use crate::json;
 use crate::number::Number;
@@ -45,41 +43,8 @@ impl Value {
     /// Returns compact JSON, which is the stored form.
     pub fn to_json(&self) -> String {
         let mut out = String::new();
-        self.write_json(&mut out);
+        json::write(self, None, &mut out);
         out
-    }
-
-    fn write_json(&self, out: &mut String) {
-        match self {
-            Value::Null => out.push_str("null"),
-            Value::Bool(value) => {
-                let _ = write!(out, "{value}");
-            }
-            Value::Number(number) => out.push_str(number.as_str()),
-            Value::String(text) => json::quote(text, out),
-            Value::Array(items) => {
-                out.push('[');
-                for (i, item) in items.iter().enumerate() {
-                    if i > 0 {
-                        out.push(',');
-                    }
-                    item.write_json(out);
-                }
-                out.push(']');
-            }
-            Value::Object(members) => {
-                out.push('{');
-                for (i, (name, value)) in members.iter().enumerate() {
-                    if i > 0 {
-                        out.push(',');
-                    }
-                    json::quote(name, out);
-                    out.push(':');
-                    value.write_json(out);
-                }
-                out.push('}');
-            }
-        }
     }
 
     /// Returns whether this is a sealed value: an object whose only member is `$sealed`. It is opaque.
@@ -118,19 +83,6 @@ impl Value {
             _ => 0,
         }
     }
-
-    /// Returns a list if the names are 0, 1, 2… in order, as in PHP, else an object.
-    pub(crate) fn of_pairs(pairs: Vec<(String, Value)>) -> Value {
-        if pairs
-            .iter()
-            .enumerate()
-            .all(|(i, (name, _))| *name == i.to_string())
-        {
-            Value::Array(pairs.into_iter().map(|(_, value)| value).collect())
-        } else {
-            Value::Object(pairs)
-        }
-    }
 }
 
 /// Appends a name to a path, escaping `.` and `\` as the PHP extension expects.
@@ -148,6 +100,7 @@ pub(crate) fn too_deep(line: usize) -> ParseError {
 }
 
 pub(crate) fn repeated(line: usize, name: &str) -> ParseError {
+    let name: String = name.chars().take(60).collect();
     ParseError::new(line, format!("the name {name:?} occurs twice"))
 }
 

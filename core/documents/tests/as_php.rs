@@ -1,4 +1,4 @@
-//! Compares the INI and PHP formats with PHP's own parsers.
+//! Compares the INI and PHP formats with PHP's own parsers: a file gives the same value, or is refused.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -8,13 +8,25 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+#[path = "as_php/generated.rs"]
+mod generated;
+
 const PHP: &str = r#"
 ini_set('serialize_precision', -1);
 $flags = JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR;
+spl_autoload_register(fn ($class) => require $argv[1] . strtr(substr($class, 8), '\\', '/') . '.php');
+set_error_handler(fn ($level, $message) => throw new ErrorException($message), E_WARNING);
+error_reporting(E_ERROR | E_COMPILE_ERROR);
+define('APP', true);
+function run(string $text) { return eval(substr($text, strlen('<?php'))); }
 foreach (json_decode(stream_get_contents(STDIN), true, 512, JSON_THROW_ON_ERROR) as [$format, $text]) {
     try {
-        $value = $format === 'ini' ? @parse_ini_string($text, true, INI_SCANNER_TYPED) : eval('?>' . $text);
-        $parsed[] = $format === 'ini' && $value === false ? ['error' => 'no INI'] : ['value' => json_encode($value, $flags)];
+        $value = $format === 'ini' ? parse_ini_string($text, true, INI_SCANNER_TYPED) : run($text);
+        if ($format === 'php') {
+            $fake = json_decode(Cfgstore\Fake\Internal\PhpFile::toJson($text), true);
+            $fake === json_decode(json_encode($value, $flags), true) or throw new Error('the fake differs');
+        }
+        $parsed[] = ['value' => json_encode($value, $flags)];
     } catch (Throwable $e) {
         $parsed[] = ['error' => $e->getMessage()];
     }
@@ -22,10 +34,15 @@ foreach (json_decode(stream_get_contents(STDIN), true, 512, JSON_THROW_ON_ERROR)
 echo json_encode($parsed, $flags);
 "#;
 
-/// Parses the files with PHP. Returns each result as JSON, or `None` if PHP failed.
-fn php(files: &[(Format, String)]) -> Vec<Option<String>> {
+/// Parses the files with PHP, and PHP files also with the Composer package's fake. Returns each result as JSON.
+fn php(files: &[(Format, String)]) -> Vec<Result<String, String>> {
     let mut child = Command::new("php8.2")
-        .args(["-n", "-r", PHP])
+        .args([
+            "-n",
+            "-r",
+            PHP,
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../../bindings/php/src"),
+        ])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -44,7 +61,12 @@ fn php(files: &[(Format, String)]) -> Vec<Option<String>> {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
     parsed
         .iter()
-        .map(|parsed| parsed["value"].as_str().map(str::to_owned))
+        .map(|parsed| {
+            parsed["value"]
+                .as_str()
+                .map(str::to_owned)
+                .ok_or_else(|| parsed["error"].to_string())
+        })
         .collect()
 }
 
@@ -53,7 +75,8 @@ fn agree(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
         (Value::Number(a), Value::Number(b)) => match [a, b].map(|number| number.as_str().parse::<i64>()) {
             [Ok(a), Ok(b)] => a == b,
-            _ => a.as_str().parse::<f64>() == b.as_str().parse::<f64>(),
+            [Err(_), Err(_)] => a.as_str().parse().map(f64::to_bits) == b.as_str().parse().map(f64::to_bits),
+            _ => a.as_str() == "-0" && b.as_str() == "-0.0",
         },
         (Value::Array(a), Value::Array(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| agree(a, b)),
         (Value::Object(a), Value::Object(b)) => {
@@ -64,22 +87,35 @@ fn agree(ours: &Value, theirs: &Value) -> bool {
     }
 }
 
+/// Asserts that PHP gives the same value for each file that is not refused, and returns their number.
 fn compare(files: Vec<(Format, String)>) -> usize {
-    let mut read = 0;
-    for ((format, text), theirs) in files.iter().zip(php(&files)) {
-        let Ok(ours) = format.parse(text.as_bytes()) else {
+    let read = |file: (Format, String)| Some((file.0.parse(file.1.as_bytes()).ok()?, file));
+    let (values, files): (Vec<_>, Vec<_>) = files.into_iter().filter_map(read).unzip();
+    let mut differences = Vec::new();
+    for ((ours, (format, text)), theirs) in values.iter().zip(&files).zip(php(&files)) {
+        // PHP fails on some # comments, and on a comment in place of a value in a last line without its end.
+        let has_such_comment = text
+            .lines()
+            .any(|line| line.trim_start().starts_with(['#', '[']) && line.contains('#'))
+            || !text.ends_with('\n') && text.contains(';');
+        if *format == Format::Ini && theirs.is_err() && has_such_comment {
             continue;
-        };
-        read += 1;
-        let theirs = theirs.unwrap_or_else(|| panic!("{format:?}, PHP refuses: {text:?}"));
-        let parsed = Format::Json.parse(theirs.as_bytes()).unwrap();
-        assert!(
-            agree(&ours, &parsed),
-            "{format:?}: {text}\n  ours:   {}\n  theirs: {theirs}",
-            ours.to_json()
-        );
+        }
+        if !theirs
+            .as_ref()
+            .is_ok_and(|json| agree(ours, &Format::Json.parse(json.as_bytes()).unwrap()))
+        {
+            differences.push(format!(
+                "{text:?}\n  ours:   {}\n  theirs: {theirs:?}",
+                ours.to_json()
+            ));
+        }
     }
-    read
+    differences.sort_by_key(String::len);
+    differences.dedup();
+    differences.truncate(12);
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    files.len()
 }
 
 fn scalar() -> impl Strategy<Value = Value> {
@@ -89,14 +125,19 @@ fn scalar() -> impl Strategy<Value = Value> {
         "-?(0|[1-9][0-9]{0,20})(\\.[0-9]{1,9})?([eE][+-]?[0-9])?"
             .prop_map(|text| Value::Number(Number::of_json(&text).unwrap())),
         "[a-z0-9 \\\\'\"$;{}#=\\[\\]\n\r\t\u{e9}-]{0,10}".prop_map(Value::String),
+        "(E_ALL|PHP_EOL|yes|null|\\$\\{x\\}|\\{\\$x|\\?>|['\"\n\\\\\x00\x01\x1b\x7f\u{85}\u{feff}]){1,4}"
+            .prop_map(Value::String),
+        "-0|-0\\.0|-?922337203685477580[789]".prop_map(|text| Value::Number(Number::of_json(&text).unwrap())),
     ]
 }
 
 #[test]
 fn php_agrees_on_printed_files() {
-    let name = "[a-z][a-z.]{0,3}";
+    let name = "[a-z][a-z.]{0,3}|[a-z]{2}|[a-z]{3}|[a-z]{4}|(E_ALL|null|[a5 #'\"\\]$+-]){1,2}";
     let list = prop::collection::vec(scalar(), 1..4).prop_map(Value::Array);
-    let member = prop_oneof![3 => scalar(), 1 => list];
+    let map = prop::collection::btree_map(name, scalar(), 1..3)
+        .prop_map(|members| Value::Object(members.into_iter().collect()));
+    let member = prop_oneof![4 => scalar(), 1 => list, 1 => map];
     let section = prop::collection::btree_map(name, member.clone(), 0..5)
         .prop_map(|members| Value::Object(members.into_iter().collect()));
     let document =
@@ -108,12 +149,18 @@ fn php_agrees_on_printed_files() {
         });
     let mut runner = TestRunner::deterministic();
     let mut files = Vec::new();
-    for _ in 0..400 {
+    for _ in 0..1000 {
         let value = document.new_tree(&mut runner).unwrap().current();
-        files.extend(Format::Ini.print(&value).map(|file| (Format::Ini, file)));
-        files.push((Format::Php, Format::Php.print(&value).unwrap()));
+        for format in [Format::Ini, Format::Php] {
+            if let Ok(file) = format.print(&value) {
+                assert_eq!(format.parse(file.as_bytes()).as_ref(), Ok(&value), "{file}");
+                files.push((format, file));
+            }
+        }
     }
-    assert!(compare(files) > 450);
+    let printed = files.len();
+    assert!(printed > 1200, "{printed}");
+    assert_eq!(compare(files), printed);
 }
 
 #[test]

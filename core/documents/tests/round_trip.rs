@@ -115,9 +115,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn json_yaml_and_php_hold_every_value(value in value()) {
+    fn json_yaml_and_php_read_what_they_write(value in value()) {
         for format in [Format::Json, Format::Yaml, Format::Php] {
-            let file = format.print(&value).unwrap();
+            let file = match format.print(&value) {
+                Err(error) if format == Format::Yaml && error.message.starts_with("Symfony Yaml reads") => continue,
+                printed => printed.unwrap(),
+            };
             let read = format.parse(file.as_bytes());
             prop_assert_eq!(read.as_ref(), Ok(&value), "{:?}: {}", format, file);
         }
@@ -126,9 +129,9 @@ proptest! {
     }
 
     #[test]
-    fn ini_and_env_read_what_they_write(value in value(), names in prop::collection::vec("[a-z.]{1,3}", 1..5), values in prop::collection::vec(value(), 1..5)) {
+    fn narrower_formats_read_what_they_write(value in value(), names in prop::collection::vec("[a-z.]{1,3}", 1..5), values in prop::collection::vec(value(), 1..5)) {
         let flat = object(names.into_iter().zip(values).collect());
-        for format in [Format::Ini, Format::Env] {
+        for format in [Format::Ini, Format::Env, Format::Toml, Format::Properties] {
             for value in [&value, &flat] {
                 if let Ok(file) = format.print(value) {
                     let read = format.parse(file.as_bytes());
@@ -198,6 +201,49 @@ fn documents_are_bounded() {
     }
 }
 
+/// At these sizes, quadratic time would take many minutes.
+#[test]
+fn large_files_are_read() {
+    let lines = |line: fn(usize) -> String| (0..100_000).map(line).collect::<String>();
+    let children_first = lines(|i| format!("[t{i}.x]\n")) + &lines(|i| format!("[t{i}]\n"));
+    for (format, text, count) in [
+        (
+            Format::Env,
+            lines(|i| format!("A{i}='x'\nA{i}=\"${{A{i}}}\"\n")),
+            100_000,
+        ),
+        (Format::Env, format!("B=\nA={}", "x${B}$ ".repeat(100_000)), 2),
+        (
+            Format::Env,
+            format!("A=\"{}\"", "\\$a:-\\\\}\\$(x)\n".repeat(100_000)),
+            1,
+        ),
+        (Format::Toml, children_first, 100_000),
+        (
+            Format::Properties,
+            lines(|i| format!("a{i}=\\\n \\u00e9\n")),
+            100_000,
+        ),
+    ] {
+        let read = format.parse(text.as_bytes()).unwrap();
+        assert!(
+            matches!(read, Value::Object(members) if members.len() == count),
+            "{format:?}"
+        );
+    }
+}
+
+#[test]
+fn extensions_are_known_in_any_case() {
+    for format in Format::ALL {
+        assert_eq!(
+            Format::of_extension(&format.extension().to_uppercase()),
+            Some(format)
+        );
+    }
+    assert_eq!(Format::of_extension("txt"), None);
+}
+
 #[test]
 fn stored_non_json_is_a_string_as_in_php() {
     assert_eq!(
@@ -208,7 +254,7 @@ fn stored_non_json_is_a_string_as_in_php() {
     assert!(Value::of_stored(b"\xff").is_err());
     assert!(Value::of_stored(br#"{"a":1,"a":2}"#).is_err());
     assert_eq!(Format::Json.parse(b"\xef\xbb\xbf{}"), Ok(Value::Object(vec![])));
-    assert_eq!(Format::Json.parse(b"{\n\"a\": 1,\n}").unwrap_err().line, 3);
+    assert_eq!(Format::Json.parse(b"{\n\"a\": 1,\n}").unwrap_err().line, 2);
     assert_eq!(Format::Json.parse(b"1\n\xff").unwrap_err().line, 2);
     for bad in ["", "{\"a\":1,\"a\":2}", "[1,]", "1e999", "[1] x", "\"\\ud800\""] {
         assert!(Format::Json.parse(bad.as_bytes()).is_err(), "{bad}");

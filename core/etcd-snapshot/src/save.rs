@@ -7,7 +7,6 @@ use cfgstore_store::codec::{self, LeaseView};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use crate::TRAILER_BYTES;
 use crate::auth;
 use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
 use crate::content::{
@@ -40,14 +39,9 @@ impl EtcdSnapshot {
         }
     }
 
-    /// Size of the database in bytes, without the checksum of [`TRAILER_BYTES`] after it.
+    /// Size of the database in bytes, without the checksum of [`TRAILER_BYTES`](crate::TRAILER_BYTES) after it.
     pub fn database_bytes(&self) -> u64 {
         self.layout.pages * PAGE_BYTES as u64
-    }
-
-    /// Size of the whole file in bytes.
-    pub fn file_bytes(&self) -> u64 {
-        self.database_bytes() + TRAILER_BYTES
     }
 
     /// Writes the whole file: the database, then its SHA-256. The database is written in whole pages.

@@ -49,6 +49,24 @@ fn backups_that_differ_at_one_revision_are_distinguished() {
 }
 
 #[test]
+fn a_restored_store_keeps_the_servers_keys_to_the_server() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
+    let (mut store, release) = (Store::new(), put("/_cfgstore/release/1", "a", 0));
+    let txn = Txn {
+        success: vec![TxnOp::Put(release.clone())],
+        ..Txn::default()
+    };
+    apply(&mut store, Command::ServerTxn(txn));
+    save(&store.state(), &path);
+    let mut restored = SnapshotFile::open(&path, false).unwrap().load().unwrap().store;
+    let refused = restored.apply(0, &Caller::internal(), &Command::Put(release));
+    assert!(matches!(refused, Err(CommandError::ServerKeys { .. })));
+    apply(&mut restored, Command::ServerTxn(Txn::default()));
+    assert_eq!(content(&restored.state()), content(&store.state()));
+}
+
+#[test]
 fn everything_is_kept() {
     assert_kept(&varied());
     assert_kept(&Store::new());
@@ -114,8 +132,7 @@ fn the_size_is_known_before_anything_is_written() {
     let snapshot = EtcdSnapshot::new(varied().state(), source());
     let mut file = Vec::new();
     snapshot.write_to(&mut file).unwrap();
-    assert_eq!(file.len() as u64, snapshot.file_bytes());
-    assert_eq!(snapshot.file_bytes(), snapshot.database_bytes() + TRAILER_BYTES);
+    assert_eq!(file.len() as u64, snapshot.database_bytes() + TRAILER_BYTES);
     let mut database = Vec::new();
     snapshot.write_database(&mut database).unwrap();
     assert!(file.starts_with(&database));

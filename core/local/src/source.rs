@@ -262,11 +262,6 @@ impl Source {
         self.next_check_ms = 0;
     }
 
-    /// Returns the keyring that opens sealed values.
-    pub fn keyring(&self) -> Option<&LiveKeyring> {
-        self.options.keyring.as_deref()
-    }
-
     /// Returns the mirror's directory, once the mirror is open.
     pub fn mirror_dir(&self) -> Option<&Path> {
         self.reader.as_ref().map(Reader::dir)
@@ -346,11 +341,6 @@ impl Source {
 
     fn record_agent_error(&mut self, agent: AgentStatus) {
         self.agent_error = (!agent.last_error.is_empty()).then_some(agent.last_error);
-    }
-
-    /// Returns the cluster id in the response to the last write, or 0 if it is unknown.
-    pub fn last_write_cluster_id(&self) -> u64 {
-        self.clients.last().map_or(0, Client::cluster_id)
     }
 
     pub(crate) fn disconnect(&mut self) {

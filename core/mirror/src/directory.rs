@@ -158,7 +158,7 @@ fn claim_dir(
     if !metadata.is_dir() {
         return Err(unusable(&path, "it is not a directory"));
     }
-    if metadata.uid() != sys::effective_uid() {
+    if metadata.uid() != cfgstore_os::effective_user_id() {
         return Err(unusable(&path, "it belongs to another user"));
     }
     check_contents(&path)?;

@@ -7,7 +7,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::control::FLAG_CLOSED;
 use crate::directory::{self, Claimed, NEXT_NAME};
@@ -248,7 +247,7 @@ impl Publisher {
             base_generation: generation,
             base_check: 0,
             revision,
-            published_unix_ms: now_unix_ms(),
+            published_unix_ms: cfgstore_os::now_unix_ms(),
         };
         let bytes_written = self.publish(identity, items)?;
         self.delta_bytes_written = 0;
@@ -278,7 +277,7 @@ impl Publisher {
             base_generation: base.generation,
             base_check: base.check(),
             revision,
-            published_unix_ms: now_unix_ms(),
+            published_unix_ms: cfgstore_os::now_unix_ms(),
         };
         let bytes_written = self.publish(identity, items)?;
         self.delta_bytes_written = self.delta_bytes_written.saturating_add(bytes_written);
@@ -460,27 +459,6 @@ impl Publisher {
         control.retire();
         directory::remove_our_files(self.dir());
     }
-
-    /// Saves the published generation to disk, so that the host can start while no member is reachable. To
-    /// save on another thread, clone `current()` and call [`Snapshot::save_to`].
-    ///
-    /// # Errors
-    /// Returns `NoBase` if nothing is published, `ReadBack` if a value is damaged, or `NoSpace`, `Denied` or
-    /// `Io`. An existing file is kept.
-    pub fn save_last_copy(&self, path: &Path) -> Result<(), PublishError> {
-        match &self.current {
-            Some(current) => current.save_to(path),
-            None => Err(PublishError::NoBase {
-                path: self.dir().to_path_buf(),
-            }),
-        }
-    }
-}
-
-fn now_unix_ms() -> u64 {
-    // A clock before 1970 yields 0.
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the number of live keys after applying `changes`, whose keys must be distinct.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::ReadError;
 use crate::control::{CONTROL_NAME, Control};
 use crate::directory::{DIR_PREFIX, LOCK_NAME, remove_our_files};
-use crate::sys::{self, LockedFile};
+use crate::sys::LockedFile;
 use crate::trust;
 
 /// A directory without a control page is assumed to be under construction until it reaches this age.
@@ -32,13 +32,17 @@ pub(crate) fn remove_abandoned(root: &Path) {
         let Ok(metadata) = std::fs::symlink_metadata(&path) else {
             continue;
         };
-        if metadata.is_dir() && metadata.uid() == sys::effective_uid() {
+        if metadata.is_dir() && metadata.uid() == cfgstore_os::effective_user_id() {
             remove_if_abandoned(&path, &metadata);
         }
     }
 }
 
 fn remove_if_abandoned(dir: &Path, metadata: &Metadata) {
+    // Look without the lock first. Holding it even for a moment could refuse the mirror's restarting publisher.
+    if matches!(Page::of(dir, metadata), Page::Kept) {
+        return;
+    }
     if let Some(candidate) = Candidate::inspect(dir) {
         remove_unless_used(dir, metadata, &candidate);
     }
@@ -79,22 +83,39 @@ fn remove_unless_used(dir: &Path, metadata: &Metadata, candidate: &Candidate) {
             .and_then(|at| at.elapsed().ok())
             .is_some_and(|age| age > MAX_SETUP_TIME)
     };
-    let control_path = dir.join(CONTROL_NAME);
-    match trust::open_file_writable(&control_path, metadata.uid()) {
-        Ok(_) if candidate.lock.is_none() && !candidate.had_page => {}
-        Ok((file, metadata)) => {
-            // Keep the mirror if its page is unreadable, for example because it has another version.
-            let Ok(control) = Control::map(&file, &metadata, true, &control_path) else {
-                return;
-            };
-            let home = control.fixed.home.as_deref();
-            if home.is_some_and(|home| matches!(control.is_at(home), Ok(false))) {
-                control.retire();
-                remove_our_files(dir);
-            }
+    match Page::of(dir, metadata) {
+        Page::Unlinked(control) if candidate.lock.is_some() || candidate.had_page => {
+            control.retire();
+            remove_our_files(dir);
         }
-        Err(ReadError::NotFound { .. }) if old() => remove_our_files(dir),
-        Err(_) => {}
+        Page::Missing if old() => remove_our_files(dir),
+        _ => {}
+    }
+}
+
+/// What the control page says about a directory.
+enum Page {
+    /// The link for which the mirror was created no longer leads to it.
+    Unlinked(Control),
+    Missing,
+    /// The mirror has its link, or its page is unreadable, for example because it has another version.
+    Kept,
+}
+
+impl Page {
+    fn of(dir: &Path, metadata: &Metadata) -> Page {
+        let path = dir.join(CONTROL_NAME);
+        let (file, metadata) = match trust::open_file_writable(&path, metadata.uid()) {
+            Ok(opened) => opened,
+            Err(ReadError::NotFound { .. }) => return Page::Missing,
+            Err(_) => return Page::Kept,
+        };
+        let is_unlinked = |control: &Control| {
+            let home = control.fixed.home.as_deref();
+            home.is_some_and(|home| matches!(control.is_at(home), Ok(false)))
+        };
+        let control = Control::map(&file, &metadata, true, &path).ok();
+        control.filter(is_unlinked).map_or(Page::Kept, Page::Unlinked)
     }
 }
 
@@ -130,6 +151,27 @@ mod tests {
         let (_publisher, dir, metadata) = new_dir(root.path());
         remove_unless_used(&dir, &metadata, &before);
         assert!(dir.join(CONTROL_NAME).exists());
+    }
+
+    #[test]
+    fn a_sweep_never_refuses_a_restarting_publisher() {
+        let root = tempfile::tempdir().unwrap();
+        let open = || {
+            Publisher::open(PublisherOptions {
+                location: Location::Linked {
+                    link: root.path().join("link"),
+                    root: root.path().to_path_buf(),
+                },
+                ..PublisherOptions::linked("")
+            })
+        };
+        drop(open().unwrap());
+        std::thread::scope(|scope| {
+            let restarts = scope.spawn(|| (0..300).for_each(|_| drop(open().unwrap())));
+            while !restarts.is_finished() {
+                remove_abandoned(root.path());
+            }
+        });
     }
 
     #[test]

@@ -14,6 +14,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{Errno, retry_on_intr};
+
 #[cfg(not(all(target_os = "linux", target_endian = "little", target_pointer_width = "64")))]
 compile_error!(
     "the mirror is for 64-bit little-endian Linux: it needs futexes, and its format is little-endian"
@@ -284,10 +287,7 @@ pub(crate) fn count_forks() {
         FORKS.fetch_add(1, Ordering::Relaxed);
     }
     static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        // SAFETY: the handler is async-signal-safe.
-        unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
-    });
+    ONCE.call_once(|| drop(cfgstore_os::on_fork_in_child(in_child)));
 }
 
 /// Detects a fork without the system call that the process id would cost.
@@ -332,18 +332,10 @@ pub(crate) struct LockedFile(File);
 impl LockedFile {
     /// Locks `file` without blocking. The inner `Err` returns the file if the lock is already held.
     pub(crate) fn try_lock(file: File) -> io::Result<Result<LockedFile, File>> {
-        loop {
-            // SAFETY: a plain call on an open descriptor.
-            if unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } == 0 {
-                return Ok(Ok(LockedFile(file)));
-            }
-            let error = io::Error::last_os_error();
-            match error.kind() {
-                io::ErrorKind::WouldBlock => return Ok(Err(file)),
-                io::ErrorKind::Interrupted => {}
-                _ => return Err(error),
-            }
-        }
+        Ok(match cfgstore_os::try_lock(&file)? {
+            true => Ok(LockedFile(file)),
+            false => Err(file),
+        })
     }
 
     pub(crate) fn file(&mut self) -> &mut File {
@@ -353,9 +345,7 @@ impl LockedFile {
 
 impl Drop for LockedFile {
     fn drop(&mut self) {
-        // Closing would not release the lock while a child between fork and exec still has the descriptor.
-        // SAFETY: a plain call on an open descriptor.
-        unsafe { libc::flock(self.0.as_raw_fd(), libc::LOCK_UN) };
+        cfgstore_os::unlock(&self.0);
     }
 }
 
@@ -366,37 +356,15 @@ pub(crate) fn reserve(file: &File, len: u64) -> io::Result<()> {
     if free_bytes(file)?.is_some_and(|free| free < len) {
         return Err(io::ErrorKind::StorageFull.into());
     }
-    let len = libc::off_t::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
-    loop {
-        // SAFETY: a plain call on an open descriptor.
-        if unsafe { libc::fallocate(file.as_raw_fd(), 0, 0, len) } == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
-            Some(libc::EINTR) => {}
-            Some(libc::EOPNOTSUPP | libc::ENOSYS) => return Ok(()),
-            _ => return Err(error),
-        }
+    match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, len)) {
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+        allocated => Ok(allocated?),
     }
 }
 
 /// Returns the available space on the file's file system, or `None` if it is unlimited.
 pub(crate) fn free_bytes(file: &File) -> io::Result<Option<u64>> {
-    let mut stats = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-    // SAFETY: the call fills in `stats`, which has the size it expects, or fails.
-    if unsafe { libc::fstatvfs(file.as_raw_fd(), stats.as_mut_ptr()) } != 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the call succeeded.
-    let stats = unsafe { stats.assume_init() };
-    // A tmpfs without a size limit reports zero blocks.
-    Ok((stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize)))
-}
-
-pub(crate) fn effective_uid() -> u32 {
-    // SAFETY: cannot fail and touches no memory.
-    unsafe { libc::geteuid() }
+    Ok(cfgstore_os::free_bytes(&rustix::fs::fstatvfs(file)?))
 }
 
 /// Returns a cryptographically secure random number.

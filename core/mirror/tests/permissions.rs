@@ -169,7 +169,11 @@ fn a_partial_mirror_keeps_its_ranges_in_deltas_bases_and_saved_copies() {
         publisher
             .publish_changes(2, [put("", "2", 2), put("aa", "2", 2), put("c", "2", 2)])
             .unwrap();
-        publisher.save_last_copy(&dir.path().join("copy")).unwrap();
+        publisher
+            .current()
+            .unwrap()
+            .save_to(&dir.path().join("copy"))
+            .unwrap();
         let saved = Snapshot::open_file(&dir.path().join("copy")).unwrap();
         for snapshot in [&saved, publisher.current().unwrap()] {
             let keys: Vec<_> = snapshot.iter().map(|entry| entry.unwrap().key).collect();

@@ -54,12 +54,19 @@ fn main() {
             another_user_reads_by_group_only,
         ),
     ];
-    let filter = std::env::args().skip(1).find(|arg| !arg.starts_with('-'));
+    // scripts/test-package.py lists the tests, and then names those that this user can run.
+    let (options, filters): (Vec<String>, Vec<String>) =
+        std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
+    let only_list = options.iter().any(|option| option == "--list");
     let started = Instant::now();
     let (mut passed, mut failed, mut filtered_out) = (0, 0, 0);
     for (name, case) in cases {
-        if filter.as_ref().is_some_and(|filter| !name.contains(&**filter)) {
+        if !filters.is_empty() && !filters.iter().any(|filter| name.contains(filter.as_str())) {
             filtered_out += 1;
+            continue;
+        }
+        if only_list {
+            println!("{name}: test");
             continue;
         }
         let ok = catch_unwind(case).is_ok();

@@ -290,10 +290,6 @@ fn changes_need_a_base_and_do_not_go_back() {
         publisher.publish_changes(2, []),
         Err(PublishError::NoBase { .. })
     ));
-    assert!(matches!(
-        publisher.save_last_copy(&dir.path().join("last")),
-        Err(PublishError::NoBase { .. })
-    ));
     publisher.publish_full(origin(9), []).unwrap();
     let backwards = publisher.publish_changes(8, []);
     assert!(matches!(
@@ -455,8 +451,8 @@ fn the_last_copy_is_complete_without_the_mirror() {
     let path = disk.path().join("last.snap");
     // A temporary file left by a crash does not prevent the save.
     std::fs::write(disk.path().join("last.snap.tmp"), b"half").unwrap();
-    publisher.save_last_copy(&path).unwrap();
-    publisher.save_last_copy(&path).unwrap();
+    publisher.current().unwrap().save_to(&path).unwrap();
+    publisher.current().unwrap().save_to(&path).unwrap();
     assert_eq!(files(disk.path()), ["last.snap"]);
     drop(publisher);
     drop(dir);
@@ -492,15 +488,17 @@ fn a_failed_save_keeps_the_former_last_copy() {
     publisher.publish_full(origin(2), [entry(b"a", b"1", 2)]).unwrap();
     let disk = tempfile::tempdir().unwrap();
     let path = disk.path().join("last.snap");
-    publisher.save_last_copy(&path).unwrap();
+    publisher.current().unwrap().save_to(&path).unwrap();
     assert!(
         publisher
-            .save_last_copy(&disk.path().join("no/such/directory"))
+            .current()
+            .unwrap()
+            .save_to(&disk.path().join("no/such/directory"))
             .is_err()
     );
     // A directory blocks the temporary file's name.
     std::fs::create_dir(disk.path().join("last.snap.tmp")).unwrap();
-    assert!(publisher.save_last_copy(&path).is_err());
+    assert!(publisher.current().unwrap().save_to(&path).is_err());
     assert_eq!(value_of(&Snapshot::open_file(&path).unwrap(), "a"), Some("1"));
 }
 

@@ -1,10 +1,10 @@
 //! Delivery failures.
 
-use std::fmt;
 use std::time::Duration;
 
 /// A failed delivery attempt. Its text contains no secret and no URL path or query.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct Failure {
     /// A one-line description.
     pub reason: String,
@@ -31,11 +31,3 @@ impl Failure {
         }
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for Failure {}

@@ -1,75 +1,35 @@
-//! Sends one POST per connection. Redirects are not followed, and only the response head is read.
+//! Posts a message and classifies the response. Its body is not needed and could be unbounded, so it is not read.
 
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use cfgstore_http::{SystemRoots, Tls};
 use http_body_util::Full;
-use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use hyper::{Request, Response, StatusCode, client::conn::http1};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, pki_types::ServerName};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER};
+use hyper::{HeaderMap, Request, StatusCode};
 use url::Url;
 
 use crate::allowed::AllowedTargets;
 use crate::failure::Failure;
 use crate::validate::host_and_port;
 
-/// A TLS client configuration that loads the host's root certificates on first use. `SSL_CERT_FILE` and
-/// `SSL_CERT_DIR` override their location.
-#[derive(Default)]
-pub(crate) struct Tls(OnceLock<Arc<ClientConfig>>);
-
-impl Tls {
-    fn config(&self) -> Arc<ClientConfig> {
-        self.0.get_or_init(|| Arc::new(client_config())).clone()
-    }
-}
-
-fn client_config() -> ClientConfig {
-    let mut roots = RootCertStore::empty();
-    // Unreadable certificates are skipped. Without any roots, no server is trusted.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("ring has the ciphers of TLS 1.2 and 1.3")
-        .with_root_certificates(roots)
-        .with_no_client_auth()
-}
-
 /// Posts JSON and succeeds on a 2xx status. The caller must apply a timeout.
 pub(crate) async fn post(
-    tls: &Tls,
+    roots: &SystemRoots,
     allowed: &AllowedTargets,
     url: &Url,
     headers: &[(&'static str, String)],
     body: Vec<u8>,
 ) -> Result<(), Failure> {
     let (host, port) = host_and_port(url);
-    let fail = |what: &str, error: &dyn std::fmt::Display| {
-        Failure::transient(format!("{host}, port {port}: {what}: {error}"))
-    };
+    let fail = |error: String| Failure::transient(format!("{host}, port {port}: {error}"));
     let addresses = allowed.resolve(&host, port).await?;
-    let tcp = TcpStream::connect(addresses.as_slice())
-        .await
-        .map_err(|error| fail("can't connect", &error))?;
-    let request = request(url, headers, body).map_err(|error| fail("can't build the request", &error))?;
-    let response = if url.scheme() == "https" {
-        let server =
-            ServerName::try_from(host.clone()).map_err(|error| fail("invalid TLS server name", &error))?;
-        let stream = TlsConnector::from(tls.config())
-            .connect(server, tcp)
-            .await
-            .map_err(|error| fail("TLS failed", &error))?;
-        exchange(stream, request).await
-    } else {
-        exchange(tcp, request).await
-    };
-    let (status, retry_after) = response.map_err(|error| fail("no response", &error))?;
-    check_status(&host, status, retry_after)
+    let request =
+        request(url, headers, body).map_err(|error| fail(format!("can't build the request: {error}")))?;
+    let tls = (url.scheme() == "https").then_some(Tls::System(roots));
+    let sent = cfgstore_http::send(addresses.as_slice(), &host, tls, request).await;
+    let head = sent.map_err(|error| fail(error.to_string()))?.head;
+    check_status(&host, head.status, retry_after(&head.headers))
 }
 
 fn request(
@@ -88,7 +48,6 @@ fn request(
     let mut request = Request::post(path)
         .header(HOST, host)
         .header(CONTENT_TYPE, "application/json")
-        .header(USER_AGENT, concat!("cfgstore/", env!("CARGO_PKG_VERSION")))
         .header(CONNECTION, "close");
     for (name, value) in headers {
         request = request.header(*name, value);
@@ -96,33 +55,8 @@ fn request(
     request.body(Full::new(body.into()))
 }
 
-/// Returns the response's status and `Retry-After`. The body is not needed and could be unbounded.
-async fn exchange<S>(
-    stream: S,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Option<Duration>), hyper::Error>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (mut sender, connection) = http1::Builder::new()
-        .max_buf_size(64 * 1024)
-        .handshake(TokioIo::new(stream))
-        .await?;
-    let exchange = async {
-        let response = sender.send_request(request).await?;
-        Ok((response.status(), retry_after(&response)))
-    };
-    tokio::pin!(exchange);
-    tokio::pin!(connection);
-    tokio::select! {
-        response = &mut exchange => response,
-        // If the connection fails first, the exchange receives the error too.
-        _ = &mut connection => exchange.await,
-    }
-}
-
-fn retry_after<B>(response: &Response<B>) -> Option<Duration> {
-    let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?.trim();
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(secs) = text.parse() {
         return Some(Duration::from_secs(secs));
     }
@@ -171,7 +105,7 @@ mod tests {
 
     #[test]
     fn retry_after_accepts_seconds_and_dates() {
-        let response = |value: &str| Response::builder().header(RETRY_AFTER, value).body(()).unwrap();
+        let response = |value: &str| HeaderMap::from_iter([(RETRY_AFTER, value.parse().unwrap())]);
         assert_eq!(retry_after(&response("30")), Some(Duration::from_secs(30)));
         assert_eq!(retry_after(&response("soon")), None);
         assert_eq!(retry_after(&response("-1")), None);

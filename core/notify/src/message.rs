@@ -29,7 +29,7 @@ pub struct Message {
 }
 
 /// The author of a change.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct Author {
     /// The authenticated user, or empty.
     pub user: String,

@@ -167,11 +167,6 @@ impl Schedule {
         self.last_error.as_deref()
     }
 
-    /// Returns the current [`Progress::done_through`], which may not be recorded yet.
-    pub fn done_through(&self) -> i64 {
-        self.done_through
-    }
-
     /// Returns the next action.
     pub fn step(&self, now: Duration) -> Step {
         if self.must_record(now) {

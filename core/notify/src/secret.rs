@@ -89,13 +89,16 @@ impl Secrets {
                         return Err(format!("it has {size} bytes, {MAX_SECRET_BYTES} are allowed"));
                     }
                     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-                    String::from_utf8(bytes).map_err(|_| "it is not text".to_owned())
+                    match cfgstore_common::text::decode(&bytes) {
+                        Ok(text) => Ok(text.into_owned()),
+                        Err(error) => Err(format!("it is not text: {error}")),
+                    }
                 };
                 let text = self
                     .locate(path)
                     .and_then(|path| read(&path))
                     .map_err(|why| fail(format!("can't be read: {why}")))?;
-                text.trim_end_matches(['\r', '\n']).to_owned()
+                text.trim_end_matches('\n').to_owned()
             }
         };
         if secret.is_empty() {

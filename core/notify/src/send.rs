@@ -3,17 +3,18 @@
 use std::fmt;
 use std::time::Duration;
 
+use cfgstore_http::SystemRoots;
+
 use crate::allowed::AllowedTargets;
 use crate::dogstatsd::Dogstatsd;
 use crate::email;
 use crate::failure::Failure;
-use crate::http::{self, Tls};
 use crate::message::Message;
 use crate::rule::{Email, Rule, Slack, Target, Webhook};
 use crate::secret::{SecretRef, Secrets};
 use crate::validate::{http_url, is_reference, slack_url, smtp_server};
 use crate::webhook::{DELIVERY_HEADER, SIGNATURE_HEADER, signature};
-use crate::{slack, smtp, webhook};
+use crate::{http, slack, smtp, webhook};
 
 /// Timeout of one attempt, from name resolution to the response. E-mail gets three times as long, because
 /// mail servers delay their replies on purpose.
@@ -23,7 +24,7 @@ pub const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Sender {
     secrets: Secrets,
     allowed: AllowedTargets,
-    tls: Tls,
+    roots: SystemRoots,
     dogstatsd: Option<Dogstatsd>,
 }
 
@@ -39,7 +40,7 @@ impl Sender {
         Sender {
             secrets,
             allowed,
-            tls: Tls::default(),
+            roots: SystemRoots::default(),
             dogstatsd: None,
         }
     }
@@ -80,7 +81,7 @@ impl Sender {
                 signature(&secret, now_unix_ms.div_euclid(1000), &body),
             ));
         }
-        http::post(&self.tls, &self.allowed, &url, &headers, body).await
+        http::post(&self.roots, &self.allowed, &url, &headers, body).await
     }
 
     async fn slack(&self, target: &Slack, message: &Message) -> Result<(), Failure> {
@@ -93,7 +94,7 @@ impl Sender {
             false => slack_url(&target.url).map_err(Failure::permanent)?,
         };
         http::post(
-            &self.tls,
+            &self.roots,
             &self.allowed,
             &url,
             &[],

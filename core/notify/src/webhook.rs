@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::Sha256;
 
-use crate::message::{Change, Message};
+use crate::message::{Author, Change, Message};
 use crate::redact::RedactedValue;
 use crate::rule::Kind;
 use crate::time::rfc3339;
@@ -28,19 +28,12 @@ struct Body<'a> {
     revision: i64,
     time: String,
     time_unix_ms: i64,
-    author: AuthorBody<'a>,
+    author: &'a Author,
     comment: &'a str,
     changes: Vec<ChangeBody<'a>>,
     more_changes: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     values_too_large: bool,
-}
-
-#[derive(Serialize)]
-struct AuthorBody<'a> {
-    user: &'a str,
-    client: &'a str,
-    address: &'a str,
 }
 
 #[derive(Serialize)]
@@ -92,11 +85,7 @@ fn write(message: &Message, listed: &[Change], values: bool) -> Vec<u8> {
         revision: message.revision,
         time: rfc3339(message.time_unix_ms),
         time_unix_ms: message.time_unix_ms,
-        author: AuthorBody {
-            user: &message.author.user,
-            client: &message.author.client,
-            address: &message.author.address,
-        },
+        author: &message.author,
         comment: &message.comment,
         changes: listed.iter().map(|change| change_body(change, values)).collect(),
         more_changes: message.count() - listed.len() as u64,

@@ -23,7 +23,7 @@ pub fn find<'a>(document: &'a [u8], path: &[u8]) -> Option<&'a [u8]> {
 }
 
 /// Returns the value of a document without the white space around it, or `None` if it is not JSON.
-pub(crate) fn parse(document: &[u8]) -> Option<&str> {
+pub fn parse(document: &[u8]) -> Option<&str> {
     serde_json::from_slice::<&RawValue>(document)
         .ok()
         .map(RawValue::get)

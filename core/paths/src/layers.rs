@@ -108,6 +108,44 @@ impl Layers {
     }
 }
 
+/// Why a key has no value. It holds the refusal of the first layer that may not be read.
+pub enum Unreadable<R> {
+    /// No other layer has the key, so a path may pass over it.
+    Skippable(R),
+    /// Another layer has the key. The refused layer might hide or change that value, so the read fails.
+    Final(R),
+}
+
+/// Adds what makes up the value of a key to `found`, in the order of the layers.
+///
+/// `read` returns a layer's entry or its refusal. Its flag is false if an earlier layer hides this one, which must
+/// be readable all the same.
+#[inline(always)]
+pub fn search<L, T, R, E>(
+    layers: impl Iterator<Item = L>,
+    merges: bool,
+    found: &mut impl Extend<T>,
+    mut read: impl FnMut(L, bool) -> Result<Result<Option<T>, R>, E>,
+) -> Result<Option<Unreadable<R>>, E> {
+    let (mut exists, mut refusal) = (false, None);
+    for layer in layers {
+        let is_needed = merges || !exists;
+        match read(layer, is_needed)? {
+            Ok(Some(entry)) if is_needed => {
+                exists = true;
+                found.extend([entry]);
+            }
+            Ok(_) => {}
+            Err(refused) => refusal = refusal.or(Some(refused)),
+        }
+    }
+    Ok(refusal.map(if exists {
+        Unreadable::Final
+    } else {
+        Unreadable::Skippable
+    }))
+}
+
 fn merge(target: &str, patch: &str, depth: usize) -> String {
     let members = |text| Container::of(text).filter(|container| container.is_object && depth < MAX_DEPTH);
     let Some(changes) = members(patch) else {

@@ -13,4 +13,4 @@ mod layers;
 pub mod path;
 pub mod tree;
 
-pub use layers::{Layers, LayersError, MAX_LAYERS};
+pub use layers::{Layers, LayersError, MAX_LAYERS, Unreadable, search};

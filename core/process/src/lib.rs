@@ -13,6 +13,6 @@ mod version;
 pub use child::Child;
 #[doc(hidden)]
 pub use git_version::git_version;
-pub use manuals::write_manuals_if_asked;
+pub use manuals::{Shell, write_manuals_if_asked};
 pub use signal::{Termination, TerminationSignals};
 pub use version::version_text;

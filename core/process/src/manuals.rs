@@ -4,21 +4,37 @@ use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::Command;
+use clap::{Command, ValueEnum};
 use clap_complete::Generator;
 use clap_complete::shells::{Bash, Fish, Zsh};
 
 const FLAG: &str = "--write-manuals";
 
+/// A shell for which completion is installed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[allow(missing_docs, reason = "a comment would become a help text")]
+pub enum Shell {
+    Bash,
+    Zsh,
+    Fish,
+}
+
+/// Returns a program's own completion script.
+type Script = fn(Shell) -> &'static str;
+
 /// If the program's arguments are `--write-manuals DIR`, writes its manual pages and completion scripts below that
-/// directory, which is laid out like `/usr/share`, and returns the exit code.
-pub fn write_manuals_if_asked(command: impl FnOnce() -> Command) -> Option<ExitCode> {
+/// directory, which is laid out like `/usr/share`, and returns the exit code. Without `own_script`, the scripts are
+/// generated and complete only commands and options.
+pub fn write_manuals_if_asked(
+    command: impl FnOnce() -> Command,
+    own_script: Option<Script>,
+) -> Option<ExitCode> {
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     let share = match &arguments[..] {
         [flag, share] if flag == FLAG => Path::new(share),
         _ => return None,
     };
-    Some(match write(command(), share) {
+    Some(match write(command(), own_script, share) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{FLAG}: cannot write below {}: {error}", share.display());
@@ -27,7 +43,7 @@ pub fn write_manuals_if_asked(command: impl FnOnce() -> Command) -> Option<ExitC
     })
 }
 
-fn write(command: Command, share: &Path) -> io::Result<()> {
+fn write(command: Command, own_script: Option<Script>, share: &Path) -> io::Result<()> {
     let create = |folder: &str| std::fs::create_dir_all(share.join(folder)).map(|()| share.join(folder));
     // The header of a page has room for one short line.
     let described = command.clone().version(env!("CARGO_PKG_VERSION"));
@@ -36,14 +52,22 @@ fn write(command: Command, share: &Path) -> io::Result<()> {
     let name = command.get_name().to_owned();
     let mut command = command.bin_name(&name);
     command.build();
-    let shells: [(&dyn Generator, &str, String); 3] = [
-        (&Bash, "bash-completion/completions", name.clone()),
-        (&Zsh, "zsh/site-functions", format!("_{name}")),
-        (&Fish, "fish/vendor_completions.d", format!("{name}.fish")),
+    let shells: [(Shell, &dyn Generator, &str, String); 3] = [
+        (Shell::Bash, &Bash, "bash-completion/completions", name.clone()),
+        (Shell::Zsh, &Zsh, "zsh/site-functions", format!("_{name}")),
+        (
+            Shell::Fish,
+            &Fish,
+            "fish/vendor_completions.d",
+            format!("{name}.fish"),
+        ),
     ];
-    for (shell, folder, file) in shells {
+    for (shell, generator, folder, file) in shells {
         let mut script = Vec::new();
-        shell.generate(&command, &mut script);
+        match own_script {
+            Some(own) => script.extend(own(shell).bytes()),
+            None => generator.generate(&command, &mut script),
+        }
         std::fs::write(create(folder)?.join(file), script)?;
     }
     Ok(())

@@ -13,6 +13,8 @@
 // Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
+pub mod rpc;
+
 /// The encoded `google.protobuf.FileDescriptorSet` of all `.proto` files, for code that uses reflection, such
 /// as the JSON gateway.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
@@ -55,7 +57,7 @@ pub mod grpc {
 
 /// cfgstore's extensions to the etcd API.
 pub mod cfgstore {
-    /// Version 1: the host agent, access rights, hosts, history, schemas, notifications and imports.
+    /// Version 1: the host agent, access rights, hosts, history, browsing, schemas, notifications and imports.
     pub mod v1 {
         tonic::include_proto!("cfgstore.v1");
     }

@@ -2,8 +2,6 @@
 //! leader, and the store limits how far it follows them ([`cfgstore_store::StoreTime`]). All deadlines use
 //! the monotonic clock.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 /// The clock of this machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
@@ -15,8 +13,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Returns the milliseconds since the Unix epoch.
     pub(crate) fn unix_ms(self) -> i64 {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+        let now = i64::try_from(cfgstore_os::now_unix_ms()).unwrap_or(i64::MAX);
         #[cfg(test)]
         let now = now + self.ahead_ms;
         now

@@ -73,5 +73,5 @@ pub use member::{Applied, Member};
 pub use peer::notices::Notices;
 pub use raft::network::ALREADY_LOGGED;
 pub use restore::{RestoredMember, restore};
-pub use stats::{Histogram, MemberStats, PeerStats, Recorder, TransferStats};
+pub use stats::{Counters, Histogram, PeerCounters, Recorder, TransferCounters};
 pub use status::{DiskUsage, MemberStatus};

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_store::{AlarmKind, Auth, Caller, Command, CommandError, FeatureLevel, Outcome, State, Txn};
+use futures_util::future::BoxFuture;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::{Mutex, oneshot, watch};
@@ -36,7 +37,7 @@ use crate::space::LogSpace;
 use crate::stats::{Counters, InProgress};
 use crate::upgrade::{Asked, UpgradeCheck};
 use crate::wal::log::Owner;
-use crate::{MemberConfig, MemberInfo, MemberStats, MemberStatus, MembershipError};
+use crate::{MemberConfig, MemberInfo, MemberStatus, MembershipError};
 
 /// Result of a command that this member has applied.
 #[derive(Debug)]
@@ -93,8 +94,9 @@ impl Member {
     /// Returns once the local state is recovered. A single-member cluster has then applied all acknowledged
     /// writes and accepts new ones. A joining member waits up to 10 minutes until it has received a
     /// membership that lists it. The caller must ensure that no other process uses the directory.
-    pub async fn open(config: MemberConfig) -> Result<Member, OpenError> {
-        Self::open_on(Arc::new(AnchoredDisk::default()), config).await
+    // The future is boxed so that Raft's code is compiled once here, not in every calling crate.
+    pub fn open(config: MemberConfig) -> BoxFuture<'static, Result<Member, OpenError>> {
+        Box::pin(Self::open_on(Arc::new(AnchoredDisk::default()), config))
     }
 
     pub(crate) async fn open_on(disk: Arc<dyn Disk>, config: MemberConfig) -> Result<Member, OpenError> {
@@ -512,8 +514,8 @@ impl Member {
     }
 
     /// Returns the counters accumulated since the member was opened.
-    pub fn stats(&self) -> MemberStats {
-        self.0.counters.read()
+    pub fn stats(&self) -> &Counters {
+        &self.0.counters
     }
 
     /// Queries the leader for the remaining seconds of each lease, rounded up and in the order of `ids`. An

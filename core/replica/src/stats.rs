@@ -25,95 +25,6 @@ impl Histogram {
     }
 }
 
-/// Counters of one member since it was opened.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct MemberStats {
-    /// Number of leader changes observed.
-    pub leader_changes: u64,
-    /// Number of proposed commands that wait for their result.
-    pub proposals_pending: u64,
-    /// Number of commands that failed in Raft. Errors of the state machine are not counted.
-    pub proposals_failed: u64,
-    /// Number of failed read index requests.
-    pub read_indexes_failed: u64,
-    /// Number of read index requests that took longer than a second.
-    pub read_indexes_slow: u64,
-    /// Entries whose application took longer than 100 ms.
-    pub slow_applies: u64,
-    /// Heartbeats that this member sent late.
-    pub heartbeat_send_failures: u64,
-    /// Learners promoted while this member led.
-    pub learner_promotions: u64,
-    /// Promotions of learners that failed while this member led.
-    pub learner_promotions_failed: u64,
-    /// Snapshots being installed now.
-    pub snapshot_installs_in_progress: u64,
-    /// Number of snapshots installed from a leader.
-    pub snapshots_installed: u64,
-    /// Number of lease grants applied.
-    pub leases_granted: u64,
-    /// Number of lease revocations applied.
-    pub leases_revoked: u64,
-    /// Number of leases renewed while this member led.
-    pub leases_renewed: u64,
-    /// Number of leases that expired while this member led.
-    pub leases_expired: u64,
-    /// Time of the last compaction that was applied, or 0.
-    pub last_compaction_unix_ms: u64,
-    /// TTLs of the granted leases.
-    pub lease_ttl: Histogram,
-    /// Duration of log syncs.
-    pub wal_fsync: Histogram,
-    /// Time to apply an entry and publish the state, in the buckets of etcd's backend commit metric.
-    pub backend_commit: Histogram,
-    /// Duration of checkpoint updates.
-    pub checkpoint: Histogram,
-    /// Time to write a snapshot file.
-    pub snapshot_save: Histogram,
-    /// Time to apply an entry.
-    pub apply: Histogram,
-    /// One element per other member.
-    pub peers: Vec<PeerStats>,
-}
-
-/// Counters of the connection to one other member.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct PeerStats {
-    /// Id of the peer.
-    pub id: u64,
-    /// Whether the peer responded to the last call.
-    pub active: bool,
-    /// Round-trip time of a request that the peer serves from memory.
-    pub round_trip: Histogram,
-    /// Bytes of requests and responses sent to the peer.
-    pub sent_bytes: u64,
-    /// Bytes of requests and responses received from the peer.
-    pub received_bytes: u64,
-    /// Calls that failed.
-    pub sent_failures: u64,
-    /// Messages from the peer that were cut off by an error.
-    pub received_failures: u64,
-    /// Number of times that the peer stopped responding.
-    pub disconnects: u64,
-    /// Snapshots sent to the peer.
-    pub snapshots_sent: TransferStats,
-    /// Snapshots received from the peer.
-    pub snapshots_received: TransferStats,
-}
-
-/// Counters of snapshot transfers in one direction.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TransferStats {
-    /// Number of successful transfers, including those that the receiver did not need to install.
-    pub succeeded: u64,
-    /// Number of failed or cancelled transfers. They are retried.
-    pub failed: u64,
-    /// Number of transfers in progress.
-    pub in_progress: u64,
-    /// Duration of the successful transfers.
-    pub took: Histogram,
-}
-
 /// Returns bucket bounds that double from `first`, as in etcd's histograms.
 const fn doubling<const N: usize>(first: f64) -> [f64; N] {
     let mut bounds = [first; N];
@@ -176,29 +87,40 @@ impl Recorder {
     }
 }
 
-/// Live counters behind [`PeerStats`].
+/// Counters of the connection to one other member.
 #[derive(Debug)]
-pub(crate) struct PeerCounters {
+pub struct PeerCounters {
     /// Whether the peer responded to the last call.
-    pub(crate) active: AtomicBool,
+    pub active: AtomicBool,
     /// Whether the peer's last heartbeat response reported a full disk.
     pub(crate) no_space: AtomicBool,
-    pub(crate) round_trip: Recorder,
-    pub(crate) sent_bytes: AtomicU64,
-    pub(crate) received_bytes: AtomicU64,
-    pub(crate) sent_failures: AtomicU64,
-    pub(crate) received_failures: AtomicU64,
-    pub(crate) disconnects: AtomicU64,
-    pub(crate) snapshots_sent: TransferCounters,
-    pub(crate) snapshots_received: TransferCounters,
+    /// Round-trip time of a request that the peer serves from memory.
+    pub round_trip: Recorder,
+    /// Bytes of requests and responses sent to the peer.
+    pub sent_bytes: AtomicU64,
+    /// Bytes of requests and responses received from the peer.
+    pub received_bytes: AtomicU64,
+    /// Calls that failed.
+    pub sent_failures: AtomicU64,
+    /// Messages from the peer that were cut off by an error.
+    pub received_failures: AtomicU64,
+    /// Number of times that the peer stopped responding.
+    pub disconnects: AtomicU64,
+    /// Snapshots sent to the peer.
+    pub snapshots_sent: TransferCounters,
+    /// Snapshots received from the peer.
+    pub snapshots_received: TransferCounters,
 }
 
-/// Live counters behind [`TransferStats`].
+/// Counters of snapshot transfers in one direction.
 #[derive(Debug)]
-pub(crate) struct TransferCounters {
-    failed: AtomicU64,
-    in_progress: AtomicU64,
-    took: Recorder,
+pub struct TransferCounters {
+    /// Number of failed or cancelled transfers. They are retried.
+    pub failed: AtomicU64,
+    /// Number of transfers in progress.
+    pub in_progress: AtomicU64,
+    /// Duration of the successful transfers.
+    pub took: Recorder,
 }
 
 impl Default for TransferCounters {
@@ -222,14 +144,9 @@ impl TransferCounters {
         }
     }
 
-    fn read(&self) -> TransferStats {
-        let took = self.took.read();
-        TransferStats {
-            succeeded: took.count(),
-            failed: self.failed.load(Relaxed),
-            in_progress: self.in_progress.load(Relaxed),
-            took,
-        }
+    /// Returns the number of successful transfers, including those that the receiver did not need to install.
+    pub fn succeeded(&self) -> u64 {
+        self.took.read().count()
     }
 }
 
@@ -287,48 +204,55 @@ impl PeerCounters {
         }
         self.sent_failures.fetch_add(1, Relaxed);
     }
-
-    fn read(&self, id: u64) -> PeerStats {
-        PeerStats {
-            id,
-            active: self.active.load(Relaxed),
-            round_trip: self.round_trip.read(),
-            sent_bytes: self.sent_bytes.load(Relaxed),
-            received_bytes: self.received_bytes.load(Relaxed),
-            sent_failures: self.sent_failures.load(Relaxed),
-            received_failures: self.received_failures.load(Relaxed),
-            disconnects: self.disconnects.load(Relaxed),
-            snapshots_sent: self.snapshots_sent.read(),
-            snapshots_received: self.snapshots_received.read(),
-        }
-    }
 }
 
-/// Live counters behind [`MemberStats`].
+/// Counters of one member since it was opened.
 #[derive(Debug)]
-pub(crate) struct Counters {
-    pub(crate) leader_changes: AtomicU64,
-    pub(crate) proposals_pending: AtomicU64,
-    pub(crate) proposals_failed: AtomicU64,
-    pub(crate) read_indexes_failed: AtomicU64,
-    pub(crate) read_indexes_slow: AtomicU64,
-    pub(crate) slow_applies: AtomicU64,
-    pub(crate) heartbeat_send_failures: AtomicU64,
-    pub(crate) learner_promotions: AtomicU64,
-    pub(crate) learner_promotions_failed: AtomicU64,
-    pub(crate) snapshot_installs_in_progress: AtomicU64,
-    pub(crate) snapshots_installed: AtomicU64,
-    pub(crate) leases_granted: AtomicU64,
-    pub(crate) leases_revoked: AtomicU64,
-    pub(crate) leases_renewed: AtomicU64,
-    pub(crate) leases_expired: AtomicU64,
-    pub(crate) last_compaction_unix_ms: AtomicU64,
-    pub(crate) lease_ttl: Recorder,
-    pub(crate) wal_fsync: Recorder,
-    pub(crate) backend_commit: Recorder,
-    pub(crate) checkpoint: Recorder,
-    pub(crate) snapshot_save: Recorder,
-    pub(crate) apply: Recorder,
+pub struct Counters {
+    /// Number of leader changes observed.
+    pub leader_changes: AtomicU64,
+    /// Number of proposed commands that wait for their result.
+    pub proposals_pending: AtomicU64,
+    /// Number of commands that failed in Raft. Errors of the state machine are not counted.
+    pub proposals_failed: AtomicU64,
+    /// Number of failed read index requests.
+    pub read_indexes_failed: AtomicU64,
+    /// Number of read index requests that took longer than a second.
+    pub read_indexes_slow: AtomicU64,
+    /// Entries whose application took longer than 100 ms.
+    pub slow_applies: AtomicU64,
+    /// Heartbeats that this member sent late.
+    pub heartbeat_send_failures: AtomicU64,
+    /// Learners promoted while this member led.
+    pub learner_promotions: AtomicU64,
+    /// Promotions of learners that failed while this member led.
+    pub learner_promotions_failed: AtomicU64,
+    /// Snapshots being installed now.
+    pub snapshot_installs_in_progress: AtomicU64,
+    /// Number of snapshots installed from a leader.
+    pub snapshots_installed: AtomicU64,
+    /// Number of lease grants applied.
+    pub leases_granted: AtomicU64,
+    /// Number of lease revocations applied.
+    pub leases_revoked: AtomicU64,
+    /// Number of leases renewed while this member led.
+    pub leases_renewed: AtomicU64,
+    /// Number of leases that expired while this member led.
+    pub leases_expired: AtomicU64,
+    /// Time of the last compaction that was applied, or 0.
+    pub last_compaction_unix_ms: AtomicU64,
+    /// TTLs of the granted leases.
+    pub lease_ttl: Recorder,
+    /// Duration of log syncs.
+    pub wal_fsync: Recorder,
+    /// Time to apply an entry and publish the state, in the buckets of etcd's backend commit metric.
+    pub backend_commit: Recorder,
+    /// Duration of checkpoint updates.
+    pub checkpoint: Recorder,
+    /// Time to write a snapshot file.
+    pub snapshot_save: Recorder,
+    /// Time to apply an entry.
+    pub apply: Recorder,
     peers: Mutex<BTreeMap<u64, Arc<PeerCounters>>>,
 }
 
@@ -420,33 +344,9 @@ impl Counters {
         }
     }
 
-    pub(crate) fn read(&self) -> MemberStats {
-        let get = |counter: &AtomicU64| counter.load(Relaxed);
-        MemberStats {
-            leader_changes: get(&self.leader_changes),
-            proposals_pending: get(&self.proposals_pending),
-            proposals_failed: get(&self.proposals_failed),
-            read_indexes_failed: get(&self.read_indexes_failed),
-            read_indexes_slow: get(&self.read_indexes_slow),
-            slow_applies: get(&self.slow_applies),
-            heartbeat_send_failures: get(&self.heartbeat_send_failures),
-            learner_promotions: get(&self.learner_promotions),
-            learner_promotions_failed: get(&self.learner_promotions_failed),
-            snapshot_installs_in_progress: get(&self.snapshot_installs_in_progress),
-            snapshots_installed: get(&self.snapshots_installed),
-            leases_granted: get(&self.leases_granted),
-            leases_revoked: get(&self.leases_revoked),
-            leases_renewed: get(&self.leases_renewed),
-            leases_expired: get(&self.leases_expired),
-            last_compaction_unix_ms: get(&self.last_compaction_unix_ms),
-            lease_ttl: self.lease_ttl.read(),
-            wal_fsync: self.wal_fsync.read(),
-            backend_commit: self.backend_commit.read(),
-            checkpoint: self.checkpoint.read(),
-            snapshot_save: self.snapshot_save.read(),
-            apply: self.apply.read(),
-            peers: self.lock().iter().map(|(id, peer)| peer.read(*id)).collect(),
-        }
+    /// Returns the counters of each other member, by its id.
+    pub fn peers(&self) -> BTreeMap<u64, Arc<PeerCounters>> {
+        self.lock().clone()
     }
 }
 
@@ -471,20 +371,20 @@ mod tests {
     fn a_gauge_counts_until_its_guard_is_dropped() {
         let counters = Counters::default();
         let one = InProgress::new(&counters.snapshot_installs_in_progress);
-        assert_eq!(counters.read().snapshot_installs_in_progress, 1);
+        assert_eq!(counters.snapshot_installs_in_progress.load(Relaxed), 1);
         drop(one);
-        assert_eq!(counters.read().snapshot_installs_in_progress, 0);
+        assert_eq!(counters.snapshot_installs_in_progress.load(Relaxed), 0);
     }
 
     #[test]
     fn a_cancelled_transfer_counts_as_failed() {
         let counters = TransferCounters::default();
         let transfer = counters.begin();
-        assert_eq!(counters.read().in_progress, 1);
+        assert_eq!(counters.in_progress.load(Relaxed), 1);
         transfer.succeeded();
         drop(counters.begin());
-        let stats = counters.read();
-        assert_eq!((stats.succeeded, stats.failed, stats.in_progress), (1, 1, 0));
+        assert_eq!((counters.succeeded(), counters.failed.load(Relaxed)), (1, 1));
+        assert_eq!(counters.in_progress.load(Relaxed), 0);
     }
 
     #[test]
@@ -492,11 +392,12 @@ mod tests {
         let counters = Counters::default();
         counters.peer(1).sent_bytes.fetch_add(5, Relaxed);
         counters.peer(2).active.store(true, Relaxed);
-        let stats = counters.read();
-        assert_eq!(stats.peers.len(), 2);
-        assert_eq!((stats.peers[0].sent_bytes, stats.peers[1].sent_bytes), (5, 0));
+        let peers = counters.peers();
+        assert_eq!(peers.len(), 2);
+        assert_eq!([1, 2].map(|id| peers[&id].sent_bytes.load(Relaxed)), [5, 0]);
+        drop(peers);
         counters.prune_peers(|_| true, |id| id == 2);
-        assert_eq!(counters.read().peers.len(), 1);
+        assert_eq!(counters.peers().len(), 1);
         let joins_later = counters.peer(3);
         counters.prune_peers(|id| id == 2, |id| id == 2);
         assert!(Arc::ptr_eq(&joins_later, &counters.peer(3)));

@@ -79,7 +79,7 @@ async fn only_a_small_state_has_a_checkpoint() {
         apply(&member, put("key", vec![0; value_bytes])).await;
         expected = Some(dump(&member.state()));
         member.shutdown().await.unwrap();
-        assert_eq!(member.stats().checkpoint.count(), u64::from(is_updated));
+        assert_eq!(member.stats().checkpoint.read().count(), u64::from(is_updated));
         assert_eq!(config.data_dir.join("checkpoint").exists(), is_updated);
     }
 }

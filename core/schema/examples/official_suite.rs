@@ -1,4 +1,5 @@
-//! Runs the official JSON-Schema-Test-Suite. Pass the files in its `tests/draft2020-12` as arguments.
+//! Runs the official JSON-Schema-Test-Suite. Pass files below its `tests` as arguments. A file's directory,
+//! such as `draft7`, names the draft of the schemas without `$schema`.
 //!
 //! Groups with external references or custom dialects are expected to fail compilation. All others must pass.
 
@@ -12,8 +13,15 @@ fn main() -> ExitCode {
     for file in std::env::args().skip(1) {
         let groups = std::fs::read(&file).expect("the file can be read");
         let groups: Vec<Value> = serde_json::from_slice(&groups).expect("the file holds a list of groups");
+        let draft = file.split('/').rev().find_map(|name| name.strip_prefix("draft"));
+        let draft = draft.expect("a directory names the draft");
         for group in &groups {
-            let schema = match Schema::compile(group["schema"].to_string().as_bytes()) {
+            let mut schema = group["schema"].clone();
+            if let Some(keywords) = schema.as_object_mut() {
+                let uri = format!("https://json-schema.org/draft/{draft}/schema");
+                keywords.entry("$schema").or_insert(uri.into());
+            }
+            let schema = match Schema::compile(schema.to_string().as_bytes()) {
                 Ok(schema) => schema,
                 Err(SchemaError::Reference { .. } | SchemaError::Dialect { .. }) => {
                     refused += 1;

@@ -4,19 +4,23 @@ use std::collections::{HashMap, VecDeque};
 
 use serde_json::Value;
 
+use crate::draft::Draft;
 use crate::error::SchemaError;
 use crate::index::Index;
 use crate::json::escape_token;
-use crate::keywords;
 use crate::node::{Keyword, Node, NodeId, ResourceId};
 use crate::regex::{MAX_REGEX_KIB, Regex, RegexError};
 use crate::schema::{MAX_CHAIN, MAX_UNROLLED};
+use crate::{keywords, warnings};
 
 /// A compiled schema. Node 0 is the root.
 pub(crate) struct Compiled {
     pub nodes: Vec<Node>,
     /// The targets of dynamic references, by resource and anchor.
     pub dynamic: HashMap<(ResourceId, String), NodeId>,
+    pub warnings: Vec<String>,
+    /// See [`Schema::is_extended`](crate::Schema::is_extended).
+    pub extended: bool,
 }
 
 /// Compiles the schema `root`.
@@ -30,22 +34,34 @@ pub(crate) fn compile(root: &Value) -> Result<Compiled, SchemaError> {
     };
     compiler.node_at(String::new(), root);
     let mut dynamic = HashMap::new();
-    let anchors: Vec<_> = compiler
-        .index
-        .dynamic_anchors()
-        .map(|(resource, name, pointer)| (resource, name.to_owned(), pointer.to_owned()))
-        .collect();
-    for (resource, name, pointer) in anchors {
-        if let Some(value) = compiler.index.value_at(&pointer) {
-            dynamic.insert((resource, name), compiler.node_at(pointer, value));
+    let mut nodes = Vec::new();
+    // A reference to a meta-schema adds a dynamic anchor, which needs another round. Anchors come first, as in
+    // earlier versions, because the order decides whether the regular expressions fit their limit.
+    loop {
+        let anchors: Vec<_> = compiler
+            .index
+            .dynamic_anchors()
+            .map(|(resource, name, pointer)| (resource, name.to_owned(), pointer.to_owned()))
+            .collect();
+        for (resource, name, pointer) in anchors {
+            if let Some(value) = compiler.index.value_at(&pointer) {
+                dynamic.insert((resource, name), compiler.node_at(pointer, value));
+            }
+        }
+        if compiler.pending.is_empty() {
+            break;
+        }
+        // Subschemas are queued in the order of their ids, so each node's index equals its id.
+        while let Some((pointer, value)) = compiler.pending.pop_front() {
+            nodes.push(keywords::compile(&mut compiler, pointer, value)?);
         }
     }
-    // Subschemas are queued in the order of their ids, so each node's index equals its id.
-    let mut nodes = Vec::new();
-    while let Some((pointer, value)) = compiler.pending.pop_front() {
-        nodes.push(keywords::compile(&mut compiler, pointer, value)?);
-    }
-    let compiled = Compiled { nodes, dynamic };
+    let compiled = Compiled {
+        warnings: warnings::find(&compiler.index, &nodes),
+        extended: compiler.index.extended,
+        nodes,
+        dynamic,
+    };
     check_cost(&compiled)?;
     Ok(compiled)
 }
@@ -113,18 +129,23 @@ impl<'s> Compiler<'s> {
             at: pointer.to_owned(),
             expected: "a URI reference",
         })?;
-        let target = self.index.target(resource, reference);
-        let target = target.ok_or_else(|| SchemaError::Reference {
-            at: pointer.to_owned(),
-            reference: reference.to_owned(),
-        })?;
+        let target = self.index.target(pointer, resource, reference)?;
         Ok((self.node_at(target.pointer, target.value), target.dynamic))
     }
 
     /// Compiles the regular expression at `pointer`.
-    pub fn regex(&mut self, pointer: &str, source: &str) -> Result<Regex, SchemaError> {
+    pub fn regex(&mut self, pointer: &str, source: &str, draft: Draft) -> Result<Regex, SchemaError> {
         let at = || pointer.to_owned();
-        let regex = Regex::compile(source, self.regex_kib_left).map_err(|error| match error {
+        // In 2020-12, the plain reading comes first, because stored schemas depend on it.
+        let plain = (draft == Draft::V2020).then(|| Regex::compile(source, self.regex_kib_left));
+        let regex = match plain {
+            None | Some(Err(RegexError::Fault(_))) => {
+                self.index.extended = true;
+                Regex::compile_extended(source, self.regex_kib_left)
+            }
+            Some(plain) => plain,
+        };
+        let regex = regex.map_err(|error| match error {
             RegexError::TooLarge => SchemaError::RegexTooLarge { at: at() },
             RegexError::Fault(fault) => SchemaError::Regex { at: at(), fault },
         })?;
@@ -214,7 +235,7 @@ fn on_cycle(edges: &[Vec<NodeId>], in_degree: &[usize], mut node: NodeId) -> Nod
     node
 }
 
-/// Compiles a `$dynamicRef`, which acts as a plain `$ref` unless it names a dynamic anchor.
+/// Compiles a `$dynamicRef` or `$recursiveRef`, which acts as a plain `$ref` unless it names a dynamic anchor.
 pub(crate) fn dynamic_ref((node, anchor): (NodeId, Option<String>)) -> Keyword {
     match anchor {
         Some(anchor) => Keyword::DynamicRef {

@@ -3,15 +3,23 @@
 use thiserror::Error;
 
 use crate::regex::MAX_REGEX_KIB;
-use crate::schema::{MAX_CHAIN, MAX_SCHEMA_BYTES, MAX_UNROLLED};
+use crate::schema::{MAX_CHAIN, MAX_SCHEMA_BYTES, MAX_TEXT_BYTES, MAX_UNROLLED};
 
 /// A [`Schema`](crate::Schema) cannot be compiled. Locations are JSON Pointers into the schema.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SchemaError {
-    /// The schema is too large.
+    /// The schema's text is too long.
     #[error(
-        "the schema has {size_bytes} bytes; the limit is {MAX_SCHEMA_BYTES}: bind smaller schemas to narrower patterns"
+        "the schema has {size_bytes} bytes; the limit is {MAX_TEXT_BYTES}: remove white space and descriptions, or bind smaller schemas to narrower patterns"
+    )]
+    TextTooLong {
+        /// Its length in bytes.
+        size_bytes: usize,
+    },
+    /// The schema is too large even without white space and annotations.
+    #[error(
+        "the schema has {size_bytes} bytes without white space and annotations; the limit is {MAX_SCHEMA_BYTES}: bind smaller schemas to narrower patterns"
     )]
     TooLarge {
         /// Its length in bytes.
@@ -23,9 +31,11 @@ pub enum SchemaError {
         /// The problem and its line.
         fault: String,
     },
-    /// The schema uses another draft.
+    /// The schema uses an unsupported draft, or a dialect of its own.
     #[error(
-        "at {at:?}: the dialect is not known; write \"https://json-schema.org/draft/2020-12/schema\", or leave \"$schema\" out"
+        "at {at:?}: the dialect is not known; name the draft that the schema is written for: draft-04, draft-06, \
+         draft-07, 2019-09 or 2020-12, as in \"http://json-schema.org/draft-07/schema#\". A schema of draft-03 must \
+         be rewritten"
     )]
     Dialect {
         /// The location.
@@ -62,6 +72,14 @@ pub enum SchemaError {
          under \"$defs\""
     )]
     Reference {
+        /// The location.
+        at: String,
+        /// The reference.
+        reference: String,
+    },
+    /// A reference has several targets.
+    #[error("at {at:?}: several subschemas are named {reference:?}; give each its own id")]
+    Ambiguous {
         /// The location.
         at: String,
         /// The reference.

@@ -5,11 +5,14 @@ use std::collections::HashMap;
 use serde_json::{Map, Number, Value};
 
 use crate::compile::{Compiler, dynamic_ref};
+use crate::draft::Draft;
 use crate::error::SchemaError;
+use crate::index::Scope;
 use crate::json::{canonical, escape_token};
 use crate::message::clip;
 use crate::node::{Keyword, Node, NodeId, OneOf, Types};
 use crate::number::{self, Decimal};
+use crate::vocabulary::{Term, is_hidden_by_ref};
 
 /// Compiles the subschema at `pointer`.
 pub(crate) fn compile<'s>(
@@ -17,7 +20,7 @@ pub(crate) fn compile<'s>(
     pointer: String,
     value: &'s Value,
 ) -> Result<Node, SchemaError> {
-    let resource = compiler.index.resource_at(&pointer);
+    let Scope { resource, draft } = compiler.index.scope_at(&pointer);
     let mut keywords = Vec::new();
     match value {
         Value::Bool(true) => {}
@@ -26,6 +29,7 @@ pub(crate) fn compile<'s>(
             let subschema = Subschema {
                 object,
                 pointer: &pointer,
+                draft,
             };
             for name in object.keys() {
                 keywords.extend(subschema.assertion(compiler, name)?);
@@ -57,9 +61,17 @@ pub(crate) fn compile<'s>(
 struct Subschema<'s, 'p> {
     object: &'s Map<String, Value>,
     pointer: &'p str,
+    draft: Draft,
 }
 
 impl<'s> Subschema<'s, '_> {
+    /// Returns the value of a keyword, unless the draft ignores it.
+    fn get(&self, keyword: &str) -> Option<&'s Value> {
+        let value = self.object.get(keyword)?;
+        Term::of(keyword, self.draft)?;
+        (!is_hidden_by_ref(keyword, self.object, self.draft)).then_some(value)
+    }
+
     fn at(&self, keyword: &str) -> String {
         format!("{}/{}", self.pointer, escape_token(keyword))
     }
@@ -73,9 +85,16 @@ impl<'s> Subschema<'s, '_> {
 
     /// Compiles `name` if it is an assertion keyword. Unknown keywords are ignored.
     fn assertion(&self, compiler: &mut Compiler<'s>, name: &str) -> Result<Option<Keyword>, SchemaError> {
-        let value = &self.object[name];
+        let Some(value) = self.get(name) else {
+            return Ok(None);
+        };
+        let is_draft4 = self.draft == Draft::V4;
+        let is_set = |flag| is_draft4 && self.get(flag) == Some(&Value::Bool(true));
         let keyword = match name {
-            "type" => Keyword::Type(self.types(value)?),
+            "type" => Keyword::Type {
+                types: self.types(value)?,
+                by_notation: is_draft4,
+            },
             "enum" => Keyword::Enum(self.one_of(value)?),
             "const" => Keyword::Const(OneOf {
                 allowed: [canonical(value)].into(),
@@ -89,10 +108,24 @@ impl<'s> Subschema<'s, '_> {
                 }
                 Keyword::MultipleOf(divisor, number)
             }
+            "exclusiveMaximum" | "exclusiveMinimum" => match (value, is_draft4) {
+                (Value::Bool(_), true) => return Ok(None),
+                (_, true) => {
+                    return Err(self.fault(
+                        name,
+                        "true or false in draft-04; a number needs a later draft in \"$schema\"",
+                    ));
+                }
+                (Value::Bool(_), false) => {
+                    return Err(self.fault(name, "a number; true and false need draft-04 in \"$schema\""));
+                }
+                _ if name == "exclusiveMaximum" => Keyword::ExclusiveMaximum(self.number(name)?),
+                _ => Keyword::ExclusiveMinimum(self.number(name)?),
+            },
+            "maximum" if is_set("exclusiveMaximum") => Keyword::ExclusiveMaximum(self.number(name)?),
+            "minimum" if is_set("exclusiveMinimum") => Keyword::ExclusiveMinimum(self.number(name)?),
             "maximum" => Keyword::Maximum(self.number(name)?),
-            "exclusiveMaximum" => Keyword::ExclusiveMaximum(self.number(name)?),
             "minimum" => Keyword::Minimum(self.number(name)?),
-            "exclusiveMinimum" => Keyword::ExclusiveMinimum(self.number(name)?),
             "maxLength" => Keyword::MaxLength(self.count(name)?),
             "minLength" => Keyword::MinLength(self.count(name)?),
             "maxItems" => Keyword::MaxItems(self.count(name)?),
@@ -102,13 +135,17 @@ impl<'s> Subschema<'s, '_> {
             "pattern" => {
                 let source = value.as_str();
                 let source = source.ok_or_else(|| self.fault(name, "a regular expression"))?;
-                Keyword::Pattern(compiler.regex(&self.at(name), source)?)
+                Keyword::Pattern(compiler.regex(&self.at(name), source, self.draft)?)
             }
             "uniqueItems" => match value.as_bool() {
                 Some(true) => Keyword::UniqueItems,
                 Some(false) => return Ok(None),
                 None => return Err(self.fault(name, "true or false")),
             },
+            "required" if value.is_boolean() => {
+                let expected = "a list of names, beside \"properties\"; true and false belong to draft-03";
+                return Err(self.fault(name, expected));
+            }
             "required" => Keyword::Required(self.names(name, value)?),
             "dependentRequired" => {
                 let map = value.as_object();
@@ -118,7 +155,7 @@ impl<'s> Subschema<'s, '_> {
                     let names = self.names(name, names)?;
                     Ok((member.clone(), names))
                 });
-                Keyword::DependentRequired(lists.collect::<Result<_, SchemaError>>()?)
+                Keyword::DependentRequired("dependentRequired", lists.collect::<Result<_, SchemaError>>()?)
             }
             "minContains" | "maxContains" => {
                 self.count(name)?;
@@ -135,17 +172,24 @@ impl<'s> Subschema<'s, '_> {
         resource: usize,
         keywords: &mut Vec<Keyword>,
     ) -> Result<(), SchemaError> {
-        if let Some(value) = self.object.get("$ref") {
+        if let Some(value) = self.get("$ref") {
             let (node, _) = compiler.target(&self.at("$ref"), resource, value)?;
             keywords.push(Keyword::Ref(node));
         }
-        if let Some(value) = self.object.get("$dynamicRef") {
+        if let Some(value) = self.get("$dynamicRef") {
             let target = compiler.target(&self.at("$dynamicRef"), resource, value)?;
             keywords.push(dynamic_ref(target));
         }
+        if let Some(value) = self.get("$recursiveRef") {
+            if value != "#" {
+                return Err(self.fault("$recursiveRef", "\"#\""));
+            }
+            let (node, _) = compiler.target(&self.at("$recursiveRef"), resource, value)?;
+            keywords.push(dynamic_ref((node, compiler.index.recursive_anchor(resource))));
+        }
         // Compile unused definitions too, so that their errors are reported early.
         for keyword in ["$defs", "definitions"] {
-            if let Some(value) = self.object.get(keyword) {
+            if let Some(value) = self.get(keyword) {
                 compiler.nodes_in_map(&self.at(keyword), value)?;
             }
         }
@@ -163,7 +207,7 @@ impl<'s> Subschema<'s, '_> {
             ("anyOf", Keyword::AnyOf),
             ("oneOf", Keyword::OneOf),
         ] {
-            if let Some(value) = self.object.get(name) {
+            if let Some(value) = self.get(name) {
                 keywords.push(make(compiler.nodes_in_list(&self.at(name), value)?));
             }
         }
@@ -185,6 +229,7 @@ impl<'s> Subschema<'s, '_> {
         if !dependent.is_empty() {
             keywords.push(Keyword::DependentSchemas(owned(dependent).collect()));
         }
+        self.dependencies(compiler, keywords)?;
         self.members(compiler, keywords)?;
         keywords.extend(self.one(compiler, "propertyNames").map(Keyword::PropertyNames));
         self.items(compiler, keywords)?;
@@ -197,12 +242,39 @@ impl<'s> Subschema<'s, '_> {
         Ok(())
     }
 
+    /// Compiles `dependencies`, which later drafts split into `dependentRequired` and `dependentSchemas`.
+    fn dependencies(
+        &self,
+        compiler: &mut Compiler<'s>,
+        keywords: &mut Vec<Keyword>,
+    ) -> Result<(), SchemaError> {
+        const NAME: &str = "dependencies";
+        let Some(value) = self.get(NAME) else {
+            return Ok(());
+        };
+        let expected = "an object whose members are schemas or lists of names";
+        let (mut lists, mut schemas) = (Vec::new(), Vec::new());
+        for (member, value) in value.as_object().ok_or_else(|| self.fault(NAME, expected))? {
+            if value.is_array() {
+                lists.push((member.clone(), self.names(NAME, value)?));
+            } else {
+                let at = format!("{}/{}", self.at(NAME), escape_token(member));
+                schemas.push((member.clone(), compiler.node_at(at, value)));
+            }
+        }
+        keywords.extend([
+            Keyword::DependentRequired(NAME, lists),
+            Keyword::DependentSchemas(schemas),
+        ]);
+        Ok(())
+    }
+
     fn members(&self, compiler: &mut Compiler<'s>, keywords: &mut Vec<Keyword>) -> Result<(), SchemaError> {
         let named: HashMap<String, NodeId> = owned(self.map(compiler, "properties")?).collect();
         let mut matching = Vec::new();
         for (source, node) in self.map(compiler, "patternProperties")? {
             let at = format!("{}/{}", self.at("patternProperties"), escape_token(source));
-            matching.push((compiler.regex(&at, source)?, node));
+            matching.push((compiler.regex(&at, source, self.draft)?, node));
         }
         let others = self.one(compiler, "additionalProperties");
         if !named.is_empty() || !matching.is_empty() || others.is_some() {
@@ -216,16 +288,26 @@ impl<'s> Subschema<'s, '_> {
     }
 
     fn items(&self, compiler: &mut Compiler<'s>, keywords: &mut Vec<Keyword>) -> Result<(), SchemaError> {
-        let prefix = match self.object.get("prefixItems") {
-            Some(value) => compiler.nodes_in_list(&self.at("prefixItems"), value)?,
+        let (list, rest) = match self.get("items").is_some_and(Value::is_array) {
+            false => ("prefixItems", "items"),
+            true if self.draft < Draft::V2020 => ("items", "additionalItems"),
+            true => {
+                let expected = "a schema; a list needs \"prefixItems\", or an earlier draft in \"$schema\"";
+                return Err(self.fault("items", expected));
+            }
+        };
+        let prefix = match self.get(list) {
+            // Generators write an empty list for an array of unknown items.
+            Some(Value::Array(items)) if items.is_empty() && list == "items" => Vec::new(),
+            Some(value) => compiler.nodes_in_list(&self.at(list), value)?,
             None => Vec::new(),
         };
-        let rest = self.one(compiler, "items");
+        let rest = self.one(compiler, rest);
         if !prefix.is_empty() || rest.is_some() {
             keywords.push(Keyword::Items { prefix, rest });
         }
         if let Some(node) = self.one(compiler, "contains") {
-            let bound = |name: &str| match self.object.contains_key(name) {
+            let bound = |name: &str| match self.get(name).is_some() {
                 true => self.count(name).map(Some),
                 false => Ok(None),
             };
@@ -233,6 +315,7 @@ impl<'s> Subschema<'s, '_> {
                 node,
                 min: bound("minContains")?.unwrap_or(1),
                 max: bound("maxContains")?,
+                evaluates: self.draft == Draft::V2020,
             });
         }
         Ok(())
@@ -240,13 +323,13 @@ impl<'s> Subschema<'s, '_> {
 
     /// Returns the node of a keyword that holds one subschema.
     fn one(&self, compiler: &mut Compiler<'s>, keyword: &str) -> Option<NodeId> {
-        let value = self.object.get(keyword)?;
+        let value = self.get(keyword)?;
         Some(compiler.node_at(self.at(keyword), value))
     }
 
     /// Returns the nodes of a keyword that holds subschemas by name.
     fn map(&self, compiler: &mut Compiler<'s>, keyword: &str) -> Result<Vec<(&'s str, NodeId)>, SchemaError> {
-        match self.object.get(keyword) {
+        match self.get(keyword) {
             Some(value) => compiler.nodes_in_map(&self.at(keyword), value),
             None => Ok(Vec::new()),
         }

@@ -1,4 +1,4 @@
-//! JSON Schema (2020-12) for configuration values.
+//! JSON Schema (draft-04 to 2020-12) for configuration values.
 //!
 //! A [`Schema`] is compiled once and then validates values. [`Schemas`] contains the schemas that a store has
 //! bound to key [`Pattern`]s. A server runs untrusted schemas on untrusted values, which requires three
@@ -7,21 +7,23 @@
 //! - **Bounded cost.** Validation consumes [`Steps`] and rejects the value when they run out. Cyclic and
 //!   exponentially growing schemas do not compile, and regular expressions run in linear time.
 //! - **No leaked secrets.** A [`Violation`] gives the location and the requirement but never quotes a value.
-//! - **No fetching.** References must point into the same schema.
+//! - **No fetching.** References must point into the same schema, or to a draft's meta-schema.
 //!
 //! Existing JSON Schema libraries are not used because they cannot be interrupted and add about 80 crates.
 //!
 //! `format`, `contentEncoding` and `contentMediaType` are only annotations, which is the specification's
-//! default. Use `pattern` to constrain strings.
+//! default. Use `pattern` to constrain strings. [`Schema::warnings`] names every such keyword.
 //!
 //! This crate does no I/O and starts no threads.
 
 mod compile;
+mod draft;
 mod error;
 mod index;
 mod json;
 mod keywords;
 mod message;
+mod meta;
 mod node;
 mod number;
 mod regex;
@@ -32,10 +34,13 @@ mod steps;
 mod uri;
 mod validator;
 mod violation;
+mod vocabulary;
+mod warnings;
 
 pub use cfgstore_common::Pattern;
 pub use error::SchemaError;
-pub use schema::{MAX_SCHEMA_BYTES, MAX_SCHEMA_DEPTH, MAX_UNROLLED, MAX_VALUE_DEPTH, Schema};
+pub use schema::{MAX_SCHEMA_BYTES, MAX_SCHEMA_DEPTH, MAX_TEXT_BYTES, MAX_UNROLLED, MAX_VALUE_DEPTH, Schema};
 pub use schemas::{Refusal, Rule, Schemas};
 pub use steps::Steps;
 pub use violation::{MAX_VIOLATIONS, Violation, Violations};
+pub use warnings::MAX_WARNINGS;

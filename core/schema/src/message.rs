@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::node::Types;
+use crate::number::is_integer;
 
 const MAX_QUOTED_BYTES: usize = 200;
 
@@ -45,6 +46,9 @@ pub(crate) fn type_name(value: &Value) -> &'static str {
 pub(crate) fn types(types: Types, value: &Value) -> String {
     let names: Vec<String> = types.names().map(with_article).collect();
     let is = match (types.names().collect::<Vec<_>>().as_slice(), value) {
+        (["integer"], Value::Number(number)) if is_integer(number) => {
+            "has a fraction or an exponent, which draft-04 does not allow".to_owned()
+        }
         (["integer"], Value::Number(_)) => "has a fraction".to_owned(),
         _ => format!("is {}", with_article(type_name(value))),
     };

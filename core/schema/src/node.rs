@@ -27,7 +27,11 @@ pub(crate) struct Node {
 pub(crate) enum Keyword {
     /// The schema `false`.
     Never,
-    Type(Types),
+    Type {
+        types: Types,
+        /// Whether `1.0` is not an integer, as in draft-04.
+        by_notation: bool,
+    },
     Enum(OneOf),
     Const(OneOf),
     MultipleOf(Decimal, Number),
@@ -44,7 +48,8 @@ pub(crate) enum Keyword {
     MaxProperties(u64),
     MinProperties(u64),
     Required(Vec<String>),
-    DependentRequired(Vec<(String, Vec<String>)>),
+    /// The name of the keyword, and its lists.
+    DependentRequired(&'static str, Vec<(String, Vec<String>)>),
     AllOf(Vec<NodeId>),
     AnyOf(Vec<NodeId>),
     OneOf(Vec<NodeId>),
@@ -68,7 +73,7 @@ pub(crate) enum Keyword {
         others: Option<NodeId>,
     },
     PropertyNames(NodeId),
-    /// `prefixItems` and `items`.
+    /// `prefixItems` and `items`, or `items` and `additionalItems`.
     Items {
         prefix: Vec<NodeId>,
         rest: Option<NodeId>,
@@ -77,6 +82,8 @@ pub(crate) enum Keyword {
         node: NodeId,
         min: u64,
         max: Option<u64>,
+        /// Whether `unevaluatedItems` skips the matching items.
+        evaluates: bool,
     },
     UnevaluatedItems(NodeId),
     UnevaluatedProperties(NodeId),

@@ -21,6 +21,12 @@ pub(crate) fn is_integer(number: &Number) -> bool {
     number.is_i64() || number.is_u64() || number.as_f64().is_some_and(|value| value.fract() == 0.0)
 }
 
+/// Returns whether the number is written without a fraction or an exponent. Beyond 64 bits the notation is
+/// lost in parsing, and every number counts as an integer.
+pub(crate) fn is_written_as_integer(number: &Number) -> bool {
+    !number.is_f64() || !(i64::MIN as f64..u64::MAX as f64).contains(&double(number))
+}
+
 /// Returns a string that is the same for equal numbers.
 pub(crate) fn canonical(number: &Number) -> String {
     match integer(number) {

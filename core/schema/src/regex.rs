@@ -1,5 +1,7 @@
 //! The subset of ECMA-262 regular expressions that can be matched in linear time.
 
+mod rewrite;
+
 use std::fmt::Write;
 
 /// Maximum total size of a schema's compiled regular expressions, in KiB.
@@ -7,7 +9,8 @@ pub(crate) const MAX_REGEX_KIB: u64 = 1024;
 
 /// A compiled regular expression.
 pub(crate) struct Regex {
-    regex: regex::Regex,
+    /// Expressions, each with whether a text must match it or must not.
+    conditions: Vec<(regex::Regex, bool)>,
     /// Approximate compiled size in KiB. The worst-case time per character is proportional to it.
     pub kib: u64,
     /// The original expression.
@@ -23,39 +26,63 @@ pub(crate) enum RegexError {
 impl Regex {
     /// Compiles `source` if its program takes at most `limit_kib`.
     pub fn compile(source: &str, limit_kib: u64) -> Result<Regex, RegexError> {
-        let translated = translate(source).map_err(|fault| RegexError::Fault(fault.to_owned()))?;
-        // The library does not report sizes, so find the smallest power-of-two limit that succeeds.
-        let mut kib = 1;
-        while kib < 2 * limit_kib {
-            let compiled = regex::RegexBuilder::new(&translated)
-                .size_limit(kib.min(limit_kib) as usize * 1024)
-                .dfa_size_limit(256 * 1024)
-                .nest_limit(64)
-                .build();
-            match compiled {
-                Ok(regex) => {
-                    return Ok(Regex {
-                        regex,
-                        kib,
-                        source: source.into(),
-                    });
-                }
-                Err(regex::Error::CompiledTooBig(_)) => kib *= 2,
-                Err(error) => return Err(RegexError::Fault(one_line(&error))),
-            }
+        Regex::of_conditions(source, vec![(source.to_owned(), true)], limit_kib)
+    }
+
+    /// Like [`compile`](Regex::compile), but also reads leading look-aheads, and unescaped braces and hyphens.
+    pub fn compile_extended(source: &str, limit_kib: u64) -> Result<Regex, RegexError> {
+        Regex::of_conditions(source, rewrite::conditions(source), limit_kib)
+    }
+
+    fn of_conditions(
+        source: &str,
+        conditions: Vec<(String, bool)>,
+        limit_kib: u64,
+    ) -> Result<Regex, RegexError> {
+        let mut all = Regex {
+            conditions: Vec::new(),
+            kib: 0,
+            source: source.into(),
+        };
+        for (expression, expected) in conditions {
+            let (regex, kib) = build(&expression, limit_kib.saturating_sub(all.kib))?;
+            all.conditions.push((regex, expected));
+            all.kib += kib;
         }
-        Err(RegexError::TooLarge)
+        Ok(all)
     }
 
     /// Returns whether it matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
-        self.regex.is_match(text)
+        self.conditions
+            .iter()
+            .all(|(regex, expected)| regex.is_match(text) == *expected)
     }
 
     /// Returns the worst-case cost of matching `text`.
     pub fn steps(&self, text: &str) -> u64 {
-        1 + text.len() as u64 * self.kib
+        self.conditions.len() as u64 + text.len() as u64 * self.kib
     }
+}
+
+/// Compiles one expression, and returns it with its size in KiB.
+fn build(source: &str, limit_kib: u64) -> Result<(regex::Regex, u64), RegexError> {
+    let translated = translate(source).map_err(|fault| RegexError::Fault(fault.to_owned()))?;
+    // The library does not report sizes, so find the smallest power-of-two limit that succeeds.
+    let mut kib = 1;
+    while kib < 2 * limit_kib {
+        let compiled = regex::RegexBuilder::new(&translated)
+            .size_limit(kib.min(limit_kib) as usize * 1024)
+            .dfa_size_limit(256 * 1024)
+            .nest_limit(64)
+            .build();
+        match compiled {
+            Ok(regex) => return Ok((regex, kib)),
+            Err(regex::Error::CompiledTooBig(_)) => kib *= 2,
+            Err(error) => return Err(RegexError::Fault(one_line(&error))),
+        }
+    }
+    Err(RegexError::TooLarge)
 }
 
 /// Extracts the description from the last line of the library's multi-line error.

@@ -8,8 +8,11 @@ use crate::json;
 use crate::steps::Steps;
 use crate::validator;
 use crate::violation::Violations;
+use crate::vocabulary::remove_annotations;
 
-/// Maximum size of a schema, in bytes.
+/// Maximum size of a schema's text, in bytes.
+pub const MAX_TEXT_BYTES: usize = 1024 * 1024;
+/// Maximum size of a schema without white space and annotations, in bytes. It bounds the cost of compiling.
 pub const MAX_SCHEMA_BYTES: usize = 64 * 1024;
 /// Maximum nesting depth of a schema.
 pub const MAX_SCHEMA_DEPTH: usize = 64;
@@ -35,20 +38,43 @@ impl Schema {
     ///
     /// Fails if the schema is invalid, exceeds a limit, or could make validation loop forever.
     pub fn compile(text: &[u8]) -> Result<Schema, SchemaError> {
-        if text.len() > MAX_SCHEMA_BYTES {
-            return Err(SchemaError::TooLarge {
+        if text.len() > MAX_TEXT_BYTES {
+            return Err(SchemaError::TextTooLong {
                 size_bytes: text.len(),
             });
         }
-        let root = json::parse(text).map_err(|fault| SchemaError::NotJson { fault })?;
+        let mut root = json::parse(text).map_err(|fault| SchemaError::NotJson { fault })?;
         if json::depth(&root) > MAX_SCHEMA_DEPTH {
             return Err(SchemaError::NotJson {
                 fault: format!("it is nested deeper than {MAX_SCHEMA_DEPTH} levels"),
             });
         }
-        Ok(Schema {
-            compiled: compile(&root)?,
-        })
+        let is_long = text.len() > MAX_SCHEMA_BYTES;
+        if is_long {
+            remove_annotations(&mut root);
+            let size_bytes = root.to_string().len();
+            if size_bytes > MAX_SCHEMA_BYTES {
+                return Err(SchemaError::TooLarge { size_bytes });
+            }
+        }
+        let mut compiled = compile(&root)?;
+        compiled.extended |= is_long;
+        Ok(Schema { compiled })
+    }
+
+    /// Returns a message for each keyword that checks nothing although it may be meant to, with its locations.
+    pub fn warnings(&self) -> &[String] {
+        &self.compiled.warnings
+    }
+
+    /// Returns whether a validator that knows only draft 2020-12 refuses this schema. That is so for another
+    /// `$schema` than that draft's official URI, a reference to a meta-schema, a text above
+    /// [`MAX_SCHEMA_BYTES`], and a regular expression that needs rewriting.
+    ///
+    /// Members of earlier versions have that validator. Every other schema must mean the same to it and to
+    /// this one, because it may be stored already.
+    pub fn is_extended(&self) -> bool {
+        self.compiled.extended
     }
 
     /// Returns the violations of `value`. If `steps` run out, that is reported as the only violation.

@@ -189,7 +189,7 @@ impl<'s> Validator<'s, '_> {
             | Keyword::PropertyNames(_)
             | Keyword::UnevaluatedProperties(_)
             | Keyword::Required(_)
-            | Keyword::DependentRequired(_)
+            | Keyword::DependentRequired(..)
             | Keyword::MinProperties(_)
             | Keyword::MaxProperties(_) => match value {
                 Value::Object(members) => self.object(keyword, pointer, members, path, seen),

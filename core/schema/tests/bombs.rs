@@ -2,7 +2,9 @@
 
 use std::fmt::Write;
 
-use cfgstore_schema::{MAX_SCHEMA_BYTES, MAX_VIOLATIONS, Schema, SchemaError, Steps, Violations};
+use cfgstore_schema::{
+    MAX_SCHEMA_BYTES, MAX_TEXT_BYTES, MAX_VIOLATIONS, Schema, SchemaError, Steps, Violations,
+};
 
 /// Less than a server's budget, so that unoptimized tests are fast.
 const STEPS: u64 = Steps::PER_WRITE / 20;
@@ -25,7 +27,9 @@ fn refusal(violations: &Violations) -> &str {
 
 #[test]
 fn a_large_or_deep_schema_is_refused() {
-    let large = format!(r#"{{"description": "{}"}}"#, "x".repeat(MAX_SCHEMA_BYTES));
+    let long = format!(r#"{{"description": "{}"}}"#, "x".repeat(MAX_TEXT_BYTES));
+    assert!(matches!(compile(&long), Err(SchemaError::TextTooLong { .. })));
+    let large = format!(r#"{{"const": "{}"}}"#, "x".repeat(MAX_SCHEMA_BYTES));
     assert!(matches!(compile(&large), Err(SchemaError::TooLarge { .. })));
     for depth in [33, 1000, 20_000] {
         let deep = format!("{}true{}", r#"{"not":"#.repeat(depth), "}".repeat(depth));

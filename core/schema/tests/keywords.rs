@@ -1,5 +1,10 @@
 //! Tests every constraining keyword of JSON Schema 2020-12 with valid and invalid values.
 
+#[path = "keywords/drafts.rs"]
+mod drafts;
+#[path = "keywords/warnings.rs"]
+mod warnings;
+
 use cfgstore_schema::{Schema, Steps, Violations};
 
 fn validate(schema: &str, value: &str) -> Violations {
@@ -369,7 +374,7 @@ fn compile_errors_report_their_location() {
         (r#"{"$ref": "https://x/y"}"#, "at \"/$ref\"", "nothing is fetched"),
         (r##"{"$ref": "#/$defs/a"}"##, "at \"/$ref\"", "no subschema named"),
         (
-            r#"{"$schema": "http://json-schema.org/draft-07/schema#"}"#,
+            r#"{"$schema": "http://json-schema.org/draft-03/schema#"}"#,
             "at \"/$schema\"",
             "2020-12",
         ),

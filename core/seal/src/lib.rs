@@ -24,19 +24,9 @@ mod live;
 mod source;
 
 pub use cfgstore_common::Pattern;
+use cfgstore_common::quoted_key as printable;
 pub use envelope::{is_envelope, key_id_of};
 pub use error::{KeyringError, SealError};
 pub use keyring::{KEY_BYTES, Keyring, MAX_ID_BYTES, MAX_KEYRING_BYTES, MAX_KEYS, MAX_PATTERNS};
 pub use live::LiveKeyring;
 pub use source::Source;
-
-/// Formats a stored key for messages: quoted, escaped and truncated.
-fn printable(key: &[u8]) -> String {
-    const SHOWN: usize = 120;
-    let shown = &key[..key.len().min(SHOWN)];
-    let cut = if key.len() > SHOWN { "…" } else { "" };
-    match std::str::from_utf8(shown) {
-        Ok(text) => format!("{text:?}{cut}"),
-        Err(_) => format!("\"{}\"{cut}", shown.escape_ascii()),
-    }
-}

@@ -11,6 +11,8 @@ use cfgstore_store::Caller;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::metrics::{Collector, Samples, catalog};
+
 /// Maximum length of a field that a client controls.
 const MAX_FIELD_CHARS: usize = 512;
 
@@ -112,6 +114,16 @@ fn shortened(text: &str) -> &str {
     text.char_indices()
         .nth(MAX_FIELD_CHARS)
         .map_or(text, |(end, _)| &text[..end])
+}
+
+impl Collector for AuditLog {
+    fn collect(&self, samples: &mut Samples) {
+        for event in Event::ALL {
+            let counts = self.counts(event);
+            samples.add(&catalog::AUDIT_EVENTS, &[event.name()], counts.total);
+            samples.add(&catalog::AUDIT_OMITTED, &[event.name()], counts.omitted);
+        }
+    }
 }
 
 #[cfg(test)]

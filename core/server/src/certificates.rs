@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use cfgstore_tls::{Connector, Expiry, ServerTls};
 
 use crate::metrics::{Collector, Samples, catalog};
-use crate::tasks::ticks;
+use crate::runtime::ticks;
 
 /// How often the files are examined for the log.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);

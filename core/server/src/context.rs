@@ -6,11 +6,12 @@
 
 mod propose;
 mod tree_writes;
+pub(crate) mod validation;
 
 use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb::ResponseHeader;
-use cfgstore_replica::Member;
+use cfgstore_replica::{Bootstrap, Member};
 use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
@@ -24,17 +25,14 @@ use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
 use crate::net::budget::MemoryBudget;
-use crate::service::Hosts;
-use crate::service::validation::Validator;
 use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
 use crate::tasks::leader_loss::LeaderLoss;
-use crate::tasks::notify::Notifier;
 use crate::trace::{SpanKind, Tracer};
 use crate::watch::Hub;
 use crate::workers::Workers;
-use crate::zookeeper;
+use validation::Validator;
 
 /// Maximum number of attempts when concurrent changes invalidate the validation of a command.
 pub(crate) const MAX_PROPOSAL_ATTEMPTS: usize = 10;
@@ -45,6 +43,12 @@ pub(crate) const PUT_COST_BYTES: usize = 256;
 /// Maximum number of snapshots being sent. Each occupies a thread and keeps a version of the state in memory.
 const MAX_SNAPSHOTS: usize = 4;
 
+/// Calls that visit more keys run on a worker thread, so that they do not delay other calls.
+pub(crate) const INLINE_KEYS: usize = 4_096;
+
+/// Enough for a login. Without this allowance, a stranger who fills the budget would lock out all users.
+const LOGIN_BYTES: usize = 2_048;
+
 /// State shared by all services of one server.
 pub(crate) struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
@@ -54,13 +58,10 @@ pub(crate) struct Context {
     pub auth: Authenticator,
     pub audit: AuditLog,
     pub hub: Hub,
-    pub zookeeper: zookeeper::Hub,
-    pub hosts: Hosts,
     pub tracer: Tracer,
     pub stop: Stop,
     pub metrics: Metrics,
     pub leader_loss: LeaderLoss,
-    pub notifier: Notifier,
     pub config: Config,
     pub validator: Validator,
     pub compaction_hashes: CompactionHashes,
@@ -73,6 +74,8 @@ pub(crate) struct Context {
     pub watch_work: Workers,
     /// Memory budget for large responses.
     pub response_budget: MemoryBudget,
+    /// Memory budget for the requests of clients without credentials.
+    pub anonymous_requests: MemoryBudget,
     /// Limits the number of snapshots being sent.
     pub snapshots: Arc<Semaphore>,
     /// Locked while a write compacts history to stay within the quota.
@@ -97,20 +100,22 @@ impl Context {
         let status = member.status();
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
+        let role = match config.bootstrap {
+            Bootstrap::Alone => "embedded",
+            _ => "member",
+        };
         Context {
             transport_warnings: config.transport_warnings(),
             certificates,
             response_budget: MemoryBudget::new(config.max_pending_response_bytes),
-            auth: Authenticator::new(&config, &member),
+            anonymous_requests: MemoryBudget::with_allowance(config.max_pending_bytes(), LOGIN_BYTES),
+            auth: Authenticator::new(&config.auth, &member),
             audit: AuditLog::default(),
             hub,
-            zookeeper: zookeeper::Hub::new(&config),
-            hosts: Hosts::new(&config),
             tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
-            metrics: Metrics::new(&config),
+            metrics: Metrics::new(role, &config.metrics),
             leader_loss: LeaderLoss::default(),
-            notifier: Notifier::new(&config),
             config,
             validator: Validator::new(short_work.clone(), long_work.clone()),
             compaction_hashes,
@@ -194,6 +199,19 @@ impl Context {
     /// Like [`read`](Context::read), for calls that require the root role.
     pub async fn read_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
         self.read(caller, |access| access.check_root()).await
+    }
+
+    /// Builds the response to an applied write, on a worker if it covers many keys. Unlike a read, it waits for the
+    /// worker without a timeout, because a rejection would imply that nothing was written.
+    pub async fn build_write_response<T: Send + 'static>(
+        &self,
+        keys: usize,
+        build: impl FnOnce() -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        if keys <= INLINE_KEYS {
+            return build();
+        }
+        self.short_work.run_when_free(build).await?
     }
 
     /// Returns the limits for commands from clients.

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
-use cfgstore_store::{AuthError, CommandError};
+use cfgstore_store::{AuthError, CommandError, Outcome};
 use tonic::{Code, Status};
 
-use crate::service::validation;
+use crate::violations;
 
 /// Converts the store's rejection of a command or a read.
 pub(crate) fn of_command(error: CommandError) -> Status {
@@ -38,12 +38,14 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         // These errors have no equivalent in etcd.
         E::TooManyKeys { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NotKept { .. } => return cfgstore_error(Code::OutOfRange, &error),
-        E::SchemaViolation { report } => return validation::refusal_of(report),
+        E::SchemaViolation { report } => return violations::refusal_of(report),
         E::SchemasChanged { .. } | E::ValuesChanged => return cfgstore_error(Code::Aborted, &error),
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
-        E::Tree(_) | E::Import { .. } => return cfgstore_error(Code::FailedPrecondition, &error),
+        E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } => {
+            return cfgstore_error(Code::FailedPrecondition, &error);
+        }
         E::Auth(error) => return of_auth(error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),
@@ -287,6 +289,12 @@ pub(crate) fn too_many_requests() -> Status {
 fn unexpected(error: &dyn std::error::Error) -> Status {
     tracing::error!(%error, "the error has no mapping to an etcd status");
     Status::unavailable(error.to_string())
+}
+
+/// Returns the error for an outcome that does not match its command, which indicates a bug.
+pub(crate) fn mismatch(outcome: &Outcome) -> Status {
+    tracing::error!(?outcome, "the outcome does not match the command");
+    Status::internal("cfgstore: the outcome does not match the command")
 }
 
 #[cfg(test)]

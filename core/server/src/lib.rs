@@ -6,62 +6,95 @@
 //!
 //! # Source layout
 //!
-//! - `flags`, `config`: the command line and the settings.
-//! - `server`, `context`: startup, shutdown and the state that the services share.
-//! - `net`, `role`: sockets, connections and their limits.
-//! - `grpc`, `rpc`: the gRPC protocol, and the table of RPC properties.
-//! - `auth`, `audit`: logins, the identity of callers, and the audit log.
-//! - `service`, `watch`: the gRPC services.
-//! - `zookeeper`: sessions, requests and watches of ZooKeeper's clients.
-//! - `http`, `metrics`: the JSON gateway, health checks and metrics.
-//! - `trace`, `otlp`: the spans of calls, and the export to an OpenTelemetry collector.
-//! - `host`: the mirror, the data directory and lock streams.
-//! - `agent`: following remote members and forwarding calls to them.
-//! - `tasks`: compaction, alarms and notifications in the background.
-//! - `hooks`: local commands that run when keys change.
-//! - `embedded`: a member inside an application.
+//! The modules are declared below in groups, and each imports only the groups before its own.
+//! `tests/server/order.rs` holds this order, and lists its exceptions.
 
-mod agent;
-mod audit;
-mod auth;
-mod certificates;
-mod config;
-mod context;
-pub mod embedded;
-mod errors;
-mod flags;
-mod grpc;
-mod hooks;
-mod host;
-mod http;
-mod metrics;
-mod net;
-mod otlp;
-mod role;
-mod rpc;
+// Definitions that know nothing of a server.
+mod duration;
+mod framing;
 mod runtime;
-mod server;
-mod service;
 mod start_error;
 mod stop;
 mod sys;
-mod tasks;
-mod trace;
-mod watch;
+mod violations;
+
+mod errors;
+
+mod convert;
+mod otlp;
 mod workers;
+
+// What members and agents report.
+mod metrics;
+mod trace;
+
+mod audit;
+mod certificates;
+
+// Passwords and tokens.
+mod auth;
+
+// All settings.
+mod config;
+
+// The mirror, the data directory and lock streams.
+mod host;
+
+// Sockets, connections and their limits.
+mod net;
+
+// The gRPC protocol, and local commands that run when keys change.
+mod grpc;
+mod hooks;
+
+// A member's shared state and its one path for commands.
+mod context;
+
+// The callers of a member, compaction and alarms, and watches.
+mod admission;
+mod role;
+mod tasks;
+mod watch;
+
+// Health checks, the page of metrics and the JSON gateway.
+mod http;
+
+// The protocols on the sockets.
+mod listeners;
+
+// What a member offers beyond etcd's API.
+mod features;
 mod zookeeper;
+
+// The gate, and etcd's services.
+mod service;
+
+// The two roles of a process.
+mod agent;
+mod server;
+
+// A member inside an application, and the command line.
+pub mod embedded;
+mod flags;
+
+use cfgstore_proto::rpc;
 
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
-pub use config::{Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig, ZooKeeperConfig};
+pub use config::{
+    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig,
+    ZooKeeperConfig,
+};
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};
+pub use grpc::Channel;
 pub use hooks::{Hook, Hooks, MAX_HOOKS};
+pub use listeners::{Host, Listener, Socket, Stream, Urls};
 pub use metrics::{MetricsConfig, Registry};
 pub use net::open_files::raise_open_files_limit;
+pub use net::port::Port;
 pub use otlp::OtlpConfig;
 pub use runtime::runtime;
 pub use server::Server;
 pub use start_error::StartError;
-pub use tasks::compactor::{AutoCompaction, BOUNDED_REVISIONS};
 pub use trace::WithTraceIds;

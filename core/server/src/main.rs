@@ -20,7 +20,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 fn main() -> ExitCode {
-    if let Some(code) = cfgstore_process::write_manuals_if_asked(Flags::command) {
+    if let Some(code) = cfgstore_process::write_manuals_if_asked(Flags::command, None) {
         return code;
     }
     let flags = match Flags::from_process(cfgstore_process::version!()) {
@@ -79,7 +79,10 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
         announce(
             server.data_dir(),
             server.socket(),
-            &[("zookeeper", server.zookeeper_urls()), ("urls", server.urls())],
+            &[
+                ("zookeeper", server.listening().of("zookeeper")),
+                ("urls", server.urls()),
+            ],
         );
         std::future::pending::<Infallible>().await
     };

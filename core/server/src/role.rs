@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::agent::Monitor;
 use crate::config::Config;
 use crate::context::Context;
 use crate::metrics::Registry;
@@ -11,7 +10,18 @@ use crate::stop::Stop;
 #[derive(Clone)]
 pub(crate) enum Role {
     Member(Arc<Context>),
-    Agent(Arc<Monitor>),
+    Agent(Arc<dyn AgentRole>),
+}
+
+/// What the listeners know of an agent.
+pub(crate) trait AgentRole: Send + Sync {
+    fn config(&self) -> &Config;
+    fn stop(&self) -> &Stop;
+    fn registry(&self) -> &Registry;
+    /// Returns why the mirror is not up to date. Anybody may ask, so the text names no address, user or path.
+    fn fault(&self) -> Option<&'static str>;
+    /// Returns whether local processes have something to read, however old it is.
+    fn has_copy(&self) -> bool;
 }
 
 impl Role {
@@ -19,21 +29,21 @@ impl Role {
     pub fn config(&self) -> &Config {
         match self {
             Role::Member(ctx) => &ctx.config,
-            Role::Agent(agent) => &agent.listening,
+            Role::Agent(agent) => agent.config(),
         }
     }
 
     pub fn stop(&self) -> &Stop {
         match self {
             Role::Member(ctx) => &ctx.stop,
-            Role::Agent(agent) => &agent.stop,
+            Role::Agent(agent) => agent.stop(),
         }
     }
 
     pub fn registry(&self) -> &Registry {
         match self {
             Role::Member(ctx) => &ctx.metrics.registry,
-            Role::Agent(agent) => &agent.registry,
+            Role::Agent(agent) => agent.registry(),
         }
     }
 }

@@ -1,9 +1,10 @@
-//! The tokio runtime of a server.
+//! The tokio runtime of a server, and its timers.
 
 use std::io;
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Interval, MissedTickBehavior};
 
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
@@ -29,4 +30,11 @@ pub fn runtime() -> io::Result<Runtime> {
         .build()?;
     drop(runtime.spawn_blocking(|| ()));
     Ok(runtime)
+}
+
+/// Returns a timer that ticks immediately and then once per `period`, without a burst after a delay.
+pub(crate) fn ticks(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }

@@ -6,30 +6,28 @@ use std::sync::{Arc, OnceLock};
 use cfgstore_replica::{CompactionHook, Member};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::task::JoinHandle;
 
 use crate::certificates::Certificates;
-use crate::config::{Config, ListenAddress};
+use crate::config::Config;
 use crate::context::Context;
+use crate::features::{self, Features};
 use crate::host::data_dir::{self, DataDirLock};
-use crate::host::mirror::MirrorThread;
+use crate::host::mirror::{Mirror, MirrorThread};
 use crate::host::placed::Placed;
 use crate::host::rules::Rules;
 use crate::host::{guard, member_source};
-use crate::metrics::{self, Pushing, Registry};
-use crate::net::routes::{Listeners, Serving};
-use crate::service::{Hosts, share_roster};
+use crate::http::HttpService;
+use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
+use crate::metrics::{Pushing, Registry};
+use crate::net::budget::MemoryBudget;
+use crate::role::Role;
+use crate::service::Gate;
 use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
-use crate::tasks::compactor;
-use crate::tasks::disk_alarm;
-use crate::tasks::free_memory;
-use crate::tasks::leader_loss;
-use crate::tasks::notify;
-use crate::tasks::{enable_tree, reaper};
-use crate::watch;
-use crate::watch::Hub;
-use crate::zookeeper;
+use crate::tasks::{Tasks, compactor, disk_alarm, free_memory, leader_loss};
+use crate::watch::{self, Hub};
+use crate::zookeeper::ZooKeeperListener;
+use crate::{grpc, zookeeper};
 
 /// A running server: one member, its services and the host's mirror.
 ///
@@ -41,20 +39,16 @@ pub struct Server {
     running: Option<Running>,
     data_dir: PathBuf,
     socket: PathBuf,
-    urls: Vec<String>,
-    http_urls: Vec<String>,
-    metrics_urls: Vec<String>,
-    zookeeper_urls: Vec<String>,
+    urls: Urls,
     registry: Registry,
 }
 
 struct Running {
     ctx: Arc<Context>,
-    roster: JoinHandle<()>,
     mirror: MirrorThread,
     serving: Serving,
     pushing: Pushing,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     _lock: DataDirLock,
 }
 
@@ -82,16 +76,25 @@ impl Server {
     /// A cluster member may still be waiting for its peers; see [`Server::ready`].
     // The future is boxed so that its code is compiled once here, not in every calling crate.
     pub fn start(config: Config) -> BoxFuture<'static, Result<Server, StartError>> {
-        Server::open(config).boxed()
+        Server::start_with(config, Vec::new())
     }
 
-    async fn open(mut config: Config) -> Result<Server, StartError> {
+    /// Like [`Server::start`], with further protocols.
+    pub fn start_with(
+        config: Config,
+        listeners: Vec<Box<dyn Listener>>,
+    ) -> BoxFuture<'static, Result<Server, StartError>> {
+        Server::open(config, listeners).boxed()
+    }
+
+    async fn open(mut config: Config, mut listeners: Vec<Box<dyn Listener>>) -> Result<Server, StartError> {
         config.validate()?;
         data_dir::check_no_member_below(&config.data_dir)?;
         let lock = data_dir::open(&config.paths())?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
-        // Bind before opening the member, so that an address in use is reported immediately.
-        let listeners = Listeners::bind(&mut config, &rules).await?;
+        let zookeeper = ZooKeeperListener::default();
+        listeners.push(Box::new(zookeeper.clone()));
+        let listeners = Listeners::bind(&mut config, &rules, listeners).await?;
         for warning in config.transport_warnings() {
             tracing::warn!("{warning}");
         }
@@ -125,17 +128,13 @@ impl Server {
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
-        match Server::serve(&ctx, &rules, listeners, lock.placed.clone()).await {
-            Ok((mirror, serving, tasks)) => Ok(Server {
+        match Server::serve(&ctx, &rules, listeners, &zookeeper, lock.placed.clone()).await {
+            Ok((mirror, serving, tasks, urls)) => Ok(Server {
                 data_dir: ctx.config.data_dir.clone(),
                 socket: ctx.config.socket_path(),
-                urls: urls(&ctx.config.listen),
-                http_urls: urls(&ctx.config.listen_http),
-                metrics_urls: urls(&ctx.config.listen_metrics),
-                zookeeper_urls: urls(&ctx.config.zookeeper.listen),
+                urls,
                 registry: ctx.metrics.registry.clone(),
                 running: Some(Running {
-                    roster: share_roster(&ctx, mirror.mirror()),
                     pushing: Pushing::start(&ctx.metrics.registry, &ctx.config.metrics, &ctx.config.otlp),
                     ctx,
                     mirror,
@@ -158,49 +157,38 @@ impl Server {
         ctx: &Arc<Context>,
         rules: &Rules,
         mut listeners: Listeners,
+        zookeeper: &ZooKeeperListener,
         lock: Placed,
-    ) -> Result<(MirrorThread, Serving, Vec<JoinHandle<()>>), StartError> {
-        enable_tree::check_prefix(ctx)?;
-        let mirror = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
-        ctx.metrics.registry.register(ctx);
-        ctx.metrics.registry.register(&ctx.certificates);
-        mirror.mirror().register(&ctx.metrics.registry);
-        if let Err(error) = listeners.publish() {
-            mirror.stop().await;
-            return Err(error);
-        }
-        let serving = Serving::start(ctx, listeners, mirror.mirror());
+    ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
+        zookeeper::check_prefix(ctx)?;
+        let thread = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
+        let urls = match listeners.publish() {
+            Ok(urls) => urls,
+            Err(error) => {
+                thread.stop().await;
+                return Err(error);
+            }
+        };
+        let mirror = thread.mirror();
+        // Tasks may write, so none starts before the last step that can fail.
+        let mut tasks = Tasks::default();
+        let features = features::start(ctx, mirror, &mut tasks);
+        zookeeper::start(ctx, zookeeper, &mut tasks);
+        mirror.register(&ctx.metrics.registry);
+        let [remote, local] = [false, true].map(|local| endpoint(ctx, &features, mirror, local));
+        let serving = listeners.serve(mirror, remote, local);
         let guarded = ctx.clone();
-        let mut tasks = vec![
-            tokio::spawn(async move {
-                guard::run(
-                    guarded.config.paths(),
-                    lock,
-                    Some(guarded.member.clone()),
-                    &guarded.stop,
-                )
-                .await;
-            }),
-            tokio::spawn(metrics::count_prefixes(ctx)),
-            tokio::spawn(watch::run(ctx.clone())),
-            tokio::spawn(leader_loss::watch(ctx.clone())),
-            tokio::spawn(Hosts::note_readiness(ctx.clone())),
-            tokio::spawn(notify::run(ctx.clone())),
-            tokio::spawn(disk_alarm::watch(ctx.clone())),
-            tokio::spawn(free_memory::run(ctx.clone())),
-            tokio::spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction)),
-            tokio::spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone())),
-            tokio::spawn(reaper::run(ctx.clone())),
-        ];
-        if ctx.config.zookeeper.is_enabled() {
-            tasks.push(tokio::spawn(enable_tree::run(ctx.clone())));
-            tasks.push(tokio::spawn(zookeeper::run(ctx.clone())));
-        } else if ctx.member.state().tree_prefix().is_some() {
-            tracing::warn!(
-                "this store has served ZooKeeper's clients, but this member runs without --listen-zookeeper-urls"
-            );
-        }
-        Ok((mirror, serving, tasks))
+        tasks.spawn(async move {
+            let member = Some(guarded.member.clone());
+            guard::run(guarded.config.paths(), lock, member, &guarded.stop).await;
+        });
+        tasks.spawn(watch::run(ctx.clone()));
+        tasks.spawn(leader_loss::watch(ctx.clone()));
+        tasks.spawn(disk_alarm::watch(ctx.clone()));
+        tasks.spawn(free_memory::run(ctx.clone()));
+        tasks.spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction));
+        tasks.spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone()));
+        Ok((thread, serving, tasks, urls))
     }
 
     /// The data directory.
@@ -219,24 +207,14 @@ impl Server {
         self.running.as_ref()?.mirror.mirror().dir()
     }
 
-    /// The addresses served besides the host's socket, with the ports that the system chose.
+    /// The addresses for etcd's API besides the host's socket, with the ports that the system chose.
     pub fn urls(&self) -> &[String] {
+        self.urls.of("clients")
+    }
+
+    /// The addresses of every listener.
+    pub fn listening(&self) -> &Urls {
         &self.urls
-    }
-
-    /// The addresses that serve only HTTP, with the ports that the system chose.
-    pub fn http_urls(&self) -> &[String] {
-        &self.http_urls
-    }
-
-    /// The addresses that serve only metrics and health checks, with the ports that the system chose.
-    pub fn metrics_urls(&self) -> &[String] {
-        &self.metrics_urls
-    }
-
-    /// The addresses that serve ZooKeeper's protocol, with the ports that the system chose.
-    pub fn zookeeper_urls(&self) -> &[String] {
-        &self.zookeeper_urls
     }
 
     /// The server's metrics.
@@ -281,8 +259,21 @@ impl Server {
     }
 }
 
-fn urls(addresses: &[ListenAddress]) -> Vec<String> {
-    addresses.iter().map(ToString::to_string).collect()
+/// Creates a member's services for either local or remote clients.
+fn endpoint(ctx: &Arc<Context>, features: &Arc<Features>, mirror: &Mirror, local: bool) -> Arc<Endpoint> {
+    // Local and remote clients have separate budgets, so neither group can starve the other.
+    let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
+    let grpc = Arc::new(grpc::Server {
+        calls: ctx.metrics.calls.clone(),
+        tracer: ctx.tracer.clone(),
+        backend: Box::new(Gate::new(ctx, features, request_budget, mirror, local)),
+    });
+    Arc::new(Endpoint {
+        role: Role::Member(ctx.clone()),
+        http: HttpService::new(Role::Member(ctx.clone()), grpc.clone()),
+        grpc,
+        unsent: Arc::default(),
+    })
 }
 
 impl Running {
@@ -291,7 +282,6 @@ impl Running {
             ctx,
             mirror,
             mut serving,
-            roster,
             pushing,
             tasks,
             _lock,
@@ -299,8 +289,7 @@ impl Running {
         ctx.stop.stop();
         serving.finish(ctx.config.shutdown_grace).await;
         pushing.finish().await;
-        let _ = roster.await;
-        tasks.iter().for_each(JoinHandle::abort);
+        tasks.finish().await;
         mirror.stop().await;
         if let Err(error) = ctx.member.shutdown().await {
             tracing::warn!(%error, "the member did not shut down cleanly");

@@ -157,6 +157,12 @@ fn advice(program: &str, data_dir: &Path) -> String {
 }
 
 impl StartError {
+    /// Rejects the value of a flag.
+    pub(crate) fn config(setting: &'static str, reason: impl Into<String>) -> StartError {
+        let reason = reason.into();
+        StartError::Config { setting, reason }
+    }
+
     /// Classifies an I/O error by the remedy that the operator needs.
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> StartError {
         let path = path.to_path_buf();

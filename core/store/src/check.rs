@@ -42,10 +42,12 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
     match command {
         Command::Put(put) => check_put(put),
         Command::DeleteRange(delete) => check_delete_range(delete),
-        Command::Txn(txn) => check_txn(txn, limits),
+        Command::Txn(txn) | Command::ServerTxn(txn) => check_txn(txn, limits),
         Command::LeaseGrant(grant) => check_lease_grant(grant),
         Command::Validated(validated) => match &*validated.command {
-            command @ (Command::Put(_) | Command::Txn(_) | Command::Rollback(_)) if command.has_puts() => {
+            command @ (Command::Put(_) | Command::Txn(_) | Command::ServerTxn(_) | Command::Rollback(_))
+                if command.has_puts() =>
+            {
                 check(command, limits)
             }
             Command::Tree(command) => Ok(command.check()?),

@@ -46,6 +46,10 @@ pub enum Command {
     Auth(AuthCommand),
     /// Changes ZooKeeper's nodes or sessions.
     Tree(Box<TreeCommand>),
+    /// A transaction that the server has built, and that may also write the server's
+    /// [namespaces](cfgstore_common::namespace). The caller needs permissions only for the other keys. The first
+    /// one deletes what clients wrote to these namespaces, in a revision of its own and even if it fails.
+    ServerTxn(Txn),
 }
 
 /// A put, transaction, rollback or tree command together with the result of its schema validation.
@@ -84,6 +88,9 @@ pub struct SetSchema {
     /// The revision at which the existing values were validated. The command fails if a matching key has been
     /// put since.
     pub checked_revision: i64,
+    /// Whether the schema needs [`FeatureLevel::Drafts`](crate::FeatureLevel::Drafts). The proposer decides this,
+    /// because the store does not read schemas.
+    pub extended: bool,
 }
 
 /// Sets or removes the retention rule for a prefix.
@@ -126,7 +133,9 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
-            Command::Put(_) | Command::Txn(_) | Command::Rollback(_) => self.has_puts(),
+            Command::Put(_) | Command::Txn(_) | Command::ServerTxn(_) | Command::Rollback(_) => {
+                self.has_puts()
+            }
             Command::DeleteRange(_)
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
@@ -140,12 +149,20 @@ impl Command {
     /// Returns whether any branch of the command puts a key.
     pub fn has_puts(&self) -> bool {
         match self {
-            Command::Put(_) => true,
-            Command::Txn(txn) => txn.has_puts(),
+            Command::Put(_) | Command::Rollback(_) => true,
+            Command::Txn(txn) | Command::ServerTxn(txn) => txn.has_puts(),
             Command::Validated(validated) => validated.command.has_puts(),
             Command::Tree(command) => command.has_puts(),
-            Command::Rollback(_) => true,
-            _ => false,
+            Command::DeleteRange(_)
+            | Command::Compact(_)
+            | Command::LeaseGrant(_)
+            | Command::LeaseRevoke(_)
+            | Command::Alarm(_)
+            | Command::SetSchema(_)
+            | Command::SetRetention(_)
+            | Command::SetNotification(_)
+            | Command::NotificationProgress(_)
+            | Command::Auth(_) => false,
         }
     }
 

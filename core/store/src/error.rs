@@ -157,6 +157,15 @@ pub enum CommandError {
     /// instead.
     #[error("the transaction writes; it has to be proposed as a command")]
     NotReadOnly,
+    /// A client's write is aimed at keys that only the server writes, or the server gave such a key a lease.
+    #[error(
+        "only the server writes the keys below {}; keep your own keys outside /_cfgstore/",
+        prefix.escape_ascii()
+    )]
+    ServerKeys {
+        /// The prefix of their namespace.
+        prefix: &'static [u8],
+    },
     /// The caller lacks a right, or a change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] AuthError),

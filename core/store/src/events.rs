@@ -1,7 +1,6 @@
 //! Watch history: the ordered events since any revision that is not compacted.
 
 use crate::error::CommandError;
-use crate::key::KeyRange;
 use crate::log::LogIter;
 use crate::record::Record;
 use crate::state::State;
@@ -53,32 +52,18 @@ pub struct Events {
     changes: Changes,
 }
 
-impl Events {
-    /// Keeps only the events of `keys`.
-    pub fn within(self, keys: KeyRange<'_>) -> impl Iterator<Item = Event> + use<'_> {
-        let Changes { state, records } = self.changes;
-        records
-            .filter(move |record| keys.contains(record.key()))
-            .map(move |record| event(&state, record))
-    }
-}
-
 impl Iterator for Events {
     type Item = Event;
 
     fn next(&mut self) -> Option<Event> {
         let record = self.changes.next()?;
-        Some(event(&self.changes.state, record))
+        let prev = self.changes.state.previous(&record).cloned();
+        Some(Event { record, prev })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
         self.changes.size_hint()
     }
-}
-
-fn event(state: &State, record: Record) -> Event {
-    let prev = state.previous(&record).cloned();
-    Event { record, prev }
 }
 
 /// Records in order of revision and sub-revision; holds its own version of the state.
@@ -92,11 +77,6 @@ impl Changes {
     /// Returns the state that the iterator reads.
     pub fn state(&self) -> &State {
         &self.state
-    }
-
-    /// Keeps only the records of `keys`.
-    pub fn within(self, keys: KeyRange<'_>) -> impl Iterator<Item = Record> + use<'_> {
-        self.records.filter(move |record| keys.contains(record.key()))
     }
 }
 

@@ -26,11 +26,21 @@ pub enum FeatureLevel {
     Users = 1,
     /// ZooKeeper's nodes and sessions, and jobs without history.
     Tree = 2,
+    /// Schemas that the validator of the lower levels cannot compile, such as those of drafts before 2020-12.
+    Drafts = 3,
+    /// The server's transactions, and the namespaces that only they write.
+    ServerKeys = 4,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 3] = [FeatureLevel::Keys, FeatureLevel::Users, FeatureLevel::Tree];
+    pub(crate) const ALL: [FeatureLevel; 5] = [
+        FeatureLevel::Keys,
+        FeatureLevel::Users,
+        FeatureLevel::Tree,
+        FeatureLevel::Drafts,
+        FeatureLevel::ServerKeys,
+    ];
 
     /// The highest level that this program supports.
     pub const SUPPORTED: FeatureLevel = FeatureLevel::ALL[FeatureLevel::ALL.len() - 1];
@@ -93,6 +103,7 @@ fn of_caller(caller: &Caller) -> FeatureLevel {
 
 fn of_command(command: &Command) -> FeatureLevel {
     match command {
+        Command::SetSchema(set) if set.extended => FeatureLevel::Drafts,
         Command::Put(_)
         | Command::DeleteRange(_)
         | Command::Compact(_)
@@ -104,6 +115,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
+        Command::ServerTxn(txn) => of_txn(txn).max(FeatureLevel::ServerKeys),
         Command::Alarm(change) => FeatureLevel::of_alarm(change.alarm.kind),
         Command::Validated(validated) => of_command(&validated.command),
         Command::Auth(command) => of_auth(command),
@@ -157,7 +169,22 @@ fn of_tree(command: &TreeCommand) -> FeatureLevel {
 mod tests {
     use super::*;
     use crate::codec::snapshot_level;
-    use crate::{Alarm, AlarmChange, Ancestor, Store};
+    use crate::{Alarm, AlarmChange, Ancestor, SchemaRule, SetSchema, Store};
+
+    #[test]
+    fn only_an_extended_schema_raises_the_level() {
+        let mut store = Store::new();
+        for (extended, level) in [(false, FeatureLevel::Keys), (true, FeatureLevel::Drafts)] {
+            let bind = Command::SetSchema(SetSchema {
+                pattern: "*".into(),
+                schema: Some(SchemaRule::default()),
+                checked_revision: store.state().revision(),
+                extended,
+            });
+            store.apply(0, &Caller::default(), &bind).unwrap();
+            assert_eq!(snapshot_level(&store.state()), level);
+        }
+    }
 
     #[test]
     fn a_snapshot_has_the_level_of_its_newest_encoding() {

@@ -3,14 +3,12 @@
 //! A job outlives its workers, so it has no lease. Like a leased key, however, it is not configuration: it must
 //! not fill the change log, cause notifications, or return with a rollback.
 
-use crate::auth::LOCK_PREFIX;
+use cfgstore_common::namespace::{JOBS, LOCK_PREFIX, Namespace, Writers};
+
 use crate::command::{Txn, TxnOp};
 use crate::feature::FeatureLevel;
 use crate::record::Record;
-use crate::tree::REVISION_KEY;
 
-/// Follows the name of a queue.
-const JOBS: &[u8] = b"##queue/jobs/";
 /// Follows [`JOBS`] in the key that only a producer writes.
 const PAYLOADS: &[u8] = b"payloads/";
 
@@ -21,17 +19,17 @@ pub fn jobs_prefix(key: &[u8]) -> Option<&[u8]> {
     Some(&key[..LOCK_PREFIX.len() + name_length + JOBS.len()])
 }
 
-fn is_transient_key(key: &[u8]) -> bool {
-    jobs_prefix(key).is_some() || key == REVISION_KEY
-}
-
 impl Record {
-    /// Returns whether the key has a lease, belongs to a job, or only gives a change of the tree its
-    /// revision. Such keys have no history.
+    /// Returns whether the key has no history, because it has a lease or because its namespace says so.
     ///
     /// `level` is that of the store. While older members may share it, only a lease counts, as it does there.
     pub fn is_transient(&self, level: FeatureLevel) -> bool {
-        self.lease() != 0 || (level >= FeatureLevel::Tree && is_transient_key(self.key()))
+        let applies = |row: &Namespace| match row.writers {
+            Writers::Clients => level >= FeatureLevel::Tree,
+            Writers::Server => level >= FeatureLevel::ServerKeys,
+        };
+        let key = self.key();
+        self.lease() != 0 || Namespace::of(key).is_some_and(|row| applies(row) && !row.has_history(key))
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Bound;
 
-use bytes::Bytes;
+pub use cfgstore_common::prefix_range_end;
 use triomphe::ThinArc;
 
 /// Maximum key length in bytes. etcd has no such limit; ours keeps index entries small.
@@ -161,20 +161,6 @@ impl<'a> KeyRange<'a> {
             KeyRange::From(start) => (Bound::Included(start), Bound::Unbounded),
             KeyRange::Between(start, end) => (Bound::Included(start), Bound::Excluded(end)),
         }
-    }
-}
-
-/// Returns the `range_end` that, with `prefix` as the key, selects all keys that start with `prefix`.
-///
-/// If the prefix is empty or consists of `0xff` bytes, the result is `\0`, which means no upper bound.
-pub fn prefix_range_end(prefix: &[u8]) -> Bytes {
-    match prefix.iter().rposition(|&byte| byte != 0xff) {
-        Some(last) => {
-            let mut end = prefix[..=last].to_vec();
-            end[last] += 1;
-            Bytes::from(end)
-        }
-        None => Bytes::from_static(b"\0"),
     }
 }
 

@@ -20,8 +20,8 @@
 //! ```
 //!
 //! This crate must not do I/O, read a clock, generate random numbers, start threads or use async code, and it
-//! depends on no other cfgstore crate. Time, ids and the caller's identity arrive with the commands, so every
-//! member computes the same state.
+//! depends on no cfgstore crate but `cfgstore-common`. Time, ids and the caller's identity arrive with the
+//! commands, so every member computes the same state.
 
 mod alarm;
 mod auth;
@@ -53,6 +53,7 @@ mod record;
 mod relocate;
 mod rollback;
 mod rules;
+mod server_keys;
 mod snapshot;
 mod state;
 mod store;

@@ -24,11 +24,12 @@ pub struct RollbackPlan {
 
 impl State {
     /// Returns the changes needed to restore a range to `revision`. Keys that had a lease at that revision
-    /// are not restored, and keys that have a lease now are not deleted.
+    /// are not restored, and keys that have a lease now are not deleted. The server's keys are skipped.
     ///
     /// # Errors
-    /// As [`State::keys_at`].
+    /// As [`State::check_client_write`] and [`State::keys_at`].
     pub fn rollback_plan(&self, keys: KeyRange<'_>, revision: i64) -> Result<RollbackPlan, CommandError> {
+        self.check_client_write(keys)?;
         let mut then = self.keys_at(keys, revision)?.into_iter().peekable();
         let (mut puts, mut deletes) = (Vec::new(), Vec::new());
         self.each_key(keys, |live| {
@@ -43,6 +44,8 @@ impl State {
             ControlFlow::Continue(())
         });
         puts.extend(then);
+        puts.retain(|record| !self.is_server_key(record.key()));
+        deletes.retain(|record| !self.is_server_key(record.key()));
         Ok(RollbackPlan { puts, deletes })
     }
 

@@ -68,10 +68,11 @@ impl Store {
         command: &Command,
     ) -> Result<Outcome, CommandError> {
         // A command that fails also raises the level, because it is in the log that every member must decode.
-        self.state.feature_level = self
-            .state
-            .feature_level
-            .max(FeatureLevel::raised_by(caller, command));
+        let level = FeatureLevel::raised_by(caller, command);
+        if level >= FeatureLevel::ServerKeys && self.state.feature_level < FeatureLevel::ServerKeys {
+            self.state.clear_server_keys(time_unix_ms);
+        }
+        self.state.feature_level = self.state.feature_level.max(level);
         check(command, &CheckLimits::NONE)?;
         self.state.authorize(caller, command)?;
         self.check_alarms(command)?;
@@ -83,6 +84,7 @@ impl Store {
             }
             Command::Put(_)
             | Command::Txn(_)
+            | Command::ServerTxn(_)
             | Command::DeleteRange(_)
             | Command::Rollback(_)
             | Command::Tree(_) => {
@@ -133,18 +135,20 @@ impl Store {
     ) -> Result<Outcome, CommandError> {
         match command {
             Command::Put(put) => {
-                txn::check_put_can_run(&self.state, put)?;
+                txn::check_put_can_run(&self.state, put, false)?;
                 if let Some(violation) = violations.iter().find(|violation| violation.put == 0) {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
                 }
                 Ok(Outcome::Put(Writer::new(&mut self.state, by).put(put)))
             }
-            Command::DeleteRange(delete) => Ok(Outcome::DeleteRange(
-                Writer::new(&mut self.state, by).delete_range(delete),
-            )),
-            Command::Txn(txn) => {
-                let path = txn::plan(&self.state, txn)?;
+            Command::DeleteRange(delete) => {
+                let state = &mut self.state;
+                state.check_client_write(KeyRange::new(&delete.key, &delete.range_end))?;
+                Ok(Outcome::DeleteRange(Writer::new(state, by).delete_range(delete)))
+            }
+            Command::Txn(txn) | Command::ServerTxn(txn) => {
+                let path = txn::plan(&self.state, txn, matches!(command, Command::ServerTxn(_)))?;
                 if !violations.is_empty()
                     && let Some(violation) = txn::first_violation(txn, &path, violations)
                 {
@@ -279,7 +283,7 @@ impl State {
         check_txn(txn, &CheckLimits::NONE)?;
         // The writer needs a mutable state. It writes nothing, so the clone copies no nodes.
         let mut state = self.clone();
-        let path = txn::plan(&state, txn)?;
+        let path = txn::plan(&state, txn, false)?;
         let anonymous = Origin {
             time_unix_ms: 0,
             caller: &Caller::default(),

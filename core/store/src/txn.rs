@@ -22,22 +22,25 @@ fn ops(txn: &Txn, succeeded: bool) -> &[TxnOp] {
     if succeeded { &txn.success } else { &txn.failure }
 }
 
-/// Decides the path and checks that everything on it can run.
-pub(crate) fn plan(state: &State, txn: &Txn) -> Result<Path, CommandError> {
+/// Decides the path and checks that everything on it can run. `by_server` is true for the server's transaction.
+pub(crate) fn plan(state: &State, txn: &Txn, by_server: bool) -> Result<Path, CommandError> {
     let mut path = Path::new();
-    plan_into(state, txn, &mut path)?;
+    plan_into(state, txn, by_server, &mut path)?;
     Ok(path)
 }
 
-fn plan_into(state: &State, txn: &Txn, path: &mut Path) -> Result<(), CommandError> {
+fn plan_into(state: &State, txn: &Txn, by_server: bool, path: &mut Path) -> Result<(), CommandError> {
     let succeeded = txn.compare.iter().all(|compare| holds(state, compare));
     path.push(succeeded);
     for op in ops(txn, succeeded) {
         match op {
             TxnOp::Range(range) => state.check_readable(range.revision)?,
-            TxnOp::Put(put) => check_put_can_run(state, put)?,
-            TxnOp::DeleteRange(_) => {}
-            TxnOp::Txn(nested) => plan_into(state, nested, path)?,
+            TxnOp::Put(put) => check_put_can_run(state, put, by_server)?,
+            TxnOp::DeleteRange(_) if by_server => {}
+            TxnOp::DeleteRange(delete) => {
+                state.check_client_write(KeyRange::new(&delete.key, &delete.range_end))?
+            }
+            TxnOp::Txn(nested) => plan_into(state, nested, by_server, path)?,
         }
     }
     Ok(())
@@ -46,7 +49,11 @@ fn plan_into(state: &State, txn: &Txn, path: &mut Path) -> Result<(), CommandErr
 /// Checks that a put can use its lease, and that its key exists if the put keeps the value or lease. Checking
 /// the state before a transaction is enough, because no other operation on the path can change the key or a
 /// lease.
-pub(crate) fn check_put_can_run(state: &State, put: &Put) -> Result<(), CommandError> {
+pub(crate) fn check_put_can_run(state: &State, put: &Put, by_server: bool) -> Result<(), CommandError> {
+    // A client could delete a key of the server by revoking its lease.
+    if !by_server || put.lease != 0 {
+        state.check_client_write(KeyRange::Single(&put.key))?;
+    }
     if put.lease != 0 {
         let id = put.lease;
         let lease = state.lease(id).ok_or(CommandError::LeaseNotFound { id })?;

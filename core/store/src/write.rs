@@ -13,6 +13,7 @@ use crate::key::{Key, KeyRange};
 use crate::outcome::{DeleteRangeOutcome, PutOutcome};
 use crate::queues;
 use crate::record::{Record, RecordMeta};
+use crate::server_keys;
 use crate::state::State;
 use crate::tree::Source;
 
@@ -112,10 +113,13 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Deletes a range of keys, in key order.
+    /// Deletes a range of keys, in key order. A range that merely covers keys of the server skips them.
     pub fn delete_range(&mut self, delete: &DeleteRange) -> DeleteRangeOutcome {
         let keys = KeyRange::new(&delete.key, &delete.range_end);
-        let live: Vec<Record> = self.state.live.records(keys).cloned().collect();
+        let mut live: Vec<Record> = self.state.live.records(keys).cloned().collect();
+        if server_keys::prefix_of(keys).is_none() {
+            live.retain(|record| !self.state.is_server_key(record.key()));
+        }
         let deleted = live.len() as i64;
         let prev = if delete.prev_kv { live.clone() } else { Vec::new() };
         self.delete(live);
@@ -282,9 +286,6 @@ impl State {
             }
         }
         match next {
-            [only] if !only.record.is_tombstone() && only.replaced().is_some() => {
-                self.live.replace_along(&only.route, only.record.clone());
-            }
             [only] if !only.record.is_tombstone() => {
                 self.live.insert_along(&only.route, only.record.clone());
             }

@@ -142,6 +142,29 @@ fn command_encoding_is_stable() {
         "02 01 01 00 00 00 64 01 00 00 00 65",
     );
     assert_eq!(hex(&encoded(&anonymous, &Command::Txn(rich_txn()))), txn);
+    assert_eq!(
+        hex(&encoded(&anonymous, &Command::ServerTxn(rich_txn()))),
+        txn.replacen("01 00 03", "01 00 12", 1)
+    );
+}
+
+#[test]
+fn schema_command_encoding_is_stable() {
+    for (extended, flags) in [(false, "01"), (true, "05")] {
+        let bind = Command::SetSchema(SetSchema {
+            pattern: "*".into(),
+            schema: Some(SchemaRule {
+                schema: "{}".into(),
+                sealed: false,
+            }),
+            checked_revision: 7,
+            extended,
+        });
+        assert_eq!(
+            hex(&encoded(&Caller::default(), &bind)),
+            format!("01 00 0a {flags} 07 00 00 00 00 00 00 00 01 00 00 00 2a 02 00 00 00 7b 7d")
+        );
+    }
 }
 
 #[test]
@@ -325,7 +348,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     let validated = (
         any::<i64>(),
         proptest::collection::vec((any::<u32>(), bytes()), 0..3),
-        generate::command(),
+        prop_oneof![generate::command(), generate::txn().prop_map(Command::ServerTxn)],
     );
     let letter = (any::<u64>(), any::<i64>(), any::<i64>(), any::<i64>(), ".{0,5}");
     let letter = letter.prop_map(
@@ -340,6 +363,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     let letters = proptest::collection::vec(letter, 0..3);
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
+        generate::txn().prop_map(Command::ServerTxn),
         validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
             Command::Validated(Validated {
@@ -348,13 +372,14 @@ fn rule_command() -> impl Strategy<Value = Command> {
                 command: Box::new(command),
             })
         }),
-        (bytes(), option(), any::<bool>(), any::<i64>()).prop_map(
-            |(pattern, schema, sealed, checked_revision)| {
+        (bytes(), option(), any::<(bool, bool)>(), any::<i64>()).prop_map(
+            |(pattern, schema, (sealed, extended), checked_revision)| {
                 let schema = schema.map(|schema| SchemaRule { schema, sealed });
                 Command::SetSchema(SetSchema {
                     pattern,
                     schema,
                     checked_revision,
+                    extended,
                 })
             }
         ),

@@ -22,6 +22,7 @@ fn bind(pattern: &str, checked_revision: i64) -> Command {
             sealed: false,
         }),
         checked_revision,
+        extended: false,
     })
 }
 
@@ -148,6 +149,7 @@ fn schemas_are_limited() {
                 sealed: false,
             }),
             checked_revision: 1,
+            extended: false,
         })
     };
     for number in 0..3 {
@@ -237,6 +239,7 @@ fn rules_survive_their_encoding() {
             sealed: true,
         }),
         checked_revision: 2,
+        extended: false,
     };
     apply(&mut store, Command::SetSchema(sealed)).unwrap();
     let name = "n".to_owned();

@@ -12,6 +12,7 @@
 //! txn if { COMPARE ; … } then { OP ; … } else { OP ; … }      OP is put, del, get or txn; "if", "else" may be left out
 //!         COMPARE is version|create|mod|value|lease KEY [END] [prefix] =|>|<|!= OPERAND
 //! read_txn …                                                  the same without a command
+//! server_txn …                                                the same as the server's transaction
 //! compact N    grant ID ttl=N    revoke ID    leases    state    reload
 //! raise|lower nospace|corrupt MEMBER    alarms
 //! events FROM [KEY [END] [prefix] [from]]
@@ -374,6 +375,7 @@ impl Session {
             "put" => Command::Put(words.put()),
             "del" => Command::DeleteRange(words.delete_range()),
             "txn" => Command::Txn(words.txn()),
+            "server_txn" => Command::ServerTxn(words.txn()),
             "compact" => Command::Compact(Compact {
                 revision: words.number(),
             }),
@@ -416,7 +418,7 @@ impl Session {
                 };
                 return or_error(state.events(from), |events| {
                     events
-                        .within(KeyRange::new(&key, &end))
+                        .filter(|event| KeyRange::new(&key, &end).contains(event.record.key()))
                         .map(|event| print_event(&event))
                         .collect()
                 });
@@ -459,6 +461,9 @@ fn reload(state: &State) -> Store {
         .alarms()
         .iter()
         .for_each(|alarm| loader.alarm(*alarm).unwrap());
+    loader
+        .rule(codec::RuleItem::FeatureLevel(state.feature_level()))
+        .unwrap();
     state
         .records_in_seq_order()
         .for_each(|record| loader.record(codec::RecordView::of(&record)).unwrap());
@@ -476,7 +481,7 @@ fn print(outcome: &Outcome, command: &Command) -> String {
     match (outcome, command) {
         (Outcome::Put(put), _) => print_put(put),
         (Outcome::DeleteRange(delete), _) => print_delete(delete),
-        (Outcome::Txn(outcome), Command::Txn(txn)) => print_txn(outcome, txn),
+        (Outcome::Txn(outcome), Command::Txn(txn) | Command::ServerTxn(txn)) => print_txn(outcome, txn),
         (Outcome::Alarm(None), _) => "it was not raised\n".into(),
         (Outcome::LeaseGrant { id, ttl_secs }, _) => format!("lease {id}, ttl {ttl_secs} s\n"),
         _ => "ok\n".into(),

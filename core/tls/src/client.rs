@@ -102,28 +102,11 @@ impl Connector {
         host: &str,
         socket: S,
     ) -> io::Result<ClientStream<S>> {
-        self.handshake(host, socket, b"h2").await
+        self.connect_for(host, socket, b"h2").await
     }
 
-    /// Like [`Connector::connect`], for HTTP/1.1.
-    pub async fn connect_http1<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        host: &str,
-        socket: S,
-    ) -> io::Result<ClientStream<S>> {
-        self.handshake(host, socket, b"http/1.1").await
-    }
-
-    /// Like [`Connector::connect`], for a protocol that has no ALPN name.
-    pub async fn connect_without_alpn<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        host: &str,
-        socket: S,
-    ) -> io::Result<ClientStream<S>> {
-        self.handshake(host, socket, b"").await
-    }
-
-    async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
+    /// Like [`Connector::connect`], for the protocol with the name `alpn`. An empty name offers no protocol.
+    pub async fn connect_for<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         host: &str,
         socket: S,

@@ -95,5 +95,5 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SettingsError> {
             format!("it is larger than {MAX_FILE_BYTES} bytes"),
         ));
     }
-    Ok(content)
+    Ok(cfgstore_common::text::decode_or_keep(&content))
 }

@@ -5,9 +5,6 @@ use crate::DecodeError;
 /// The size of the length that precedes each frame.
 pub const LENGTH_BYTES: usize = 4;
 
-/// The largest frame that ZooKeeper accepts by default (`jute.maxbuffer`).
-pub const MAX_REQUEST_BYTES: usize = 0xf_ffff;
-
 /// The length of a null buffer, string or list.
 const NULL: i32 = -1;
 

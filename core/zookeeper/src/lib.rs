@@ -26,7 +26,7 @@ pub use client::{Client, ClientError, Event, Incoming, Reply};
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use error::{DecodeError, ErrorCode};
 pub use event::{EventKind, WatchEvent};
-pub use jute::{LENGTH_BYTES, MAX_REQUEST_BYTES, frame_length};
+pub use jute::{LENGTH_BYTES, frame_length};
 pub use node::{Acl, CreateMode, Stat};
 pub use request::{AddWatchMode, Create, Read, Request, RequestHeader, SetWatches, WatcherType, Write};
 pub use response::{Identity, OpResult, ReplyHeader, Response};

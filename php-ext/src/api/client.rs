@@ -39,8 +39,8 @@ use super::view::View;
 use super::watch::{Subscription, Watch};
 use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, List, Nullable, Optional, Required, Text};
 use crate::engine::class::{self, Class, Object};
-use crate::engine::convert::{Converted, Map, Return, Type, method};
-use crate::engine::json;
+use crate::engine::convert::{self, Converted, Map, Return, Type, method};
+use crate::engine::json::{self, Stored};
 use crate::engine::zval::Shared;
 use crate::failure::{Failure, Result, invalid};
 use crate::module::globals;
@@ -213,12 +213,12 @@ impl Client {
             let session = self.session()?;
             let key = session.scope.full_key(key.0)?;
             Ok(session
-                .call(|client| client.ttl(&key))?
+                .run(async |client| client.ttl(&key).await)?
                 .map(|left| left.as_secs_f64()))
         })
     }
 
-    fn bind_schema(&self, pattern: Text, schema: Required<Array>) -> Return {
+    fn bind_schema(&self, pattern: Text, schema: Required<Array>) -> Return<Vec<String>> {
         method(|| {
             let (json, session) = self.encode(schema.0.0)?;
             schema::bind(&session, pattern.0, Some(json))
@@ -226,7 +226,7 @@ impl Client {
     }
 
     fn bind_sealed(&self, pattern: Text) -> Return {
-        method(|| schema::bind(&self.session()?, pattern.0, None))
+        method(|| schema::bind(&self.session()?, pattern.0, None).map(drop))
     }
 
     fn unbind_schema(&self, pattern: Text) -> Return {
@@ -248,7 +248,9 @@ impl Client {
         method(|| {
             let (json, session) = self.encode(value)?;
             let key = session.scope.full_key(key.0)?;
-            Ok(session.call(|client| client.check_value(&key, json))?.list)
+            Ok(session
+                .run(async |client| client.check_value(&key, json).await)?
+                .list)
         })
     }
 
@@ -360,6 +362,18 @@ impl Client {
         method(|| notifications::retry(&self.session()?, name.0, &ids.0, forget.0))
     }
 
+    fn call(&self, method: Text, request: Nullable<Array>) -> Return<Stored<{ Type::ARRAY }>> {
+        convert::method(|| {
+            let json = request.0.map(|array| json::encode(array.0)).transpose()?;
+            // PHP has one value for the empty list and the empty object.
+            let json = json.filter(|json| json != "[]").unwrap_or_default();
+            let response = self
+                .session()?
+                .run(async |client| client.call_json(method.0, json).await);
+            response.map(Stored::Bytes)
+        })
+    }
+
     #[php(defaults(prefix = EMPTY))]
     fn watch(
         &self,
@@ -430,7 +444,7 @@ impl Client {
         method(|| {
             let session = self.session()?;
             let name = session.full_name(name.0)?;
-            session.call(|client| client.leader(&name))
+            session.run(async |client| client.leader(&name).await)
         })
     }
 
@@ -449,7 +463,7 @@ impl Client {
         method(|| {
             let (json, session) = self.encode(value)?;
             let queue = session.full_name(queue.0)?;
-            session.call(|client| client.put_job(&queue, json))
+            session.run(async |client| client.put_job(&queue, json).await)
         })
     }
 
@@ -462,7 +476,7 @@ impl Client {
         method(|| {
             let session = self.session()?;
             let queue = session.full_name(queue.0)?;
-            session.call(|client| client.count_jobs(&queue))
+            session.run(async |client| client.count_jobs(&queue).await)
         })
     }
 

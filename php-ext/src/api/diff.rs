@@ -78,14 +78,14 @@ pub fn between(
     }
     let from = check_revision(from)?;
     let range = session.range(key, is_prefix)?;
-    let found = session.call(|client| client.diff(&range, from, to))?;
+    let found = session.run(async |client| client.diff(&range, from, to).await)?;
     Ok(of_keys(session, found.keys))
 }
 
 pub fn of_rollback(session: &Session, key: &[u8], is_prefix: bool, revision: i64) -> Result<Vec<Difference>> {
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
-    let preview = session.call(|client| client.rollback(&range, revision, true, ""))?;
+    let preview = session.run(async |client| client.rollback(&range, revision, true, "").await)?;
     Ok(of_keys(session, preview.changes))
 }
 

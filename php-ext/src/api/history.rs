@@ -84,7 +84,7 @@ pub fn time_bound(name: &str, seconds: Option<f64>) -> Result<i64> {
 }
 
 pub fn list(session: &Session, query: &HistoryQuery) -> Result<Vec<HistoryEntry>> {
-    let changes = session.call(|client| client.history(query))?;
+    let changes = session.run(async |client| client.history(query).await)?;
     Ok(changes
         .into_iter()
         .map(|change| HistoryEntry::new(session, change))
@@ -101,12 +101,12 @@ pub fn rollback(
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
     let comment = checked_comment(comment)?;
-    session.write(|client| Ok(client.rollback(&range, revision, false, comment)?.revision))
+    session.write(async |client| Ok(client.rollback(&range, revision, false, comment).await?.revision))
 }
 
 pub fn blame(session: &Session, key: &[u8]) -> Result<Vec<BlamedValue>> {
     let key = session.scope.full_key(key)?;
-    let blame = session.call(|client| client.blame(&key))?;
+    let blame = session.run(async |client| client.blame(&key).await)?;
     // All values that come from one change share one object.
     let mut entries = vec![None; blame.changes.len()];
     for index in blame.leaves.iter().filter_map(|leaf| leaf.change) {

@@ -77,16 +77,16 @@ pub fn set(
         target: NotificationTarget::from_json(&target)?,
         values,
     };
-    session.call(|client| client.set_notification(&rule))
+    session.run(async |client| client.set_notification(&rule).await)
 }
 
 pub fn remove(session: &Session, name: &[u8]) -> Result {
     let name = rule_name(name)?;
-    session.call(|client| client.remove_notification(name))
+    session.run(async |client| client.remove_notification(name).await)
 }
 
 pub fn list(session: &Session) -> Result<Vec<Notification>> {
-    let statuses = session.call(|client| client.notifications())?;
+    let statuses = session.run(async |client| client.notifications().await)?;
     let notifications = statuses.into_iter().map(|status| {
         let rule = status.rule.as_ref();
         let is_selected = |kind: &ChangeKind| rule.is_some_and(|rule| rule.kinds.contains(kind));
@@ -110,7 +110,7 @@ pub fn list(session: &Session) -> Result<Vec<Notification>> {
 
 pub fn dead_letters(session: &Session, name: &[u8]) -> Result<Vec<DeadLetter>> {
     let name = rule_name(name)?;
-    let letters = session.call(|client| client.dead_letters(name))?;
+    let letters = session.run(async |client| client.dead_letters(name).await)?;
     let letters = letters.into_iter().map(|letter| DeadLetter {
         id: letter.id,
         name: letter.name,
@@ -128,7 +128,7 @@ pub fn retry(session: &Session, name: &[u8], ids: &List, discard: bool) -> Resul
     let ids =
         ids.ok_or_else(|| invalid("ids must contain only the ids of dead letters, which are integers"))?;
     let name = rule_name(name)?;
-    let (delivered, _) = session.call(|client| client.retry_dead_letters(name, &ids, discard))?;
+    let (delivered, _) = session.run(async |client| client.retry_dead_letters(name, &ids, discard).await)?;
     Ok(delivered)
 }
 

@@ -58,9 +58,10 @@ impl<T> Held<T> {
     }
 
     /// Makes the recipe's last call, and ends the lock if the call succeeds.
-    fn finish(&self, call: impl FnOnce(&blocking::Client, &T) -> client::Result<()>) -> Result {
+    fn finish(&self, call: impl AsyncFnOnce(client::Client, &T) -> client::Result<()>) -> Result {
         self.lock.check_not_released()?;
-        self.session.call(|client| call(client, &self.recipe))?;
+        self.session
+            .run(async |client| call(client, &self.recipe).await)?;
         self.lock.discard();
         Ok(())
     }
@@ -147,7 +148,7 @@ impl DoubleBarrier {
     fn leave(&self, wait: Optional<f64>) -> Return {
         method(|| {
             let (held, wait) = (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
-            held.finish(|client, barrier| client.leave_barrier(barrier, wait))?;
+            held.finish(async |client, barrier| client.leave_barrier(barrier, wait).await)?;
             held.session.catch_up()
         })
     }
@@ -175,7 +176,7 @@ impl Job {
     }
 
     fn complete(&self) -> Return {
-        method(|| Held::of(&self.held)?.finish(blocking::Client::complete_job))
+        method(|| Held::of(&self.held)?.finish(async |client, job| client.complete_job(job).await))
     }
 
     fn release(&self) -> Return {

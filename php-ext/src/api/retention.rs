@@ -26,16 +26,16 @@ pub fn set(session: &Session, prefix: &[u8], count: i64, max_age: i64) -> Result
             ))
         })?,
     };
-    session.call(|client| client.set_retention(&rule))
+    session.run(async |client| client.set_retention(&rule).await)
 }
 
 pub fn remove(session: &Session, prefix: &[u8]) -> Result {
-    session.call(|client| client.remove_retention(session.scope.prefixed(prefix)))
+    session.run(async |client| client.remove_retention(session.scope.prefixed(prefix)).await)
 }
 
 /// Returns the rules below the client's prefix.
 pub fn list(session: &Session) -> Result<Vec<Retention>> {
-    let mut rules = session.call(|client| client.retention())?;
+    let mut rules = session.run(async |client| client.retention().await)?;
     rules.retain(|rule| rule.prefix.starts_with(session.scope.prefix()));
     let rules = rules.iter().map(|rule| Retention {
         prefix: session.relative(&rule.prefix),

@@ -18,22 +18,22 @@ data_class! {
     }
 }
 
-/// Binds a schema. Without one, it binds the rule that values must be sealed.
-pub fn bind(session: &Session, pattern: &[u8], schema: Option<Bytes>) -> Result {
+/// Binds a schema. Without one, it binds the rule that values must be sealed. Returns the warnings.
+pub fn bind(session: &Session, pattern: &[u8], schema: Option<Bytes>) -> Result<Vec<String>> {
     let binding = binding(session, pattern, schema)?;
-    session.call(|client| client.bind_schema(&binding, false))
+    session.run(async |client| client.bind_schema(&binding, false).await)
 }
 
 pub fn unbind(session: &Session, pattern: &[u8]) -> Result {
     let pattern = full_pattern(session, pattern)?;
-    session.call(|client| client.unbind_schema(&pattern))
+    session.run(async |client| client.unbind_schema(&pattern).await)
 }
 
 /// Returns the violations by existing values that would prevent binding a schema.
 pub fn check(session: &Session, pattern: &[u8], schema: Bytes) -> Result<Vec<Violation>> {
     let binding = binding(session, pattern, Some(schema))?;
-    session.call(|client| match client.bind_schema(&binding, true) {
-        Ok(()) => Ok(Vec::new()),
+    session.run(async |client| match client.bind_schema(&binding, true).await {
+        Ok(_) => Ok(Vec::new()),
         Err(error) if error.kind == ErrorKind::SchemaViolation => Ok(error.violations.list),
         Err(error) => Err(error),
     })
@@ -41,7 +41,7 @@ pub fn check(session: &Session, pattern: &[u8], schema: Bytes) -> Result<Vec<Vio
 
 /// Returns the schemas below the client's prefix.
 pub fn list(session: &Session) -> Result<Vec<Schema>> {
-    let mut bindings = session.call(|client| client.schemas())?;
+    let mut bindings = session.run(async |client| client.schemas().await)?;
     bindings.retain(|binding| binding.pattern.as_bytes().starts_with(session.scope.prefix()));
     let schemas = bindings.into_iter().map(|binding| Schema {
         pattern: session.relative(&binding.pattern.into()),

@@ -31,12 +31,20 @@ impl Session {
         interrupts::allowing(|| within(context, || request(&client)))
     }
 
+    /// Like [`Session::call`], with the asynchronous client.
+    pub fn run<T>(&self, request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<T>) -> Result<T> {
+        self.call(|client| client.run(request))
+    }
+
     /// Sends a request that returns a revision, and ensures that later reads see that revision. After a
     /// conflict, they see the write that won.
-    pub fn write(&self, request: impl FnOnce(&Client) -> ClientResult<i64>) -> Result<i64> {
+    pub fn write(
+        &self,
+        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<i64>,
+    ) -> Result<i64> {
         let mut current = None;
         let written = self.call(|client| {
-            let written = request(client);
+            let written = client.run(request);
             current = client.revision_after(written.as_ref().copied())?;
             written
         });
@@ -76,7 +84,7 @@ impl Session {
             ..PutOptions::default()
         };
         let key = self.scope.full_key(key)?;
-        self.write(|client| client.put(key, value, &options))
+        self.write(async |client| client.put(key, value, &options).await)
     }
 
     /// Sets a path to `json`, or removes it.
@@ -92,13 +100,13 @@ impl Session {
             comment: checked_comment(comment)?.to_owned(),
         };
         let prefix = self.scope.prefix();
-        self.write(|client| client.write_path(prefix, name, json.as_deref(), &options))
+        self.write(async |client| client.write_path(prefix, name, json.as_deref(), &options).await)
     }
 
     pub fn expire(&self, key: &[u8], ttl: f64, if_revision: Option<i64>) -> Result<i64> {
         let (key, ttl) = (self.scope.full_key(key)?, checked_ttl(ttl)?);
         let if_revision = check_condition(if_revision, 3)?;
-        self.write(|client| client.expire(&key, ttl, if_revision))
+        self.write(async |client| client.expire(&key, ttl, if_revision).await)
     }
 
     pub fn delete(&self, key: &[u8], if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
@@ -107,7 +115,7 @@ impl Session {
             comment: checked_comment(comment)?.to_owned(),
         };
         let key = self.scope.full_key(key)?;
-        self.write(|client| Ok(client.delete(key, &options)?.revision))
+        self.write(async |client| Ok(client.delete(key, &options).await?.revision))
     }
 
     /// Returns the range of one key, or of all keys that start with it.

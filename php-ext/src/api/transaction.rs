@@ -102,7 +102,7 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            session.write(|client| Ok(client.txn(txn)?.revision))
+            session.write(async |client| Ok(client.txn(txn).await?.revision))
         })
     }
 }

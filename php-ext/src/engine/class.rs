@@ -23,7 +23,7 @@ use super::{arguments, protect, sys};
 use crate::failure::{self, ignore_panic};
 
 /// Parameters that stack traces must not show: values, their defaults, passwords, and URLs with secrets.
-const SENSITIVE_PARAMETERS: [&CStr; 5] = [c"value", c"bytes", c"default", c"password", c"target"];
+const SENSITIVE_PARAMETERS: [&CStr; 6] = [c"value", c"bytes", c"default", c"password", c"target", c"request"];
 
 const FINAL: ClassFlags = ClassFlags::Final
     .union(ClassFlags::NoDynamicProperties)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrayvec::ArrayVec;
 use cfgstore_client::ErrorKind;
-use cfgstore_client::paths::{MAX_LAYERS, path};
+use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, search};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
@@ -129,24 +129,21 @@ impl Reader {
 
     /// Returns the current slot of a key, or `None` if it may not be read. That is not cached, so the fast path
     /// needs no case for it.
-    pub(super) fn key_slot(&self, key: &[u8]) -> Result<Option<Ref<'_, Slot>>> {
+    pub(super) fn key_slot<'a>(&'a self, key: &[u8]) -> Result<Option<Ref<'a, Slot>>> {
         let hash = zval::hash(key);
         if let Some(slot) = self.current(|slots| slots.get(key, hash)) {
             return Ok(Some(slot));
         }
         let (snapshot, layers) = (self.snapshot(), &self.scope.layers);
-        let (mut entries, mut unreadable) = (ArrayVec::<_, MAX_LAYERS>::new(), None);
-        for layer in layers.prefixes().chunks(1) {
-            match self.look_up(&snapshot, &layer[0], key)? {
-                None => unreadable = Some(layer),
-                Some(entry) if entries.is_empty() || layers.merges() => entries.extend(entry),
-                Some(_hidden) => {}
-            }
-        }
-        match unreadable {
+        let mut entries = ArrayVec::<_, MAX_LAYERS>::new();
+        let read = |layer: &'a [Vec<u8>], _| {
+            self.look_up(&snapshot, &layer[0], key)
+                .map(|entry| entry.ok_or(layer))
+        };
+        match search(layers.prefixes().chunks(1), layers.merges(), &mut entries, read)? {
             None => self.update_slot(&snapshot, key, hash, &entries).map(Some),
-            Some(_) if entries.is_empty() => Ok(None),
-            Some(layer) => Err(denied(layer, "key", key)),
+            Some(Unreadable::Skippable(_)) => Ok(None),
+            Some(Unreadable::Final(layer)) => Err(denied(layer, "key", key)),
         }
     }
 

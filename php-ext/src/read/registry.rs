@@ -148,8 +148,7 @@ impl Registry {
 
     /// Such a script must not start the store, which would then belong to root and not to the pool's user.
     pub fn is_preloading_as_root(&self) -> bool {
-        // SAFETY: `geteuid` has no preconditions.
-        self.preloading.get() && unsafe { libc::geteuid() } == 0
+        self.preloading.get() && cfgstore_os::effective_user_id() == 0
     }
 
     /// Drops the cached values that live in request memory.

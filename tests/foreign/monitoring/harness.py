@@ -1,4 +1,4 @@
-"""Processes, HTTP and waiting. The caller provides a network and a mount namespace."""
+"""Processes, HTTP and waiting. With root, the caller provides a network and a mount namespace."""
 import contextlib
 import json
 import os
@@ -28,8 +28,9 @@ def session():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ["no_proxy"] = "*"
     with cleanup:
-        run("ip", "link", "set", "lo", "up")
-        run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
+        if os.geteuid() == 0:
+            run("ip", "link", "set", "lo", "up")
+            run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
         yield
 
 
@@ -40,6 +41,7 @@ def run(*command, succeeds=True):
 
 
 def spawn(name, *command, **env):
+    assert os.geteuid() == 0, f"{name} needs root, for a network in which its standard port is free"
     with open(SCRATCH / f"{name}.log", "a") as log:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=os.environ | env, process_group=0

@@ -1,4 +1,5 @@
 """Runs the functions test_*, and with --full also full_test_*. scripts/test-monitoring.sh calls this file."""
+import os
 import sys
 import time
 import traceback
@@ -8,25 +9,30 @@ import test_collector
 import test_files
 import test_pushing
 import test_scraping
-from harness import FULL, SCRATCH, session
+from harness import FULL, ROOT, SCRATCH, session
 from system import System
+
+sys.path.append(str(ROOT / "scripts"))
+import needs_root
 
 
 def selected():
     words = [word for word in sys.argv[1:] if word != "--full"] or [""]
     # The alerts come last, because their tests stop servers.
-    for module in test_scraping, test_pushing, test_collector, test_files, test_alerts:
-        for name, test in vars(module).items():
-            title = f"{module.__name__}.{name}"
-            if name.startswith(("test_", "full_test_") if FULL else "test_") and any(word in title for word in words):
-                yield title, test
+    modules = test_scraping, test_pushing, test_collector, test_files, test_alerts
+    tests = {
+        f"{module.__name__}.{name}": test
+        for module in modules for name, test in vars(module).items() if name.startswith(("test_", "full_test_"))
+    }
+    wanted = [title for title in tests if (FULL or ".test_" in title) and any(word in title for word in words)]
+    return [(title, tests[title]) for title in needs_root.select("tests/foreign/monitoring/run.py", tests, wanted)]
 
 
 def main():
     passed = failed = 0
     with session():
         try:
-            system = System()
+            system = System() if os.geteuid() == 0 else None
             for title, test in selected():
                 started = time.monotonic()
                 try:

@@ -13,6 +13,9 @@ import suites
 from parts import DEFAULT, PARTS
 from paths import BUILD, FETCHED, HERE, ROOT
 
+sys.path.append(str(ROOT / "scripts"))
+import needs_root
+
 REQUIRED_SHARE = 0.95
 PART_LIMIT_SECS = 900
 # The result of a part that crashed or reached its time limit.
@@ -51,8 +54,8 @@ def fetch(parts, baseline):
 
 
 def documented(heading):
-    """Returns the tests in the table below a heading of the compatibility guide."""
-    guide = (ROOT / "docs/zookeeper-compatibility.md").read_text()
+    """Returns the tests in the table below a heading of README.md."""
+    guide = (HERE / "README.md").read_text()
     section = guide.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     rows = re.findall(r"^\| `(\S+)` \|(.*?)\|", section, re.MULTILINE)
     return {f"{part}/{test}" for part, tests in rows for test in re.findall("`(.*?)`", tests)}
@@ -103,7 +106,7 @@ class Run:
             if outcome == "failed":
                 lines.append(f"FAIL {part}/{test}, see {log}")
             elif outcome == "passed" and f"{part}/{test}" in self.known:
-                lines.append(f"NOTE {part}/{test} passed, although the guide lists it as failing")
+                lines.append(f"NOTE {part}/{test} passed, although README.md lists it as failing")
         if not complete:
             lines += [f"    {line}" for line in text.splitlines()[-12:]]
         print("\n".join(lines) + "\n", end="", flush=True)
@@ -142,6 +145,9 @@ def main():
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     options = parse_options()
     selection = select(options.names or (PARTS if options.full else DEFAULT))
+    if not options.fetch and not needs_root.select("tests/foreign/zookeeper/run.py", PARTS, selection):
+        # The default selection is a step of `make test`, which names what was left out.
+        sys.exit("test-zookeeper: every part needs root, for its namespaces" if options.full or options.names else 0)
     fetch([PARTS[part] for part in selection], options.baseline)
     if options.fetch:
         return

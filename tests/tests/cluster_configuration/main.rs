@@ -35,7 +35,9 @@ fn a_member_enforces_schemas_that_were_bound_while_it_was_down() {
         sealed: false,
     };
     put(&present[0], "n/a", "1").expect("no schema yet");
-    present[1].bind_schema(&integers, false).expect("bind");
+    present[1]
+        .run(async |client| client.bind_schema(&integers, false).await)
+        .expect("bind");
     for (number, member) in present.iter().enumerate() {
         assert_refused(member, &format!("n/{number}"));
     }
@@ -48,7 +50,10 @@ fn a_member_enforces_schemas_that_were_bound_while_it_was_down() {
 
     let returned = client_of(&cluster.endpoints()[away]);
     assert_refused(&returned, "n/a");
-    assert_eq!(returned.schemas().expect("list"), [integers]);
+    assert_eq!(
+        returned.run(async |client| client.schemas().await).expect("list"),
+        [integers]
+    );
     // The schema also applies under a new leader.
     let leader = cluster.leader();
     cluster.kill(leader);

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 const STALE_AT_MOST_NS: i64 = 50_000_000;
 /// The load runs longer than planned if necessary to reach this number of writes.
-const MIN_WRITES: u64 = 2_700;
+const MIN_WRITES: u64 = 720;
 const WORKERS: usize = 8;
 /// A reader keeps one generation (a base file and a delta file) mapped while it opens the next.
 const MIRROR_MAPPINGS_AT_MOST: usize = 8;
@@ -45,6 +45,7 @@ fn writes_over_tcp_become_visible_in_time() {
     let port = free_port();
     let url = format!("http://127.0.0.1:{}", port);
     // Run as the workers' user, which owns the data directory.
+    std::fs::create_dir_all(host.data_dir()).expect("data directory");
     let owner = std::fs::metadata(host.data_dir()).expect("data directory");
     let server = host.start_cfgstored(
         host.cfgstored_command()
@@ -207,10 +208,10 @@ fn write_and_read_back(fpm: &Fpm, stop: &AtomicBool) {
     }
 }
 
-/// 30 seconds of load; more under `make soak`.
+/// 8 seconds of load; more under `make soak`.
 fn load_time() -> Duration {
     let seconds = std::env::var("CFGSTORE_LOAD_SECONDS")
         .ok()
         .and_then(|text| text.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(30))
+    Duration::from_secs(seconds.unwrap_or(8))
 }

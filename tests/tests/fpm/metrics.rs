@@ -3,7 +3,9 @@
 use std::os::unix::process::CommandExt;
 use std::time::{Duration, Instant};
 
-use cfgstore_tests::{Fpm, FpmOptions, Host, PausedRequests, Process, Remote, TIMEOUT, succeed, wait_until};
+use cfgstore_tests::{
+    Fpm, FpmOptions, Host, PausedRequests, Process, Remote, TIMEOUT, is_root, succeed, wait_until,
+};
 
 use crate::access::WWW_DATA;
 
@@ -154,10 +156,10 @@ fn a_restarted_agent_counts_nothing_twice() {
     );
     let start_agent = || {
         let mut command = host.cfgstored_command();
-        command
-            .uid(WWW_DATA)
-            .gid(WWW_DATA)
-            .args(["--endpoints", &remote.url()]);
+        if is_root() {
+            command.uid(WWW_DATA).gid(WWW_DATA);
+        }
+        command.args(["--endpoints", &remote.url()]);
         host.start_cfgstored(&mut command)
     };
     let agent = start_agent();

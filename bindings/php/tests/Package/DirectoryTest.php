@@ -33,6 +33,16 @@ final class DirectoryTest extends TestCase
             ?>
 
             PHP,
+        'shop.php' => <<<'PHP'
+            <?php
+            namespace App;
+            use Shop\Mailer;
+            const HOUR = 60 * 60;
+            $CONFIG = ['mailer' => Mailer::class, 'ttl' => 2 * HOUR, 'errors' => E_ALL & ~E_NOTICE];
+            $CONFIG['hosts'][] = 'db' . 1;
+            PHP,
+        'UPPER.JSON' => '1',
+        '.env.production' => 'A=1',
         'README.md' => 'skipped',
         '.hidden/a.json' => 'ignored',
     ];
@@ -47,20 +57,24 @@ final class DirectoryTest extends TestCase
 
         $fake = FakeClient::fromDirectory($directory, '/shop/');
 
-        $this->assertSame([404, 'database', 'link', 'mail', 'payment/limits.v2'], array_keys($fake->all()));
+        $keys = [404, 'UPPER', 'database', 'link', 'mail', 'payment/limits.v2', 'shop'];
+        $this->assertSame($keys, array_keys($fake->all()));
         $this->assertSame($real->all(), $fake->all());
         $this->assertSame($real->getBytes('database'), $fake->getBytes('database'));
         $store->stop();
     }
 
-    public function testFilesFromWindowsGiveTheSameValues(): void
+    public function testEveryEncodingAndLineEndGivesTheSameValues(): void
     {
-        $windows = array_map(fn (string $text) => "\u{feff}" . str_replace("\n", "\r\n", $text), self::FILES);
+        $clean = FakeClient::fromDirectory(self::directory(self::FILES))->all();
 
-        $this->assertSame(
-            FakeClient::fromDirectory(self::directory(self::FILES))->all(),
-            FakeClient::fromDirectory(self::directory($windows))->all(),
-        );
+        foreach (['UTF-8', 'UTF-16LE', 'UTF-16BE', 'UTF-32LE', 'UTF-32BE'] as $encoding) {
+            foreach (["\r\n", "\r", "\r\r\n"] as $end) {
+                $save = fn (string $text) => iconv('UTF-8', $encoding, "\u{feff}" . str_replace("\n", $end, $text));
+                $directory = self::directory(array_map($save, self::FILES));
+                $this->assertSame($clean, FakeClient::fromDirectory($directory)->all(), $encoding);
+            }
+        }
     }
 
     /** @dataProvider invalidDirectories */
@@ -78,14 +92,19 @@ final class DirectoryTest extends TestCase
             [['.env' => 'A=1'], '.env: the fake reads only JSON and PHP files'],
             [['a.json' => '1', 'a.php' => '<?php return 1;'], 'a.php: another file also maps to the key "a"'],
             [['a.json' => '{"a": 1,}'], 'a.json: invalid JSON'],
-            [['a.JSON' => '1'], 'a.JSON: cfgctl skips it'],
+            [['a.TOML' => 'a = 1'], 'a.TOML: the fake reads only JSON and PHP files'],
+            [['a.properties' => 'a=1'], 'a.properties: the fake reads only JSON and PHP files'],
             [['a.json' => ''], 'a.json: invalid JSON'],
             [['a.json' => "{\"a\": 1,\n\"a\": 2}"], 'line 2: the name "a" is repeated'],
-            [['a.json' => "\xff\xfe1\0"], 'a.json: the file is not UTF-8'],
+            [['a.json' => "\"\xe9\""], 'a.json: the file is not UTF-8'],
+            [['a.json' => "\xff\xfe1\0x"], 'a.json: the file is not UTF-8'],
             [['a.json' => str_repeat(' ', 16 << 20) . '1'], 'a.json: this is not a file of at most 16 MiB'],
-            [['a.php' => "<?php\nreturn [getenv('A')];"], 'a.php: invalid PHP: line 2: expected a literal'],
+            [['a.php' => "<?php\nreturn [getenv('A')];"], 'a.php: invalid PHP: line 2: getenv() needs execution'],
             [['a.php' => '<?php return ["$a"];'], 'a variable would have to be executed'],
-            [['a.php' => '<?php return [1 + 1];'], 'no code is run'],
+            [['a.php' => '<?php return [1 / 0];'], 'PHP rejects this operation'],
+            [['a.php' => '<?php return [PHP_VERSION];'], 'PHP_VERSION needs execution'],
+            [['a.php' => '<?php return "strlen"("a");'], 'no code is run'],
+            [['a.php' => '<?php $a = []; $b = [];'], 'expected return, or one variable'],
             [['a.php' => '<?php return [09];'], 'no code is run'],
             [['a.php' => '<?php return 1; exit;'], 'expected the end of the file'],
             [['a.php' => '<?php return ["a" => 1, "a" => 2];'], 'the name "a" is repeated'],

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use cfgstore_documents::Format;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
 
 use super::Wait;
 
@@ -11,9 +12,9 @@ use super::Wait;
 pub enum DocumentsCommand {
     /// Set keys from the files in a directory, in one revision
     ///
-    /// Each .json, .yaml, .yml, .ini, .env or .php file is the value of one key: payment/limits.json sets
-    /// payment/limits. Other files are skipped with a warning. Hidden files are ignored, except .env, which
-    /// sets the key `env`. Only keys that differ are written.
+    /// Each .json, .yaml, .yml, .ini, .env, .php, .toml or .properties file is the value of one key:
+    /// payment/limits.json sets payment/limits. Other files and hidden ones are skipped with a warning, except
+    /// .env, which sets the key `env`. Only keys that differ are written.
     Apply(Apply),
     /// Write keys to a directory, one file each, for `apply` to read
     Export(Export),
@@ -21,12 +22,15 @@ pub enum DocumentsCommand {
 
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// Directory to read
-    #[arg(short = 'f', long = "folder", value_name = "DIR")]
+    /// Directory to read, one file, or the output of `consul kv export` (- for standard input)
+    #[arg(short = 'f', long = "folder", visible_alias = "file", value_name = "DIR")]
     pub directory: PathBuf,
     /// Prefix to prepend to each key, for example /shop/
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
+    /// Accept a prefix that ends in a letter or digit, although /shop/prod also covers /shop/production/
+    #[arg(long, requires = "prefix")]
+    pub exact_prefix: bool,
     /// Delete keys under the prefix that have no file
     #[arg(long, requires = "prefix")]
     pub prune: bool,
@@ -52,8 +56,8 @@ pub struct Export {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
     /// File format
-    #[arg(long, value_enum, default_value = "json")]
-    pub format: FormatName,
+    #[arg(long, value_parser = format(), default_value = "json")]
+    pub format: Format,
     /// Read at this revision [default: current]
     #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
@@ -62,24 +66,28 @@ pub struct Export {
     pub force: bool,
 }
 
-/// A format, as it is named on the command line.
-#[derive(Debug, Clone, Copy, ValueEnum)]
-pub enum FormatName {
-    Json,
-    Yaml,
-    Ini,
-    Env,
-    Php,
+/// How `put` reads its value.
+#[derive(Debug, Clone, Copy)]
+pub enum ValueFormat {
+    Document(Format),
+    Text,
+    Raw,
 }
 
-impl From<FormatName> for Format {
-    fn from(name: FormatName) -> Format {
-        match name {
-            FormatName::Json => Format::Json,
-            FormatName::Yaml => Format::Yaml,
-            FormatName::Ini => Format::Ini,
-            FormatName::Env => Format::Env,
-            FormatName::Php => Format::Php,
-        }
-    }
+/// Parses the name of a document's format.
+pub fn format() -> impl TypedValueParser<Value = Format> {
+    PossibleValuesParser::new(Format::ALL.map(Format::extension))
+        .try_map(|name| Format::of_extension(&name).ok_or("unknown format"))
+}
+
+pub fn value_format() -> impl TypedValueParser<Value = ValueFormat> {
+    let names = Format::ALL
+        .map(Format::extension)
+        .into_iter()
+        .chain(["text", "raw"]);
+    PossibleValuesParser::new(names).map(|name| match Format::of_extension(&name) {
+        Some(format) => ValueFormat::Document(format),
+        None if name == "text" => ValueFormat::Text,
+        None => ValueFormat::Raw,
+    })
 }

@@ -144,7 +144,7 @@ pub enum OperateCommand {
     /// Create, show and revoke leases
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Release unused disk space on endpoints
+    /// Release unused disk space on endpoints of etcd; cfgstore has none to release
     Defrag {
         /// Use all members of the cluster instead of only --endpoints
         #[arg(long)]

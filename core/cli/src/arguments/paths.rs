@@ -4,7 +4,7 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub struct PathWrite {
-    /// A key, a dot, and the path in its value; write a dot in a name as \.
+    /// A key, a dot, and the path in its value; write `\.` for a dot in a name
     pub path: String,
     /// Fail unless the document was last changed at this revision
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]

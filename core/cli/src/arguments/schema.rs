@@ -1,21 +1,22 @@
 //! Arguments of `cfgctl schema`.
 
-use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::Subcommand;
 
 #[derive(Debug, Subcommand)]
 pub enum SchemaCommand {
-    /// Bind a JSON Schema (2020-12) to keys
+    /// Bind a JSON Schema (draft-04 to 2020-12) to keys
     ///
     /// The server then rejects values that violate the schema, from any client. An earlier schema for the
     /// same pattern is replaced. If existing values violate the schema, the command lists them and fails.
+    /// It warns of each keyword that checks nothing.
     Bind {
         /// A key, or a prefix followed by *
         pattern: String,
-        /// The file with the schema; - reads it from standard input
+        /// The file with the schema, in JSON or as a .yaml file; - reads it from standard input
         #[arg(required_unless_present = "sealed", conflicts_with = "sealed")]
-        file: Option<OsString>,
+        file: Option<PathBuf>,
         /// Require sealed values instead of a schema
         #[arg(long)]
         sealed: bool,
@@ -34,7 +35,7 @@ pub enum SchemaCommand {
     Check {
         /// The key
         key: String,
-        /// The file with the value; - reads it from standard input
-        file: OsString,
+        /// The file with the value, in JSON or as a .yaml file; - reads it from standard input
+        file: PathBuf,
     },
 }

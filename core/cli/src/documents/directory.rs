@@ -1,185 +1,144 @@
-//! Reads a directory tree of documents.
+//! Finds the documents in a directory tree, and their keys.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 
-use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
+use cfgstore_documents::Format;
 
-use crate::failure::Failure;
+use super::source::shown;
 
-struct Limits {
-    files: usize,
-    bytes: usize,
-    levels: usize,
-}
+pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
 
-const LIMITS: Limits = Limits {
-    files: 10_000,
-    bytes: 256 << 20,
-    levels: 64,
-};
-
-/// The parsed contents of a directory.
+/// The files of a directory.
 #[derive(Debug, Default)]
-pub struct Directory {
-    /// The documents by their keys.
-    pub documents: BTreeMap<String, Document>,
-    /// Files with unsupported extensions.
-    pub skipped: Vec<PathBuf>,
-    bytes: usize,
+pub struct Listing {
+    /// The documents' files by their keys.
+    pub files: BTreeMap<String, (PathBuf, Format)>,
+    pub skipped: Vec<Skipped>,
+    /// The hidden folders, as prefixes of keys. They are not read, and their keys are never pruned.
+    pub hidden_folders: Vec<String>,
+    /// Files and directories that stop the run, each with the cause.
+    pub problems: Vec<(PathBuf, String)>,
 }
 
+/// A file that is not read.
 #[derive(Debug)]
-pub struct Document {
+pub struct Skipped {
     pub file: PathBuf,
-    pub value: Value,
+    pub why: String,
+    /// The keys that its author may have meant. They are never pruned.
+    pub keys: Vec<String>,
 }
 
-pub fn read(root: &Path) -> Result<Directory, Failure> {
-    read_within(root, &LIMITS)
-}
-
-fn read_within(root: &Path, limits: &Limits) -> Result<Directory, Failure> {
-    let real_root = fs::canonicalize(root).map_err(|error| bad(root, &error.to_string()))?;
-    if !real_root.is_dir() {
-        return Err(bad(root, "not a directory"));
+pub fn list(root: &Path) -> Listing {
+    let mut listing = Listing::default();
+    match fs::canonicalize(root) {
+        Ok(real_root) => listing.scan(&real_root, root, ""),
+        Err(error) => listing.problems.push((root.to_owned(), error.to_string())),
     }
-    let mut dir = Directory::default();
-    dir.scan(
-        &Root {
-            path: &real_root,
-            limits,
-        },
-        root,
-        "",
-        0,
-    )?;
-    Ok(dir)
+    listing
 }
 
-struct Root<'a> {
-    /// The canonical path.
-    path: &'a Path,
-    limits: &'a Limits,
+/// Returns the key and the format of a file with this name.
+fn document(name: &str) -> Option<(&str, Format)> {
+    let (stem, extension) = name.rsplit_once('.')?;
+    let format = Format::of_extension(extension)?;
+    match stem {
+        "" => (format == Format::Env).then_some(("env", format)),
+        _ => Some((stem, format)),
+    }
 }
 
-impl Directory {
-    fn scan(&mut self, root: &Root<'_>, path: &Path, key: &str, level: usize) -> Result<(), Failure> {
-        if level > root.limits.levels {
-            return Err(bad(
-                path,
-                &format!("nested deeper than {} directories", root.limits.levels),
-            ));
-        }
-        let failed = |error: std::io::Error| bad(path, &error.to_string());
-        let mut entries = fs::read_dir(path)
-            .map_err(failed)?
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(failed)?;
-        entries.sort_by_key(fs::DirEntry::file_name);
+/// Like [`document`], for a file that the user has named. `.env.production` then stands for `.env`.
+pub fn single_document(name: &str) -> Option<(&str, Format)> {
+    document(if name.starts_with(".env.") { ".env" } else { name })
+}
+
+impl Listing {
+    /// The system's limit on the length of a path bounds the recursion.
+    fn scan(&mut self, real_root: &Path, dir: &Path, key: &str) {
+        let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+            Ok(entries) => entries,
+            Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
+        };
+        entries.sort_by_cached_key(|entry| (yields(&entry.path()), entry.file_name()));
         for entry in entries {
-            let path = entry.path();
-            let name = entry.file_name();
-            let Some(name) = name.to_str() else {
-                return Err(bad(&path, "the name is not UTF-8"));
-            };
-            if name.starts_with('.') && name != ".env" {
-                continue;
-            }
-            let link = entry.file_type().map_err(failed)?.is_symlink();
-            if link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(root.path)) {
-                return Err(bad(&path, "the link leads out of the directory, or is broken"));
-            }
-            let meta = fs::metadata(&path).map_err(|error| bad(&path, &error.to_string()))?;
-            if meta.is_dir() {
-                if link {
-                    return Err(bad(
-                        &path,
-                        "a link to a directory is not followed; copy the directory",
-                    ));
-                }
-                self.scan(root, &path, &format!("{key}{name}/"), level + 1)?;
-                continue;
-            }
-            let format = name
-                .rsplit_once('.')
-                .and_then(|(stem, extension)| Some((stem, Format::of_extension(extension)?)));
-            match format {
-                _ if !meta.is_file() => return Err(bad(&path, "neither a file nor a directory")),
-                None => self.skipped.push(path),
-                Some((stem, format)) => {
-                    let stem = if stem.is_empty() { "env" } else { stem };
-                    self.add(root.limits, format!("{key}{stem}"), path, format)?;
-                }
+            if let Err(why) = self.add(real_root, &entry, key) {
+                self.problems.push((entry.path(), why));
             }
         }
+    }
+
+    fn add(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
+        let (path, name) = (entry.path(), entry.file_name());
+        let name = name.to_str().ok_or("the name is not UTF-8; rename it")?;
+        if let Some(visible) = name.strip_prefix('.').filter(|_| name != ".env") {
+            // Folders such as .git and files such as .gitignore are no documents, and get no message.
+            let environment = name.strip_prefix(".env.");
+            if path.is_dir() {
+                self.hidden_folders.push(format!("{dir_key}{name}/"));
+            } else if environment.is_some() || document(name).is_some() {
+                let why = match environment {
+                    Some(_) => {
+                        "it is hidden; to write it to the key env of its environment's prefix, name it after -f"
+                    }
+                    None => "it is hidden",
+                };
+                self.skip(
+                    path,
+                    why.to_owned(),
+                    dir_key,
+                    &[name, visible, environment.unwrap_or(name)],
+                );
+            }
+            return Ok(());
+        }
+        let is_link = entry.file_type().map_err(|error| error.to_string())?.is_symlink();
+        if is_link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(real_root)) {
+            return Err("the link leads out of the directory, or is broken".to_owned());
+        }
+        let metadata = fs::metadata(&path).map_err(|error| error.to_string())?;
+        if metadata.is_dir() && is_link {
+            return Err("a link to a directory is not followed; copy the directory".to_owned());
+        } else if metadata.is_dir() {
+            self.scan(real_root, &path, &format!("{dir_key}{name}/"));
+            return Ok(());
+        } else if !metadata.is_file() {
+            return Err("neither a file nor a directory".to_owned());
+        }
+        let Some((stem, format)) = document(name) else {
+            self.skip(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
+            return Ok(());
+        };
+        let key = format!("{dir_key}{stem}");
+        let Some((other, _)) = self.files.get(&key) else {
+            self.files.insert(key, (path, format));
+            return Ok(());
+        };
+        let why = format!("{} also maps to the key {key:?}; keep one of them", shown(other));
+        if !yields(&path) || yields(other) {
+            return Err(why);
+        }
+        self.skip(path, why, dir_key, &[]);
         Ok(())
     }
 
-    fn add(&mut self, limits: &Limits, key: String, file: PathBuf, format: Format) -> Result<(), Failure> {
-        if let Some(other) = self.documents.get(&key) {
-            return Err(bad(
-                &file,
-                &format!(
-                    "{} also maps to the key {key:?}; keep one of them",
-                    other.file.display()
-                ),
-            ));
-        }
-        if self.documents.len() >= limits.files {
-            return Err(bad(
-                &file,
-                &format!("a directory may have at most {} documents", limits.files),
-            ));
-        }
-        let bytes = read_file(&file).map_err(|error| bad(&file, &error.to_string()))?;
-        self.bytes += bytes.len();
-        if self.bytes > limits.bytes {
-            return Err(bad(
-                &file,
-                &format!("the files of a directory may have at most {} bytes", limits.bytes),
-            ));
-        }
-        let value = format
-            .parse(&bytes)
-            .map_err(|error| bad(&file, &error.to_string()))?;
-        self.documents.insert(key, Document { file, value });
-        Ok(())
+    /// Skips a file. Its keys are its names, also without any number of extensions, as for `db.json.txt`.
+    fn skip(&mut self, file: PathBuf, why: String, dir_key: &str, names: &[&str]) {
+        let stems = names.iter().flat_map(|name| {
+            let ends = name.match_indices('.').map(|(at, _)| at).chain([name.len()]);
+            ends.filter(|&end| end > 0)
+                .map(move |end| format!("{dir_key}{}", &name[..end]))
+        });
+        let keys = stems.collect();
+        self.skipped.push(Skipped { file, why, keys });
     }
 }
 
-/// Reads at most one byte more than the limit, which is enough for the parser to reject the file.
-fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?
-        .take(MAX_DOCUMENT_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn bad(path: &Path, what: &str) -> Failure {
-    Failure::invalid(format!("{}: {what}", path.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn directory_limits_are_enforced() {
-        let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join("a")).unwrap();
-        for (path, text) in [("a/b.json", "[1]"), ("c.json", "2"), ("d.txt", "none")] {
-            fs::write(dir.path().join(path), text).unwrap();
-        }
-        let read = |files, bytes, levels| read_within(dir.path(), &Limits { files, bytes, levels });
-        let found = read(2, 4, 1).unwrap();
-        assert_eq!(found.documents.keys().collect::<Vec<_>>(), ["a/b", "c"]);
-        assert_eq!(found.skipped.len(), 1);
-        for (files, bytes, levels) in [(1, 4, 1), (2, 3, 1), (2, 4, 0)] {
-            assert!(read(files, bytes, levels).is_err(), "{files} {bytes} {levels}");
-        }
-    }
+/// Returns whether a file gives way to another one with its key. Every release applies a folder that has
+/// `db.json` beside `db.toml` or `db.JSON`, and reads the first.
+fn yields(file: &Path) -> bool {
+    let extension = file.extension().and_then(|extension| extension.to_str());
+    extension.is_some_and(|extension| !["json", "yaml", "yml", "ini", "env", "php"].contains(&extension))
 }

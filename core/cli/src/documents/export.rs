@@ -7,36 +7,47 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_client::{Client, Range};
-use cfgstore_documents::{Format, Value};
+use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
 
 use super::names::Names;
 use crate::arguments::Export;
 use crate::failure::Failure;
+use crate::hints;
 use crate::output::Output;
-use crate::value::to_line;
+use crate::progress::Progress;
+use crate::value::{quoted, to_line};
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
     let dir = &arguments.directory;
     check_dir(dir, arguments.force)?;
     let range = Range::prefix(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
+    let progress = Progress::spinner(output, "Reading the store");
     let found = client.range(&range).await?;
-    let format = Format::from(arguments.format);
+    drop(progress);
+    let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
+    let format = arguments.format;
     let mut names = Names::default();
     let mut files = Vec::new();
     // Convert all keys first, so that an invalid one fails the export before any file is written.
     for kv in &found.kvs {
         let bad =
             |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
-        let path = names
-            .file_of(&kv.key[arguments.prefix.len()..], format)
-            .map_err(bad)?;
+        let path = match &kv.key[arguments.prefix.len()..] {
+            [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
+            [b'/', ..] => Err(format!(
+                "write --prefix {}",
+                quoted(format!("{}/", arguments.prefix))
+            )),
+            rest => names.file_of(rest, format),
+        };
+        let path = path.map_err(bad)?;
         let value = Value::of_stored(&kv.value).map_err(|error| bad(error.to_string()))?;
-        files.push((
-            path,
-            format.print(&value).map_err(|error| bad(error.to_string()))?,
-        ));
+        files.push((path, text_of(&value, format).map_err(bad)?));
+        progress.advance(1);
     }
+    drop(progress);
+    let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
     fs::create_dir_all(dir).map_err(|error| unwritable(dir, &error))?;
     // With a keyring, any file may hold a decrypted secret.
     let mode = if client.options().keyring.is_some() {
@@ -46,7 +57,9 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     };
     for (path, text) in &files {
         write(dir, path, text, mode).map_err(|error| unwritable(&dir.join(path), &error))?;
+        progress.advance(1);
     }
+    drop(progress);
     let revision = arguments.revision.unwrap_or(found.revision);
     let text = format!(
         "{} files in {} at revision {revision}",
@@ -54,7 +67,28 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         dir.display()
     );
     output.print(text, json!({ "files": files.len(), "revision": revision }))?;
+    if files.is_empty() && !output.is_json() {
+        hints::about_prefix(client, &arguments.prefix).await;
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a value as a file that is small enough for `apply`. Indentation can multiply the size.
+fn text_of(value: &Value, format: Format) -> Result<String, String> {
+    let mut text = format.print(value).map_err(|error| error.to_string())?;
+    if text.len() > MAX_DOCUMENT_BYTES && format == Format::Json {
+        text = value.to_json();
+    }
+    if text.len() <= MAX_DOCUMENT_BYTES {
+        return Ok(text);
+    }
+    let remedy = match format {
+        Format::Json => "save it with `cfgctl get`",
+        _ => "use --format json",
+    };
+    Err(format!(
+        "its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply reads; {remedy}"
+    ))
 }
 
 fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {

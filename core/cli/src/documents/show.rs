@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use cfgstore_client::KeyDifference;
+use cfgstore_common::printable;
 use cfgstore_documents::{Value, diff};
 
 use crate::output::Output;
@@ -31,7 +32,7 @@ impl Style {
             _ => 33,
         };
         if self.colours {
-            output.line(&format!("{indent}\x1b[{colour}m{mark} {text}\x1b[0m"))
+            output.styled_line(&format!("{indent}\x1b[{colour}m{mark} {text}\x1b[0m"))
         } else {
             output.line(&format!("{indent}{mark} {text}"))
         }
@@ -114,18 +115,6 @@ fn truncate(text: &str) -> String {
     let text = printable(text);
     match text.char_indices().nth(MAX_SHOWN) {
         Some((at, _)) => format!("{}…", &text[..at]),
-        None => text,
+        None => text.into_owned(),
     }
-}
-
-/// Escapes control characters, so that the text cannot manipulate the terminal.
-fn printable(text: &str) -> String {
-    let escape = |c: char| {
-        if c.is_control() {
-            c.escape_unicode().to_string()
-        } else {
-            c.to_string()
-        }
-    };
-    text.chars().map(escape).collect()
 }

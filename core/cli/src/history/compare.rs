@@ -10,6 +10,7 @@ use crate::arguments::{Diff, Rollback};
 use crate::documents::{JsonDifference, Style, counts};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::value::to_line;
 
 /// JSON output of `diff`.
 #[derive(Serialize)]
@@ -60,6 +61,24 @@ fn code(differs: bool) -> ExitCode {
     }
 }
 
+/// Warns if a prefix without its last slash, such as `/shop/prod`, has taken `/shop/production/` along.
+fn warn_of_neighbours(prefix: &str, differences: &[KeyDifference], unlisted: u64, output: &mut Output) {
+    if !super::is_open_ended(prefix) {
+        return;
+    }
+    let is_neighbour = |key: &&[u8]| key.get(prefix.len()).is_some_and(|&next| next != b'/');
+    let neighbours = match differences.iter().map(|it| &it.key[..]).find(is_neighbour) {
+        Some(key) => format!("includes keys beside that folder, such as {}", to_line(key)),
+        None if unlisted > 0 => "may include unlisted keys beside that folder".to_owned(),
+        None => return,
+    };
+    let folder = format!("{prefix}/");
+    output.warn(&format!(
+        "warning: the prefix {prefix:?} does not end with /, so the rollback {neighbours}; {folder:?} selects only \
+         the folder"
+    ));
+}
+
 pub async fn rollback(
     client: &Client,
     arguments: &Rollback,
@@ -78,6 +97,9 @@ pub async fn rollback(
     let differences = &done.changes;
     if differences.is_empty() {
         warn_if_unknown(client, keys).await;
+    }
+    if keys.prefix {
+        warn_of_neighbours(&keys.key, differences, done.unlisted, output);
     }
     if output.is_json() {
         output.json(&RolledBack {

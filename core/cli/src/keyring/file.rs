@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::seal::{Keyring, Source};
 
 use crate::failure::Failure;
-use crate::sys::{self, sync_parent};
+use crate::sys::sync_parent;
 
 /// A keyring file that is locked for modification.
 pub struct KeyringFile {
@@ -60,7 +60,7 @@ impl KeyringFile {
         // Resolve links, so that `save` replaces the target and not the link.
         let path = fs::canonicalize(named).map_err(unusable)?;
         let file = File::open(&path).map_err(unusable)?;
-        if !sys::try_lock_exclusive(&file).map_err(unusable)? {
+        if !cfgstore_os::try_lock(&file).map_err(unusable)? {
             return Err(Failure::new(&format!(
                 "another `cfgctl keys` is changing {}; run it again when that one is done",
                 path.display()

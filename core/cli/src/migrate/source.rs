@@ -11,6 +11,8 @@ use cfgstore_store::{Record, State, prefix_range_end};
 use super::source_client;
 use crate::arguments::{Connection, Migrate};
 use crate::failure::Failure;
+use crate::output::Output;
+use crate::progress::Progress;
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -24,12 +26,18 @@ pub enum Source {
         /// Cluster id that `revision` refers to.
         cluster_id: u64,
         revision: i64,
+        /// Number of keys with the prefix at that revision.
+        key_count: i64,
     },
     File(Box<State>),
 }
 
 impl Source {
-    pub async fn open(connection: &Connection, migrate: &Migrate) -> Result<Source, Failure> {
+    pub async fn open(
+        connection: &Connection,
+        migrate: &Migrate,
+        output: &Output,
+    ) -> Result<Source, Failure> {
         let from = migrate.from.as_str();
         if from.contains("://") || from.starts_with("unix:") {
             let client = source_client(connection, migrate)?;
@@ -40,8 +48,10 @@ impl Source {
                 client,
                 cluster_id: now.cluster_id,
                 revision: now.revision,
+                key_count: now.count,
             });
         }
+        let _progress = Progress::spinner(output, "Reading the snapshot");
         let loaded = SnapshotFile::open(Path::new(from), false)?.load()?;
         Ok(Source::File(Box::new(loaded.store.state())))
     }
@@ -88,6 +98,14 @@ impl Source {
         match self {
             Source::Server { revision, .. } => *revision,
             Source::File(state) => state.revision(),
+        }
+    }
+
+    /// Returns the number of keys to copy, if that is known without reading them.
+    pub fn key_count(&self, prefix: &str) -> Option<u64> {
+        match self {
+            Source::Server { key_count, .. } => u64::try_from(*key_count).ok(),
+            Source::File(state) => prefix.is_empty().then(|| state.key_count() as u64),
         }
     }
 
@@ -179,6 +197,10 @@ impl Pages {
             }
         };
         self.last = self.page.back().map(|last| last.key.clone());
+        if let Backend::File(state) = &self.from {
+            // No client may write these keys, so the copy would fail at the first of them.
+            self.page.retain(|found| !state.is_server_key(&found.key));
+        }
         Ok(more)
     }
 }
@@ -192,5 +214,36 @@ fn key_value(record: &Record) -> KeyValue {
         mod_revision: record.mod_revision(),
         version: record.version(),
         lease: record.lease(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_store::{Caller, Command, Put, Store, Txn, TxnOp};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backup_is_copied_without_the_servers_keys() {
+        let mut store = Store::new();
+        let reserved = (0..2 * PAGE_KEYS).map(|number| format!("/_cfgstore/protect/{number}"));
+        for key in reserved.chain(["/A".into(), "/a".into()]) {
+            let put = Put {
+                key: key.into(),
+                ..Put::default()
+            };
+            let txn = Txn {
+                success: vec![TxnOp::Put(put)],
+                ..Txn::default()
+            };
+            store
+                .apply(0, &Caller::default(), &Command::ServerTxn(txn))
+                .unwrap();
+        }
+        let (mut pages, mut keys) = (Pages::from_file(store.state(), ""), Vec::new());
+        while let Some(found) = pages.next().await.ok().unwrap() {
+            keys.push(found.key);
+        }
+        assert_eq!(keys, ["/A", "/a"]);
     }
 }

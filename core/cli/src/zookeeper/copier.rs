@@ -3,6 +3,7 @@
 mod transfer;
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use cfgstore_client::{Error, ErrorKind};
 use cfgstore_zookeeper::{ClientError, ErrorCode, Read, Reply, Response, Stat};
@@ -89,7 +90,9 @@ impl<'a> Copier<'a> {
     ///
     /// Parents come before their children. If a client of the cluster has deleted a node, the conflict at its
     /// parent therefore prevents that the node returns.
-    pub async fn scan(&mut self, is_stopped: &dyn Fn() -> bool) -> Result<bool, Interruption> {
+    ///
+    /// `visited` receives the number of nodes in each batch, and may end the scan.
+    pub async fn scan(&mut self, visited: &dyn Fn(u64) -> ControlFlow<()>) -> Result<bool, Interruption> {
         self.problems.check()?;
         self.source.begin_scan().await?;
         let first_zxid = self.source.sync().await?;
@@ -98,10 +101,10 @@ impl<'a> Copier<'a> {
 
         let mut unvisited = vec![String::new()];
         while !unvisited.is_empty() {
-            if is_stopped() {
+            let paths = unvisited.split_off(unvisited.len().saturating_sub(BATCH_NODES));
+            if visited(paths.len() as u64).is_break() {
                 return Ok(false);
             }
-            let paths = unvisited.split_off(unvisited.len().saturating_sub(BATCH_NODES));
             self.visit(&paths, &mut unvisited).await?;
         }
         // An unreadable node hides its descendants, which must not be taken for deleted.

@@ -81,7 +81,7 @@ impl Dialer {
             ..ConnectRequest::new(SESSION_TIMEOUT_MS)
         };
         let mut client = match &self.tls {
-            Some(tls) => Client::connect(tls.connect_without_alpn(host, socket).await?, &request).await?,
+            Some(tls) => Client::connect(tls.connect_for(host, socket, b"").await?, &request).await?,
             None => Client::connect(socket, &request).await?,
         };
         for login in &self.logins {
@@ -97,7 +97,9 @@ impl Dialer {
 
 fn read_logins(file: &Path) -> Result<Vec<Secret>, Failure> {
     let invalid = |why: &str| Failure::invalid(format!("cannot use {}: {why}", file.display()));
-    let text = Secret::new(std::fs::read_to_string(file).map_err(|error| invalid(&error.to_string()))?);
+    let bytes = std::fs::read(file).map_err(|error| invalid(&error.to_string()))?;
+    let text =
+        Secret::new(cfgstore_common::text::decode(&bytes).map_err(|error| invalid(&error.to_string()))?);
     let lines = text.expose().lines().filter(|line| !line.is_empty());
     let logins: Vec<Secret> = lines.map(Secret::new).collect();
     if logins.is_empty() || logins.iter().any(|login| !login.expose().contains(':')) {

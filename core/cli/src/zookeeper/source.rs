@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use super::Interruption;
 use super::dialer::Dialer;
 use super::scope::Scope;
+use crate::progress;
 
 /// If more paths than this have changed, a scan takes their place.
 const MAX_CHANGED_PATHS: usize = 100_000;
@@ -64,10 +65,12 @@ impl<'a> Source<'a> {
         if matches!(reply, Ok(Ok(reply)) if reply.header.error.is_none()) {
             return Ok(client);
         }
-        eprintln!(
-            "cfgctl: warning: the source did not accept a recursive watch, which needs ZooKeeper 3.6; changes \
+        progress::above(|| {
+            eprintln!(
+                "cfgctl: warning: the source did not accept a recursive watch, which needs ZooKeeper 3.6; changes \
              are copied only once per --rescan-interval"
-        );
+            )
+        });
         self.dialer.open(self.last_zxid).await
     }
 

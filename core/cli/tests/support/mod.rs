@@ -2,6 +2,8 @@
 
 #![allow(dead_code, reason = "each test program uses a part")]
 
+#[path = "../../../../tests/src/etcd_command.rs"]
+mod etcd_command;
 #[path = "../../../../tests/src/free_port.rs"]
 mod free_port;
 
@@ -30,16 +32,8 @@ impl Server {
     /// Starts etcd with its data in the subdirectory `etcd` of `dir`.
     pub fn etcd_on(dir: TempDir, peer: &str) -> Server {
         let endpoint = free_url();
-        let mut command = Command::new("etcd");
-        command
-            .args(["--name", "m", "--log-level", "error", "--data-dir"])
-            .arg(dir.path().join("etcd"))
-            .args(["--listen-client-urls", &endpoint])
-            .args(["--advertise-client-urls", &endpoint])
-            .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-            .args(["--initial-cluster", &format!("m={peer}")])
-            .args(["--bcrypt-cost", "4"])
-            .args(["--heartbeat-interval", "20", "--election-timeout", "200"]);
+        let mut command = etcd_command::etcd_command(&dir.path().join("etcd"), &endpoint, peer);
+        command.args(["--bcrypt-cost", "4"]);
         Server::start(command, dir, endpoint)
     }
 

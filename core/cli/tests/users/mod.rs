@@ -10,7 +10,7 @@ pub fn words(line: &str) -> Vec<&str> {
 }
 
 /// Enables authentication with the users `root:r` and `shop:s`. The latter has rights below `/shop/`.
-fn with_users(server: Server) -> Server {
+pub fn with_users(server: Server) -> Server {
     assert!(server.fails(&["auth", "enable"]).1.contains("user add root"));
     assert!(
         server

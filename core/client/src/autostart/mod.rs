@@ -26,6 +26,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cfgstore_os::effective_user_id;
 use tokio::time::{Instant, sleep};
 
 pub use binary::find_binary;
@@ -237,18 +238,18 @@ impl Autostart {
 
     fn io_error(&self, what: &str, path: &Path, error: &io::Error) -> Error {
         let kind = kind_of(error);
-        let packaged = packaged_agent_advice(sys::effective_user_id()).filter(|_| !self.members.is_empty());
+        let packaged = packaged_agent_advice(effective_user_id()).filter(|_| !self.members.is_empty());
         let advice = match kind {
             ErrorKind::Denied if packaged.is_some() => format!("; {}", packaged.unwrap_or_default()),
             ErrorKind::Denied if self.is_private => {
-                format!("; {}", private_agent_advice(sys::effective_user_id()))
+                format!("; {}", private_agent_advice(effective_user_id()))
             }
             // Write permission for another user's store would bypass all its access rules.
             ErrorKind::Denied => format!(
                 "; a store that several users share must run as a service, so start that (see \
                  docs/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
                  of user {}",
-                sys::effective_user_id()
+                effective_user_id()
             ),
             ErrorKind::Exhausted => "; free space on that disk, or choose another data directory".to_owned(),
             _ => String::new(),
@@ -283,7 +284,7 @@ fn backoff_for(options: &Options) -> Backoff {
             Password::File(path) => (user, None, Some(path)),
         });
     // The directory of an agent stands for its members and its TLS settings.
-    let (paths, user) = (options.host_paths(), sys::effective_user_id());
+    let (paths, user) = (options.host_paths(), effective_user_id());
     let files = (
         paths.data_dir(),
         &options.mirror_dir,

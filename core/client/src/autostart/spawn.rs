@@ -63,7 +63,9 @@ impl EarlyExit {
             }
         }
         let full = self.log.contains("No space left on device")
-            || sys::free_bytes(paths.data_dir()).is_ok_and(|free| free < FULL_BELOW_BYTES);
+            || rustix::fs::statvfs(paths.data_dir()).is_ok_and(|system| {
+                cfgstore_os::free_bytes(&system).is_some_and(|free| free < FULL_BELOW_BYTES)
+            });
         let (kind, advice) = if full {
             (
                 ErrorKind::Exhausted,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use cfgstore_os::effective_user_id;
 use futures_util::future::LocalBoxFuture;
 use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
 use tokio::sync::Notify;
@@ -55,7 +56,7 @@ impl Driver {
         Ok(Driver {
             options: options.anchored(),
             mode,
-            opened_by: sys::effective_user_id(),
+            opened_by: effective_user_id(),
             session: ForkLocal::new(),
         })
     }
@@ -92,7 +93,7 @@ impl Driver {
     /// Returns whether this process has changed its user, as a server's worker does, and can neither use the
     /// private agent of the former user nor start its own.
     fn has_lost_private_agent(&self) -> bool {
-        if !self.options.has_private_agent() || sys::effective_user_id() == self.opened_by {
+        if !self.options.has_private_agent() || effective_user_id() == self.opened_by {
             return false;
         }
         let paths = self.options.host_paths();

@@ -7,9 +7,10 @@ use tokio::time::{Instant, timeout};
 
 use super::Mode;
 use super::driver::Driver;
+use crate::client::Client;
 use crate::error::{ErrorKind, Result};
 use crate::fork::Identity;
-use crate::lock::{self, LockOptions};
+use crate::lock;
 
 /// Maximum time that `drop` waits for the server to release a lock.
 const RELEASE_ON_DROP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,9 +29,11 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(super) fn acquire(driver: Arc<Driver>, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        let inner = driver.run(async |client| client.lock(name, options).await)?;
-        Ok(Lock::new(driver, inner))
+    pub(super) fn acquire(
+        driver: &Arc<Driver>,
+        call: impl AsyncFnOnce(Client) -> Result<lock::Lock>,
+    ) -> Result<Lock> {
+        Ok(Lock::new(driver.clone(), driver.run(call)?))
     }
 
     pub(super) fn new(driver: Arc<Driver>, inner: lock::Lock) -> Lock {

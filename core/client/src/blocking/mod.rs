@@ -20,20 +20,13 @@ pub use driver::spawn_thread;
 pub use lock::Lock;
 pub use watch::Watch;
 
-use crate::apply::Applied;
-use crate::blame::Blame;
 use crate::blocking::driver::Driver;
-use crate::by_path::PathOptions;
-use crate::difference::Diff;
 use crate::error::{Error, ErrorKind, Result};
-use crate::history::{HistoryChange, HistoryQuery, Retention};
 pub use crate::interrupt::{check_interrupt, interruptible};
 use crate::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
 use crate::lock::LockOptions;
-use crate::notifications::{DeadLetter, NotificationRule, NotificationStatus};
 use crate::options::Options;
 use crate::replaced::StoreRevision;
-use crate::schemas::{BoundSchema, Violations};
 use crate::status::{AgentStatus, Status};
 use crate::txn::{Txn, TxnOutcome};
 use crate::watch::WatchOptions;
@@ -89,14 +82,15 @@ impl Client {
         Ok(self.driver.client()?.options().keyring.clone())
     }
 
-    /// See [`crate::Client::login`].
-    pub fn login(&self) -> Result<()> {
-        self.driver.run(async |client| client.login().await)
+    /// Runs a call of the asynchronous client to completion. Use it for every call that has no method here. A lock or
+    /// a watch must not leave it, because only their blocking forms are safe in a forked child.
+    pub fn run<T>(&self, call: impl AsyncFnOnce(crate::Client) -> Result<T>) -> Result<T> {
+        self.driver.run(call)
     }
 
     /// See [`crate::Client::store_revision`].
     pub fn store_revision(&self) -> Result<StoreRevision> {
-        self.driver.run(async |client| client.store_revision().await)
+        self.run(async |client| client.store_revision().await)
     }
 
     /// Returns the revision that reads must include after a write with this result: the write's own, or after
@@ -118,149 +112,37 @@ impl Client {
 
     /// See [`crate::Client::get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<KeyValue>> {
-        self.driver.run(async |client| client.get(key).await)
+        self.run(async |client| client.get(key).await)
     }
 
     /// See [`crate::Client::range`].
     pub fn range(&self, range: &Range) -> Result<RangeResult> {
-        self.driver.run(async |client| client.range(range).await)
+        self.run(async |client| client.range(range).await)
     }
 
     /// See [`crate::Client::put`].
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>, options: &PutOptions) -> Result<i64> {
-        self.driver
-            .run(async |client| client.put(key, value, options).await)
+        self.run(async |client| client.put(key, value, options).await)
     }
 
     /// See [`crate::Client::delete`].
     pub fn delete(&self, key: impl AsRef<[u8]>, options: &DeleteOptions) -> Result<Deleted> {
-        self.driver.run(async |client| client.delete(key, options).await)
-    }
-
-    /// See [`crate::Client::write_path`].
-    pub fn write_path(
-        &self,
-        prefix: &[u8],
-        name: &[u8],
-        json: Option<&[u8]>,
-        options: &PathOptions,
-    ) -> Result<i64> {
-        self.driver
-            .run(async |client| client.write_path(prefix, name, json, options).await)
-    }
-
-    /// See [`crate::Client::expire`].
-    pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
-        self.driver
-            .run(async |client| client.expire(key, ttl, if_revision).await)
-    }
-
-    /// See [`crate::Client::ttl`].
-    pub fn ttl(&self, key: &[u8]) -> Result<Option<Duration>> {
-        self.driver.run(async |client| client.ttl(key).await)
+        self.run(async |client| client.delete(key, options).await)
     }
 
     /// See [`crate::Client::txn`].
     pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
-        self.driver.run(async |client| client.txn(txn).await)
-    }
-
-    /// See [`crate::Client::history`].
-    pub fn history(&self, query: &HistoryQuery) -> Result<Vec<HistoryChange>> {
-        self.driver.run(async |client| client.history(query).await)
-    }
-
-    /// See [`crate::Client::rollback`].
-    pub fn rollback(&self, range: &Range, revision: i64, dry_run: bool, comment: &str) -> Result<Applied> {
-        self.driver
-            .run(async |client| client.rollback(range, revision, dry_run, comment).await)
-    }
-
-    /// See [`crate::Client::diff`].
-    pub fn diff(&self, range: &Range, from: i64, to: Option<i64>) -> Result<Diff> {
-        self.driver.run(async |client| client.diff(range, from, to).await)
-    }
-
-    /// See [`crate::Client::blame`].
-    pub fn blame(&self, key: impl AsRef<[u8]>) -> Result<Blame> {
-        self.driver.run(async |client| client.blame(key).await)
-    }
-
-    /// See [`crate::Client::bind_schema`].
-    pub fn bind_schema(&self, schema: &BoundSchema, dry_run: bool) -> Result<()> {
-        self.driver
-            .run(async |client| client.bind_schema(schema, dry_run).await)
-    }
-
-    /// See [`crate::Client::unbind_schema`].
-    pub fn unbind_schema(&self, pattern: &str) -> Result<()> {
-        self.driver
-            .run(async |client| client.unbind_schema(pattern).await)
-    }
-
-    /// See [`crate::Client::schemas`].
-    pub fn schemas(&self) -> Result<Vec<BoundSchema>> {
-        self.driver.run(async |client| client.schemas().await)
-    }
-
-    /// See [`crate::Client::check_value`].
-    pub fn check_value(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Result<Violations> {
-        self.driver
-            .run(async |client| client.check_value(key, value).await)
-    }
-
-    /// See [`crate::Client::set_retention`].
-    pub fn set_retention(&self, rule: &Retention) -> Result<()> {
-        self.driver.run(async |client| client.set_retention(rule).await)
-    }
-
-    /// See [`crate::Client::remove_retention`].
-    pub fn remove_retention(&self, prefix: impl AsRef<[u8]>) -> Result<()> {
-        self.driver
-            .run(async |client| client.remove_retention(prefix).await)
-    }
-
-    /// See [`crate::Client::retention`].
-    pub fn retention(&self) -> Result<Vec<Retention>> {
-        self.driver.run(async |client| client.retention().await)
-    }
-
-    /// See [`crate::Client::set_notification`].
-    pub fn set_notification(&self, rule: &NotificationRule) -> Result<()> {
-        self.driver
-            .run(async |client| client.set_notification(rule).await)
-    }
-
-    /// See [`crate::Client::remove_notification`].
-    pub fn remove_notification(&self, name: &str) -> Result<()> {
-        self.driver
-            .run(async |client| client.remove_notification(name).await)
-    }
-
-    /// See [`crate::Client::notifications`].
-    pub fn notifications(&self) -> Result<Vec<NotificationStatus>> {
-        self.driver.run(async |client| client.notifications().await)
-    }
-
-    /// See [`crate::Client::dead_letters`].
-    pub fn dead_letters(&self, name: &str) -> Result<Vec<DeadLetter>> {
-        self.driver.run(async |client| client.dead_letters(name).await)
-    }
-
-    /// See [`crate::Client::retry_dead_letters`].
-    pub fn retry_dead_letters(&self, name: &str, ids: &[u64], only_forget: bool) -> Result<(u64, u64)> {
-        self.driver
-            .run(async |client| client.retry_dead_letters(name, ids, only_forget).await)
+        self.run(async |client| client.txn(txn).await)
     }
 
     /// See [`crate::Client::status`].
     pub fn status(&self) -> Result<Status> {
-        self.driver.run(async |client| client.status().await)
+        self.run(async |client| client.status().await)
     }
 
     /// See [`crate::Client::agent_status`].
     pub fn agent_status(&self) -> Result<Option<AgentStatus>> {
-        self.driver.run(async |client| client.agent_status().await)
+        self.run(async |client| client.agent_status().await)
     }
 
     /// Watches keys. Connects at the first [`Watch::next`], so it does not block.
@@ -270,7 +152,9 @@ impl Client {
 
     /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].
     pub fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
-        Lock::acquire(self.driver.clone(), name.as_ref(), options)
+        Lock::acquire(&self.driver, async |client| {
+            client.lock(name.as_ref(), options).await
+        })
     }
 }
 

@@ -3,9 +3,11 @@
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
+use cfgstore_os::{Epoll, Event};
+
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sys::{Epoll, Event, Timer};
+use crate::sys::Timer;
 
 /// An epoll set of three descriptors: the socket (data has arrived), a flag (decoded changes are queued) and
 /// a timer (a reconnect or ping is due). All are level-triggered, so an event loop cannot miss a wake-up.
@@ -60,7 +62,7 @@ impl Pollable {
 
     /// Returns whether an event loop would be woken now.
     pub fn is_readable(&self) -> bool {
-        crate::sys::is_readable(self.set.as_fd())
+        cfgstore_os::is_readable(self.set.as_fd())
     }
 
     /// Replaces the socket in the epoll set.
@@ -98,6 +100,6 @@ impl Pollable {
             .connection
             .as_ref()
             .and_then(|connection| connection.socket().get());
-        socket.is_some_and(crate::sys::is_readable)
+        socket.is_some_and(cfgstore_os::is_readable)
     }
 }

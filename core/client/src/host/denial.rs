@@ -4,6 +4,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use cfgstore_os::effective_user_id;
+
 use crate::sys;
 
 const GROUP_BITS: u32 = 0o070;
@@ -11,7 +13,7 @@ const GROUP_BITS: u32 = 0o070;
 /// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's
 /// directory or the link to one.
 pub fn explain_denial(path: &Path) -> String {
-    let user = sys::user_name(sys::effective_user_id());
+    let user = sys::user_name(effective_user_id());
     let rule = format!(
         "create a role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file \
          local-access in its data directory), and restart it"
@@ -33,12 +35,12 @@ pub fn explain_denial(path: &Path) -> String {
         );
     };
     let (name, mode) = (closed.display(), found.mode() & 0o777);
-    let (owner, group) = (sys::user_name(found.uid()), sys::group_name(found.gid()));
+    let (owner, group) = (sys::user_name(found.uid()), cfgstore_os::group_name(found.gid()));
     let is_in_group = sys::group_ids().contains(&found.gid());
     let store = path.parent().unwrap_or(&path);
     let join = format!("add user {user} to the group {group} and restart this program");
 
-    if !closed.starts_with(store) || found.uid() == sys::effective_user_id() {
+    if !closed.starts_with(store) || found.uid() == effective_user_id() {
         format!(
             "user {user} may not use {name}, which belongs to {owner}:{group} and has mode {mode:o}: change its owner \
              or mode, or choose another directory"

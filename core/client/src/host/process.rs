@@ -42,7 +42,7 @@ pub struct Process {
 impl Process {
     pub(super) fn current() -> Process {
         Process {
-            uid: sys::effective_user_id(),
+            uid: cfgstore_os::effective_user_id(),
             groups: sys::group_ids(),
             pool: Process::pool_of("self"),
         }

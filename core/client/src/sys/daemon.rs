@@ -7,7 +7,6 @@ use std::ptr;
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use super::inherited::{self, Closing};
-use super::process::block_all_signals;
 use super::{User, check};
 
 /// The process groups of daemons that this process has adopted, because it is the first process of a container
@@ -76,7 +75,7 @@ fn has_child_after_reaping(group: libc::pid_t) -> bool {
 /// Runs in the forked child, and returns only in the daemon.
 fn detach(client: libc::pid_t, user: Option<User>) -> io::Result<()> {
     // The program's handlers must not run in its copies.
-    block_all_signals();
+    cfgstore_os::block_all_signals();
     // SAFETY: the calls take no pointers, and `clone` without flags copies the process as `fork` does.
     let daemon = unsafe {
         check(libc::setsid())?;

@@ -1,35 +1,10 @@
-//! Forks, signals and users.
+//! Signals and users.
 
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::ptr;
 
-/// Registers `handler` to run in every forked child. It must be async-signal-safe.
-pub(crate) fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
-    // SAFETY: `handler` is in this shared object, and libc unregisters it when the object is unloaded.
-    let result = unsafe { libc::pthread_atfork(None, None, Some(coerce(handler))) };
-    if result == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::from_raw_os_error(result))
-    }
-}
-
-fn coerce(handler: extern "C" fn()) -> unsafe extern "C" fn() {
-    handler
-}
-
-/// Blocks every signal in this thread, and returns the previous mask.
-pub(super) fn block_all_signals() -> libc::sigset_t {
-    // SAFETY: both sets consist of integers, and are writable.
-    unsafe {
-        let (mut all, mut previous) = (std::mem::zeroed(), std::mem::zeroed());
-        libc::sigfillset(&mut all);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &all, &mut previous);
-        previous
-    }
-}
+use cfgstore_os::{block_all_signals, effective_user_id};
 
 /// Runs `body` while this thread blocks every signal. A thread that `body` starts inherits that mask.
 pub(crate) fn with_signals_blocked<T>(body: impl FnOnce() -> T) -> T {
@@ -55,7 +30,7 @@ pub(crate) struct User {
 /// exist, its nearest existing ancestor is used.
 pub(crate) fn other_owner(dir: &Path) -> Option<User> {
     let found = dir.ancestors().find_map(|dir| dir.metadata().ok())?;
-    (super::effective_user_id() == 0 && found.uid() != 0).then_some(User {
+    (effective_user_id() == 0 && found.uid() != 0).then_some(User {
         id: found.uid(),
         group: found.gid(),
     })

@@ -133,7 +133,10 @@ fn a_semaphore_admits_in_order_and_never_too_many() {
 #[test]
 fn candidates_lead_in_order_across_the_loss_of_each_member() {
     let (mut etcd, client) = start();
-    assert_eq!(client.leader(b"e").unwrap(), None);
+    assert_eq!(
+        client.run(async |client| client.leader(b"e").await).unwrap(),
+        None
+    );
     let [(first, a), (mut second, b), (third, c)] =
         [b"a", b"b", b"c"].map(|id| client.leader_latch(b"e", id, NOW.ttl).unwrap());
     assert!(client.await_leadership(&a, Duration::ZERO).unwrap());
@@ -147,14 +150,26 @@ fn candidates_lead_in_order_across_the_loss_of_each_member() {
         let waiting = scope.spawn(|| client.await_leadership(&c, TIMEOUT * 3).unwrap());
         for nth in 0..etcd.ports().len() {
             let lost = etcd.lose(nth);
-            assert_eq!(client.leader(b"e").unwrap().unwrap(), "a");
+            assert_eq!(
+                client
+                    .run(async |client| client.leader(b"e").await)
+                    .unwrap()
+                    .unwrap(),
+                "a"
+            );
             etcd.bring_back(lost);
         }
         assert!(!waiting.is_finished() && third.token() > first.token());
         drop(first);
         assert!(waiting.join().unwrap());
     });
-    assert_eq!(client.leader(b"e").unwrap().unwrap(), "c");
+    assert_eq!(
+        client
+            .run(async |client| client.leader(b"e").await)
+            .unwrap()
+            .unwrap(),
+        "c"
+    );
 }
 
 #[test]

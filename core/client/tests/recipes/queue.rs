@@ -9,7 +9,11 @@ use super::*;
 
 fn put_jobs(client: &Client, count: usize) -> Vec<String> {
     (0..count)
-        .map(|n| client.put_job(b"q", format!("job {n}").into()).unwrap())
+        .map(|n| {
+            client
+                .run(async |client| client.put_job(b"q", format!("job {n}").into()).await)
+                .unwrap()
+        })
         .collect()
 }
 
@@ -36,18 +40,26 @@ fn an_abandoned_job_is_handed_on_and_its_old_worker_is_fenced() {
     );
     assert_eq!(again.payload().unwrap(), "job 1");
     assert!(lock.token() > lost.token());
-    assert_eq!(kind(client.complete_job(&stale)), Some(ErrorKind::LockLost));
+    assert_eq!(
+        kind(client.run(async |client| client.complete_job(&stale).await)),
+        Some(ErrorKind::LockLost)
+    );
     assert_eq!(guarded_write(&client, &lost), Some(ErrorKind::LockLost));
     assert_eq!(guarded_write(&client, &lock), None);
 
     let (last, _) = take(&client);
     assert!(client.take_job(b"q", NOW).unwrap().is_none());
-    assert_eq!(client.count_jobs(b"q").unwrap(), 3);
+    assert_eq!(
+        client.run(async |client| client.count_jobs(b"q").await).unwrap(),
+        3
+    );
     let idle = queued(&client, |client| client.take_job(b"q", WAIT));
     drop(last);
     let (_held, last) = idle.join().unwrap().unwrap();
     for job in [first, again, last] {
-        client.complete_job(&job).unwrap();
+        client
+            .run(async |client| client.complete_job(&job).await)
+            .unwrap();
     }
     assert_eq!(count_keys(&client, "/jobs/"), 0);
 }
@@ -63,7 +75,9 @@ fn concurrent_workers_complete_each_job_once_and_stalled_ones_block_nobody() {
     let completed = Mutex::new(Vec::new());
     in_parallel(8, || {
         while let Some((_lock, job)) = client.take_job(b"q", NOW).unwrap() {
-            client.complete_job(&job).unwrap();
+            client
+                .run(async |client| client.complete_job(&job).await)
+                .unwrap();
             completed.lock().unwrap().push(job.id());
         }
     });
@@ -92,7 +106,9 @@ fn a_write_whose_response_is_lost_takes_effect_once() {
         proxy.cut_at_response(response.as_bytes());
         let (_lock, job) = take(&client);
         assert_eq!((job.id(), job.attempts()), (id, 1));
-        client.complete_job(&job).unwrap();
+        client
+            .run(async |client| client.complete_job(&job).await)
+            .unwrap();
     }
     assert!(proxy.accepted() > 3);
     assert_eq!(count_keys(&direct, "/jobs/"), 0);
@@ -115,7 +131,9 @@ fn payloads_are_sealed_like_a_key_with_the_name_of_the_queue() {
     let (own, unopened) = (take(&shop), take(&stranger));
     assert_eq!(own.1.payload().unwrap(), "job 0");
     assert_eq!(kind(unopened.1.payload()), Some(ErrorKind::Sealed));
-    stranger.complete_job(&unopened.1).unwrap();
+    stranger
+        .run(async |client| client.complete_job(&unopened.1).await)
+        .unwrap();
     let (_lock, stored) = plain.take_job(b"/shop/q", NOW).unwrap().unwrap();
     assert!(is_envelope(stored.payload().unwrap()));
 }

@@ -1,5 +1,8 @@
 //! Runs Debian's etcd and etcdctl. The server is killed on drop.
 
+#[path = "../../../../tests/src/etcd_command.rs"]
+mod etcd_command;
+
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -54,26 +57,8 @@ impl Etcd {
 
     fn start_on(data: &Path, directory: Option<TempDir>, peer: &str) -> Etcd {
         let endpoint = format!("http://127.0.0.1:{}", port());
-        let child = Command::new("etcd")
-            .args([
-                "--name",
-                "m",
-                "--log-level",
-                "error",
-                "--max-txn-ops",
-                "10000",
-                "--data-dir",
-            ])
-            .arg(data)
-            .args([
-                "--listen-client-urls",
-                &endpoint,
-                "--advertise-client-urls",
-                &endpoint,
-            ])
-            .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-            .args(["--initial-cluster", &format!("m={peer}")])
-            .args(["--heartbeat-interval", "20", "--election-timeout", "200"])
+        let child = etcd_command::etcd_command(data, &endpoint, peer)
+            .args(["--max-txn-ops", "10000"])
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

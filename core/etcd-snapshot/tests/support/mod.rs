@@ -88,7 +88,7 @@ pub fn source() -> SnapshotSource {
 pub fn save(state: &State, path: &Path) -> u64 {
     let snapshot = EtcdSnapshot::new(state.clone(), source());
     snapshot.write_to(&mut File::create(path).unwrap()).unwrap();
-    snapshot.file_bytes()
+    snapshot.database_bytes() + cfgstore_etcd_snapshot::TRAILER_BYTES
 }
 
 /// A state's content without sequence numbers, which etcd does not have.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_client::paths::{json, path, tree};
+use cfgstore_client::paths::{Unreadable, json, path, search, tree};
 use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
 use cfgstore_mirror::{Entry, KeyPrefix};
 
@@ -140,21 +140,25 @@ impl<'a> Lookup<'a> {
     /// The inner error is the refusal of a key that no readable layer has. A path may pass over such a key.
     fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
-        let (mut found, mut denied) = (Vec::new(), None);
-        for layer in shared.layers() {
-            let read = if found.is_empty() || shared.merges() {
-                self.key_in(layer, key).map(|kv| found.extend(kv))
-            } else {
-                self.check_readable(layer, key)
-            };
-            match read {
-                Err(error) if error.kind == ErrorKind::Denied => drop(denied.get_or_insert(error)),
-                read => read?,
-            }
-        }
-        match (denied, &shared.layered) {
-            (Some(denied), _) if found.is_empty() => Ok(Err(denied)),
-            (Some(denied), _) => Err(denied),
+        let mut found = Vec::new();
+        let unreadable = search(
+            shared.layers(),
+            shared.merges(),
+            &mut found,
+            |layer, is_needed| {
+                let read = match is_needed {
+                    true => self.key_in(layer, key),
+                    false => self.check_readable(layer, key).map(|()| None),
+                };
+                match read {
+                    Err(error) if error.kind != ErrorKind::Denied => Err(error),
+                    read => Ok(read),
+                }
+            },
+        )?;
+        match (unreadable, &shared.layered) {
+            (Some(Unreadable::Skippable(denied)), _) => Ok(Err(denied)),
+            (Some(Unreadable::Final(denied)), _) => Err(denied),
             (None, Some(layered)) => Ok(Ok(layered.combine(found, self.is_plain))),
             (None, None) => Ok(Ok(found.pop())),
         }

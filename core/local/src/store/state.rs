@@ -9,11 +9,12 @@ use cfgstore_client::blocking::Client;
 use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Address, Error, ErrorKind, Options, Range, RangeResult, Result, StoreRevision};
 use cfgstore_mirror::{KeyPrefix, Snapshot};
+use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
 use super::layered::Layered;
 use crate::source::CHECK_EVERY_MS;
-use crate::sys::{coarse_now_ms, effective_user_id};
+use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, View};
 
 /// How long a read waits for the mirror to show a required revision before it uses the server.

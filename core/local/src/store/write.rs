@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::blocking::{self, Lock};
 use cfgstore_client::{
-    ChangeBatch, DeleteOptions, Deleted, LockOptions, PathOptions, PutOptions, Range, Result, StoreRevision,
-    Txn, TxnOutcome, WatchOptions,
+    ChangeBatch, Client, DeleteOptions, Deleted, LockOptions, PathOptions, PutOptions, Range, Result,
+    StoreRevision, Txn, TxnOutcome, WatchOptions,
 };
 
 use super::Store;
@@ -31,28 +31,26 @@ impl Store {
 
     /// Writes JSON at a path, and returns the new revision.
     pub fn set(&self, name: &[u8], json: Bytes, options: &PathOptions) -> Result<i64> {
-        self.after_write(
-            self.client().write_path(b"", name, Some(&json), options),
-            |&revision| revision,
-        )
+        self.write(async |client| client.write_path(b"", name, Some(&json), options).await)
     }
 
     /// Removes what is at a path, and returns the new revision.
     pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.after_write(self.client().write_path(b"", name, None, options), |&revision| {
-            revision
-        })
+        self.write(async |client| client.write_path(b"", name, None, options).await)
     }
 
     /// Lets a key expire after `ttl`, and returns the new revision.
     pub fn expire(&self, key: &[u8], ttl: Duration, if_revision: Option<i64>) -> Result<i64> {
-        self.after_write(self.client().expire(key, ttl, if_revision), |&revision| revision)
+        self.write(async |client| client.expire(key, ttl, if_revision).await)
     }
 
     /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
-        let applied = self.client().rollback(range, revision, false, comment);
-        self.after_write(applied.map(|applied| applied.revision), |&revision| revision)
+        self.write(async |client| Ok(client.rollback(range, revision, false, comment).await?.revision))
+    }
+
+    fn write(&self, call: impl AsyncFnOnce(Client) -> Result<i64>) -> Result<i64> {
+        self.after_write(self.client().run(call), |&revision| revision)
     }
 
     fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {

@@ -64,7 +64,7 @@ impl Slot {
         };
         let requested = (matches!(words, Storage::Private { .. }) && path != own).then_some(own);
         if requested.is_some() {
-            words.get()[USER].store(u64::from(sys::effective_uid()) + 1, Relaxed);
+            words.get()[USER].store(u64::from(cfgstore_os::effective_user_id()) + 1, Relaxed);
         }
         let slot = Slot {
             requested,
@@ -135,7 +135,7 @@ impl Slot {
 }
 
 fn own_path(dir: &Path) -> PathBuf {
-    dir.join(page_of_user(sys::effective_uid()))
+    dir.join(page_of_user(cfgstore_os::effective_user_id()))
 }
 
 fn open(path: &Path) -> Option<File> {

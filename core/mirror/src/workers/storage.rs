@@ -14,7 +14,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::format::{PAGE_BYTES, SLOT_WORDS, offset_of};
 use crate::acl;
-use crate::sys::{self, SharedWords};
+use crate::sys::SharedWords;
 
 /// The mapping or the file keeps the slot's lock.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) enum Storage {
 impl Storage {
     /// Maps or copies a slot of `file`, which was opened at `path`.
     pub fn new(path: &Path, file: File, slot: usize) -> Option<Storage> {
-        let user = sys::effective_uid();
+        let user = cfgstore_os::effective_user_id();
         if acl::is_limited_to(path.parent()?, user, acl::SEARCH) || acl::is_limited_to(path, user, acl::WRITE)
         {
             return SharedWords::new(&file, slot * SLOT_WORDS)

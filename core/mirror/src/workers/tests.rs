@@ -82,7 +82,7 @@ fn a_damaged_page_recovers() {
 
 #[test]
 fn a_worker_survives_the_truncation_of_a_page_that_other_users_can_write() {
-    let stranger = Grantee::User(crate::sys::effective_uid() + 1);
+    let stranger = Grantee::User(cfgstore_os::effective_user_id() + 1);
     for reader in [None, Some(Grantee::Group(7)), Some(stranger)] {
         let (dir, mut page) = page_with(0o750, reader);
         let slot = Slot::claim(dir.path(), b"a").unwrap();
@@ -98,7 +98,7 @@ fn a_worker_survives_the_truncation_of_a_page_that_other_users_can_write() {
 
 #[test]
 fn the_page_of_a_single_user_needs_no_flush() {
-    let (dir, mut page) = page_with(0o750, Some(Grantee::User(crate::sys::effective_uid())));
+    let (dir, mut page) = page_with(0o750, Some(Grantee::User(cfgstore_os::effective_user_id())));
     Slot::claim(dir.path(), b"a").unwrap().add(counter::HITS, 1);
     assert_eq!(page.read().unwrap()[0].1.counters[counter::HITS], 1);
 }

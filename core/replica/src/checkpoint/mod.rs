@@ -13,10 +13,11 @@ mod sled_db;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use cfgstore_os::is_out_of_space;
 use cfgstore_store::State;
 use thiserror::Error;
 
-use crate::disk::{Disk, SYNC_BYTES, is_out_of_space};
+use crate::disk::{Disk, SYNC_BYTES};
 use crate::position::Position;
 use crate::snapshot::{self, Loaded, SnapshotError};
 use crate::wal::log::Owner;

@@ -17,6 +17,16 @@ pub(crate) fn is_unsupported(result: &io::Result<()>) -> bool {
     matches!(result, Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported))
 }
 
+/// Returns the result of a direct write, or calls `buffered` if there was none or the device refused it.
+pub(crate) fn or_buffered(
+    direct: Option<io::Result<()>>,
+    buffered: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    direct
+        .filter(|result| !is_unsupported(result))
+        .unwrap_or_else(buffered)
+}
+
 /// A file on a device that needs a larger alignment.
 #[cfg(test)]
 pub(crate) struct Refusing;

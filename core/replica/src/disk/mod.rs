@@ -114,14 +114,6 @@ pub(crate) trait DiskFile: Send + Sync {
     }
 }
 
-/// Returns whether an error means that the disk is full or the user's quota is exceeded.
-pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
-}
-
 /// Replaces a file atomically and durably. After a crash it has either the old or the new contents.
 pub(crate) fn write_file_atomically(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let tmp = dir.join(format!("{name}.tmp"));

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::DiskFile;
-use super::direct::{aligned, is_unsupported};
+use super::direct::{aligned, or_buffered};
 
 /// Number of bytes that background work writes between syncs. A sync of the log waits for the data that the
 /// device has already received, so this amount bounds its delay.
@@ -52,10 +52,8 @@ impl PacedWriter {
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         let piece = &aligned(&mut self.buffer, SYNC_BYTES)[..self.filled];
         let direct = self.direct.as_ref().filter(|_| piece.len() == SYNC_BYTES);
-        match direct.map(|direct| direct.write_all_at(piece, self.offset)) {
-            Some(result) if !is_unsupported(&result) => result?,
-            _ => self.file.write_all_at(piece, self.offset)?,
-        }
+        let written = direct.map(|direct| direct.write_all_at(piece, self.offset));
+        or_buffered(written, || self.file.write_all_at(piece, self.offset))?;
         self.offset += piece.len() as u64;
         self.filled = 0;
         self.file.sync()

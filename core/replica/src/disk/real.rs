@@ -1,14 +1,14 @@
 //! The operating system's files.
 
-use std::ffi::CString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
 
 use super::{Disk, DiskFile};
 
@@ -93,36 +93,22 @@ impl Disk for RealDisk {
             return Ok(None);
         };
         let deadline = Instant::now() + LOCK_WAIT;
-        // SAFETY: flock takes only integers, and the descriptor stays open while `file` lives.
-        while unsafe { libc::flock(file.as_raw_fd(), libc::LOCK_EX | libc::LOCK_NB) } != 0 {
-            let error = io::Error::last_os_error();
-            if error.kind() != io::ErrorKind::WouldBlock {
-                return Ok(None);
+        loop {
+            match cfgstore_os::try_lock(&file) {
+                Ok(false) if Instant::now() > deadline => return Err(Errno::WOULDBLOCK.into()),
+                Ok(false) => std::thread::sleep(Duration::from_millis(1)),
+                locked => return Ok(locked.is_ok().then_some(file)),
             }
-            if Instant::now() > deadline {
-                return Err(error);
-            }
-            std::thread::sleep(Duration::from_millis(1));
         }
-        Ok(Some(file))
     }
 
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
-        let path = CString::new(dir.as_os_str().as_bytes()).ok()?;
-        let mut stat = std::mem::MaybeUninit::<libc::statvfs>::uninit();
-        // SAFETY: the path ends with NUL, and the call fills in `stat`, which has the size it expects, or
-        // fails.
-        if unsafe { libc::statvfs(path.as_ptr(), stat.as_mut_ptr()) } != 0 {
-            return None;
-        }
-        // SAFETY: the call succeeded.
-        let stat = unsafe { stat.assume_init() };
+        let stat = rustix::fs::statvfs(dir).ok()?;
         if stat.f_files > 0 && stat.f_favail == 0 {
             // No inodes are free, so no file can be created.
             return Some(0);
         }
-        // A tmpfs without a size limit reports zero blocks.
-        (stat.f_blocks > 0).then(|| stat.f_bavail.saturating_mul(stat.f_frsize))
+        cfgstore_os::free_bytes(&stat)
     }
 }
 
@@ -140,18 +126,10 @@ impl DiskFile for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        let len_signed = i64::try_from(len).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
-        // SAFETY: fallocate reads its integer arguments only; the descriptor stays open while `self` is
-        // borrowed.
-        let result = unsafe { libc::fallocate(self.0.as_raw_fd(), 0, 0, len_signed) };
-        if result == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        match error.raw_os_error() {
+        match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
             // The file system does not support fallocate (NFS, some FUSE). Writing zeros also reserves the
             // space.
-            Some(libc::EOPNOTSUPP | libc::ENOSYS) => {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
                 let zeros = vec![0; 1 << 20];
                 let mut offset = self.len()?;
                 while offset < len {
@@ -161,7 +139,7 @@ impl DiskFile for RealFile {
                 }
                 Ok(())
             }
-            _ => Err(error),
+            allocated => Ok(allocated?),
         }
     }
 

@@ -363,7 +363,7 @@ async fn a_checkpoint_that_is_no_longer_updated_is_removed() {
     assert!(checkpoint.exists());
     let member = Member::open(config).await.unwrap();
     while checkpoint.exists() {
-        assert!(member.stats().snapshot_save.count() < 6);
+        assert!(member.stats().snapshot_save.read().count() < 6);
         let command = put("key".to_owned(), vec![1; 20_000]);
         member.propose(Caller::default(), command).await.unwrap();
     }

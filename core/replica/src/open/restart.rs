@@ -28,7 +28,7 @@ pub(crate) struct Start {
     _lock: Option<File>,
 }
 
-/// Replaying fewer entries is faster than opening sled. `docs/checkpoint-format.md` has measurements.
+/// Replaying fewer entries is faster than opening sled. `benches/restart.rs` measures both.
 const MIN_SAVED_ENTRIES: u64 = 2_000;
 
 /// Returns whether a start prefers a checkpoint to a snapshot, given the last entry of each.

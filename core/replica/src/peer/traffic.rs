@@ -1,17 +1,16 @@
 //! Counts the bytes exchanged with other members: the messages of all calls, whichever side makes them.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use http_body::{Frame, SizeHint};
+use cfgstore_http::observed;
+use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
-use tonic::codegen::{Body as HttpBody, BoxFuture, Bytes, Service};
+use tonic::codegen::{BoxFuture, Bytes, Service};
 use tonic::server::NamedService;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::peer::handshake::CallerId;
 use crate::stats::{Counters, PeerCounters};
@@ -100,49 +99,20 @@ enum Direction {
     Received,
 }
 
+/// Adds the bytes of a body to a counter as they pass.
 fn counted(body: Body, peer: &Arc<PeerCounters>, direction: Direction) -> Body {
-    Body::new(Counted {
-        body,
-        peer: peer.clone(),
-        direction,
-    })
-}
-
-/// A body whose bytes are added to a counter as they pass.
-struct Counted {
-    body: Body,
-    peer: Arc<PeerCounters>,
-    direction: Direction,
-}
-
-impl HttpBody for Counted {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        let bytes = |frame: &Frame<Bytes>| frame.data_ref().map_or(0, Bytes::len) as u64;
-        let (counter, amount) = match (&frame, self.direction) {
-            (Some(Ok(frame)), Direction::Sent) => (&self.peer.sent_bytes, bytes(frame)),
-            (Some(Ok(frame)), Direction::Received) => (&self.peer.received_bytes, bytes(frame)),
+    let peer = peer.clone();
+    Body::new(observed(body, move |frame| {
+        let bytes = |data: Option<&Bytes>| data.map_or(0, Bytes::len) as u64;
+        let (counter, amount) = match (frame, direction) {
+            (Some(Ok(frame)), Direction::Sent) => (&peer.sent_bytes, bytes(frame.data_ref())),
+            (Some(Ok(frame)), Direction::Received) => (&peer.received_bytes, bytes(frame.data_ref())),
             // A leader cancels its streams in normal operation.
             (Some(Err(status)), Direction::Received) if status.code() != Code::Cancelled => {
-                (&self.peer.received_failures, 1)
+                (&peer.received_failures, 1)
             }
-            _ => return Poll::Ready(frame),
+            _ => return,
         };
         counter.fetch_add(amount, Relaxed);
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
+    }))
 }

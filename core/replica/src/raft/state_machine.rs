@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::is_out_of_space;
 use cfgstore_store::{Auth, State};
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
@@ -14,7 +15,6 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::watch;
 
-use crate::disk::is_out_of_space;
 use crate::fatal::FatalHook;
 use crate::platform;
 use crate::position::Position;

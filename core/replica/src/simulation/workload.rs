@@ -96,7 +96,8 @@ async fn read_and_write(member: Member) {
             0..45 => write(&member, key()).await,
             45..85 => read(&member).await,
             85..92 => replace(&member, key()).await,
-            92..99 => delete(&member, key()).await,
+            92..98 => delete(&member, key()).await,
+            98 => write(&member, "/_cfgstore/protect/key".into()).await,
             _ => compact(&member).await,
         }
     }
@@ -181,7 +182,7 @@ async fn replace(member: &Member, key: Bytes) {
     let state = member.state();
     let Some(record) = state.get(&key) else { return };
     let value = checks::new_value(30);
-    let command = Command::Txn(Txn {
+    let txn = Txn {
         compare: vec![Compare {
             key: key.clone(),
             range_end: Bytes::new(),
@@ -194,7 +195,11 @@ async fn replace(member: &Member, key: Bytes) {
             ..Put::default()
         })],
         failure: Vec::new(),
-    });
+    };
+    let command = match random(0, 8) {
+        0 => Command::ServerTxn(txn),
+        _ => Command::Txn(txn),
+    };
     let min_revision = checks::min_revision();
     match propose(member, command).await {
         Ok((Outcome::Txn(txn), revision)) if txn.succeeded => {

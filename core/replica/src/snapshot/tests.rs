@@ -186,11 +186,11 @@ fn foreign_older_and_newer_files_are_distinguished() {
         matches!(load(&disk, &path, CLUSTER), Err(SnapshotError::Damaged(_))),
         "older formats are refused"
     );
-    bytes[8] = 6;
+    bytes[8] = 99;
     disk.set_content(&path, bytes.clone());
     assert!(matches!(
         load(&disk, &path, CLUSTER),
-        Err(SnapshotError::Newer { found: 6, .. })
+        Err(SnapshotError::Newer { found: 99, .. })
     ));
     bytes[0] = b'?';
     disk.set_content(&path, bytes);

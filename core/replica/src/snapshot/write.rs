@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, BytesMut};
 use cfgstore_store::codec;
@@ -60,9 +59,7 @@ pub(super) fn write_file(
 
 fn header(group_id: u64, position: &Position) -> BytesMut {
     let state = &position.state;
-    let created = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |elapsed| elapsed.as_millis() as u64);
+    let created = cfgstore_os::now_unix_ms();
     let mut membership = BytesMut::new();
     put_membership(&position.membership, &mut membership);
     let mut out = BytesMut::with_capacity(HEADER_BYTES + membership.len());

@@ -246,7 +246,7 @@ impl Log {
     /// must pass to [`remove_segments`].
     ///
     /// A copy-on-write file system needs free space even to write to an allocated segment. An out-of-space
-    /// error ([`is_out_of_space`](crate::disk::is_out_of_space)) leaves the log unchanged, and the commit can
+    /// error ([`is_out_of_space`](cfgstore_os::is_out_of_space)) leaves the log unchanged, and the commit can
     /// be retried.
     pub(crate) fn commit(
         &mut self,

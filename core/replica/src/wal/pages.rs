@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::disk::direct::{PAGE_BYTES, aligned, is_unsupported};
+use crate::disk::direct::{PAGE_BYTES, aligned, is_unsupported, or_buffered};
 use crate::disk::{Disk, DiskFile};
 
 /// Size limit of the pages of a frame that is written directly.
@@ -63,12 +63,10 @@ impl PageWriter {
                 file.write_all_at(&zeros[..len as usize], offset)
             })
         };
-        match self.direct.map(|direct| fill(&*direct, ZEROS_BYTES)) {
-            Some(result) if !is_unsupported(&result) => result,
-            // Linux may cache each write in one folio, and a sync writes whole folios. Larger pieces would
-            // therefore enlarge every later sync of this segment.
-            _ => fill(&*self.file, PAGE_BYTES),
-        }
+        let written = self.direct.map(|direct| fill(&*direct, ZEROS_BYTES));
+        // Linux may cache each write in one folio, and a sync writes whole folios. Larger pieces would
+        // therefore enlarge every later sync of this segment.
+        or_buffered(written, || fill(&*self.file, PAGE_BYTES))
     }
 
     /// Writes a frame at the end of the log, which only zeros follow. A failed call can be repeated.

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::is_out_of_space;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
-use crate::disk::is_out_of_space;
 use crate::fatal::FatalHook;
 use crate::platform::{self, Worker};
 use crate::stats::Counters;

@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use cfgstore_os::is_out_of_space;
+
 use super::test_support::{Model, OnDemand, SEGMENT_BYTES, commit, entry, open, settings};
+use crate::disk::Disk;
 use crate::disk::sim::SimDisk;
-use crate::disk::{Disk, is_out_of_space};
 use crate::fatal::FatalHook;
 use crate::wal::format::Record;
 use crate::wal::janitor::Janitor;

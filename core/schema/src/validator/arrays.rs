@@ -21,8 +21,13 @@ impl<'s> Validator<'s, '_> {
     ) -> Validation {
         match keyword {
             Keyword::Items { prefix, rest } => self.items(prefix, *rest, items, path, seen),
-            Keyword::Contains { node, min, max } => {
-                let count = self.contains(*node, items, path, seen)?;
+            Keyword::Contains {
+                node,
+                min,
+                max,
+                evaluates,
+            } => {
+                let count = self.contains(*node, items, path, seen.filter(|_| *evaluates))?;
                 let wanted = |number| message::count(number, "item that matches", "items that match");
                 let few = || format!("must have at least {}", wanted(*min));
                 let many = || format!("must have at most {}", wanted(max.unwrap_or_default()));

@@ -37,7 +37,7 @@ impl<'s> Validator<'s, '_> {
                 }
                 Ok(valid)
             }
-            Keyword::DependentRequired(lists) => {
+            Keyword::DependentRequired(keyword, lists) => {
                 let mut valid = true;
                 for (present, names) in lists {
                     self.steps.take(1)?;
@@ -48,8 +48,8 @@ impl<'s> Validator<'s, '_> {
                         self.steps.take(1)?;
                         let missing = Path::Member(path, name);
                         let describe = || format!("is required together with {:?}", message::clip(present));
-                        valid &= members.contains_key(name)
-                            || self.violates(&missing, pointer, "dependentRequired", describe);
+                        valid &=
+                            members.contains_key(name) || self.violates(&missing, pointer, keyword, describe);
                     }
                 }
                 Ok(valid)

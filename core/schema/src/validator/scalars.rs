@@ -23,9 +23,10 @@ impl Validator<'_, '_> {
     ) -> Validation {
         match (keyword, value) {
             (Keyword::Never, _) => Ok(self.violates(path, pointer, "", || "is not allowed".to_owned())),
-            (Keyword::Type(types), value) => {
+            (Keyword::Type { types, by_notation }, value) => {
                 let describe = || message::types(*types, value);
-                Ok(types.intersects(types_of(value)) || self.violates(path, pointer, "type", describe))
+                Ok(types.intersects(types_of(value, *by_notation))
+                    || self.violates(path, pointer, "type", describe))
             }
             (Keyword::Enum(allowed), value) => {
                 let describe = || format!("must be one of {}", allowed.description);
@@ -134,9 +135,10 @@ impl Validator<'_, '_> {
 }
 
 /// Returns all types that `value` belongs to.
-fn types_of(value: &Value) -> Types {
+fn types_of(value: &Value, by_notation: bool) -> Types {
     let named = |name| Types::named(name).unwrap_or_default();
     match value {
+        Value::Number(number) if by_notation && !number::is_written_as_integer(number) => named("number"),
         Value::Number(number) if number::is_integer(number) => named("integer").with(named("number")),
         value => named(message::type_name(value)),
     }

@@ -59,7 +59,9 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     if json.len() > MAX_KEYRING_BYTES {
         return Err(format!("it has more than {MAX_KEYRING_BYTES} bytes, the limit"));
     }
-    let document: Document = serde_json::from_slice(json).map_err(|error| describe(&error))?;
+    let json = cfgstore_common::text::decode(json).map_err(|error| error.to_string())?;
+    let json = Zeroizing::new(json.into_owned());
+    let document: Document = serde_json::from_str(&json).map_err(|error| describe(&error))?;
     let mut keys = BTreeMap::new();
     for (id, text) in &document.keys.0 {
         if !is_id(id) {

@@ -13,8 +13,8 @@ use tonic::Status;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
 use super::rights::Standing;
+use crate::admission::{LOCAL_USER, ROLES};
 use crate::audit::{AuditLog, Event};
-use crate::auth::{LOCAL_USER, ROLES};
 use crate::host::rules::{LocalAccess, NO_RULE};
 use crate::net::caller::Peer;
 

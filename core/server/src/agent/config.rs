@@ -94,10 +94,7 @@ impl AgentConfig {
         endpoints: &str,
         tls: &TlsOptions,
     ) -> Result<Vec<MemberAddress>, StartError> {
-        let refuse = |reason| StartError::Config {
-            setting: "--endpoints",
-            reason,
-        };
+        let refuse = |reason| StartError::config("--endpoints", reason);
         match Address::parse_with(endpoints, tls) {
             Ok(Address::Members(members)) => Ok(members),
             Ok(_) => Err(refuse(format!(
@@ -109,17 +106,14 @@ impl AgentConfig {
 
     pub(super) fn validate(&self) -> Result<(), StartError> {
         if self.upstream.urls().is_empty() {
-            return Err(StartError::Config {
-                setting: "--endpoints",
-                reason: "names no member".to_owned(),
-            });
+            return Err(StartError::config("--endpoints", "names no member"));
         }
         self.load_tls()?;
         if !self.metrics.prefixes.is_empty() {
-            return Err(StartError::Config {
-                setting: "--metrics-prefixes",
-                reason: "applies only to members: set it there".to_owned(),
-            });
+            return Err(StartError::config(
+                "--metrics-prefixes",
+                "applies only to members: set it there",
+            ));
         }
         self.listening().validate()
     }
@@ -127,10 +121,9 @@ impl AgentConfig {
     /// Loads the files for connections to the members, if there are any.
     pub(super) fn load_tls(&self) -> Result<Option<cfgstore_tls::Connector>, StartError> {
         let loaded = (self.tls != TlsOptions::default()).then(|| cfgstore_tls::Connector::new(&self.tls));
-        loaded.transpose().map_err(|error| StartError::Config {
-            setting: cfgstore_client::autostart::TLS_FILES,
-            reason: error.to_string(),
-        })
+        loaded
+            .transpose()
+            .map_err(|error| StartError::config(cfgstore_client::autostart::TLS_FILES, error.to_string()))
     }
 
     /// Returns the settings of a member with the same sockets. An agent accepts connections and serves HTTP with
@@ -153,13 +146,13 @@ impl AgentConfig {
         let has = |name: &&&str| self.data_dir.join(name).exists();
         match MEMBER_FILES.iter().find(has) {
             None => Ok(()),
-            Some(name) => Err(StartError::Config {
-                setting: "--data-dir",
-                reason: format!(
+            Some(name) => Err(StartError::config(
+                "--data-dir",
+                format!(
                     "{} holds a member's data ({name}): give the agent a directory of its own, or start without --endpoints",
                     self.data_dir.display()
                 ),
-            }),
+            )),
         }
     }
 
@@ -173,10 +166,8 @@ impl AgentConfig {
 
     /// Creates a client that accepts only members of the pinned cluster. Does not connect yet.
     pub(super) fn client(&self, cluster: &ClusterPin) -> Result<Client, StartError> {
-        Client::pinned_to(self.options(), cluster.clone()).map_err(|error| StartError::Config {
-            setting: "--endpoints",
-            reason: error.message,
-        })
+        Client::pinned_to(self.options(), cluster.clone())
+            .map_err(|error| StartError::config("--endpoints", error.message))
     }
 
     /// Returns the options for connecting to the members.

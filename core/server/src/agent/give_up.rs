@@ -10,6 +10,7 @@ use cfgstore_client::autostart::LOGIN_REFUSED;
 
 use super::remote_source::SyncState;
 use super::{AgentConfig, Monitor};
+use crate::role::AgentRole;
 
 /// The conditions under which an agent exits.
 pub(super) struct GiveUp {

@@ -40,7 +40,6 @@ use futures_util::future::BoxFuture;
 use tokio::task::JoinHandle;
 
 pub use config::AgentConfig;
-pub(crate) use monitor::Monitor;
 
 use crate::certificates::Certificates;
 use crate::grpc;
@@ -48,15 +47,17 @@ use crate::host::data_dir::{self, DataDirLock};
 use crate::host::guard;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
+use crate::http::HttpService;
+use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
-use crate::net::routes::{Listeners, Serving};
 use crate::role::Role;
 use crate::start_error::StartError;
 use crate::trace::{SpanKind, Tracer};
 use callers::Callers;
 use give_up::GiveUp;
 use holds::Holds;
+use monitor::Monitor;
 use proxy::{MAX_PENDING_BYTES, Proxy};
 use remote_source::{Shared, SyncState};
 use reporter::Reporting;
@@ -72,7 +73,7 @@ pub struct Agent {
     data_dir: PathBuf,
     socket: PathBuf,
     endpoints: Vec<String>,
-    metrics_urls: Vec<String>,
+    urls: Urls,
     registry: Registry,
 }
 
@@ -100,16 +101,24 @@ impl Agent {
     /// the first copy of the store.
     // The future is boxed so that its code is compiled once here, not in every calling crate.
     pub fn start(config: AgentConfig) -> BoxFuture<'static, Result<Agent, StartError>> {
-        Agent::open(config).boxed()
+        Agent::start_with(config, Vec::new())
     }
 
-    async fn open(config: AgentConfig) -> Result<Agent, StartError> {
+    /// Like [`Agent::start`], with further protocols.
+    pub fn start_with(
+        config: AgentConfig,
+        listeners: Vec<Box<dyn Listener>>,
+    ) -> BoxFuture<'static, Result<Agent, StartError>> {
+        Agent::open(config, listeners).boxed()
+    }
+
+    async fn open(config: AgentConfig, listeners: Vec<Box<dyn Listener>>) -> Result<Agent, StartError> {
         config.validate()?;
         let lock = data_dir::open(&config.paths())?;
         config.check_data_dir()?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
         let mut listening = config.listening();
-        let mut listeners = Listeners::bind(&mut listening, &rules).await?;
+        let mut listeners = Listeners::bind(&mut listening, &rules, listeners).await?;
         let certificates = Certificates {
             client: listeners.tls.clone(),
             peer: None,
@@ -128,9 +137,9 @@ impl Agent {
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
         let started = Agent::services(&config, &monitor, certificates)
-            .and_then(|services| listeners.publish().map(|()| services));
-        let services = match started {
-            Ok(services) => services,
+            .and_then(|services| listeners.publish().map(|urls| (services, urls)));
+        let (services, urls) = match started {
+            Ok(started) => started,
             Err(error) => {
                 reporting.finish().await;
                 mirror_thread.stop().await;
@@ -138,24 +147,26 @@ impl Agent {
             }
         };
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
-        let grpc = grpc::Server {
+        let grpc = Arc::new(grpc::Server {
             calls: monitor.calls.clone(),
             tracer: tracer.clone(),
             backend: Box::new(services),
-        };
-        let serving = Serving::start_agent(&Role::Agent(monitor.clone()), listeners, grpc);
+        });
+        let role = Role::Agent(monitor.clone());
+        let endpoint = Arc::new(Endpoint {
+            http: HttpService::new(role.clone(), grpc.clone()),
+            role,
+            grpc,
+            unsent: Arc::default(),
+        });
+        let serving = listeners.serve(&monitor.mirror, endpoint.clone(), endpoint);
         let (paths, placed, stop) = (config.paths(), lock.placed.clone(), monitor.stop.clone());
         let guard = tokio::spawn(async move { guard::run(paths, placed, None, &stop).await });
         Ok(Agent {
             data_dir: config.data_dir.clone(),
             socket: config.socket_path(),
             endpoints: config.upstream.urls(),
-            metrics_urls: monitor
-                .listening
-                .listen_metrics
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            urls,
             registry: monitor.registry.clone(),
             running: Some(Running {
                 pushing: Pushing::start(&monitor.registry, &config.metrics, &config.otlp),
@@ -231,9 +242,9 @@ impl Agent {
         &self.endpoints
     }
 
-    /// The addresses that serve metrics and health checks, with the ports that the system chose.
-    pub fn metrics_urls(&self) -> &[String] {
-        &self.metrics_urls
+    /// The addresses of every listener.
+    pub fn listening(&self) -> &Urls {
+        &self.urls
     }
 
     /// The agent's metrics.

@@ -8,6 +8,7 @@ use super::remote_source::{Shared, SyncState};
 use crate::config::Config;
 use crate::host::mirror::Mirror;
 use crate::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
+use crate::role::AgentRole;
 use crate::stop::Stop;
 
 /// The state of the watch on the members.
@@ -41,9 +42,22 @@ impl Monitor {
         mirror.register(&monitor.registry);
         monitor
     }
+}
 
-    /// Returns why the mirror is not up to date. Anybody may ask, so the text names no address, user or path.
-    pub fn fault(&self) -> Option<&'static str> {
+impl AgentRole for Monitor {
+    fn config(&self) -> &Config {
+        &self.listening
+    }
+
+    fn stop(&self) -> &Stop {
+        &self.stop
+    }
+
+    fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    fn fault(&self) -> Option<&'static str> {
         if self.mirror.is_failing() {
             return Some("MIRROR NOT PUBLISHED");
         }
@@ -54,8 +68,7 @@ impl Monitor {
         }
     }
 
-    /// Returns whether local processes have something to read, however old it is.
-    pub fn has_copy(&self) -> bool {
+    fn has_copy(&self) -> bool {
         let is_refused = matches!(*self.shared.sync_state.borrow(), SyncState::Refused(_));
         !is_refused && self.mirror.revision() > 0
     }

@@ -13,7 +13,9 @@ use crate::certificates::Certificates;
 use crate::grpc::request::{Reader, decode_each};
 use crate::grpc::response::{self, ResponseBody, encode, encode_each};
 use crate::grpc::{Backend, Responding};
+use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
+use crate::rpc::Rpc;
 
 const MEMBER_STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
@@ -50,6 +52,10 @@ impl Services {
 }
 
 impl Backend for Services {
+    fn request_budget(&self, _: &'static Rpc, _: &HeaderMap, _: &Peer) -> &MemoryBudget {
+        &self.proxy.request_budget
+    }
+
     fn call<'a>(
         &'a self,
         _: Option<usize>,

@@ -7,7 +7,6 @@ use tonic::Status;
 
 use crate::audit::{AuditLog, Event};
 use crate::errors;
-use crate::grpc::Request;
 use crate::rpc::{Needs, Rpc};
 
 /// Number of bytes of a key that the audit log shows.
@@ -23,7 +22,7 @@ pub(crate) struct Call {
     /// The reason why the gate refuses the call. Only the Watch service receives such a call.
     pub refusal: Option<Status>,
     /// What an administrative call refers to.
-    object: OnceLock<String>,
+    pub object: OnceLock<String>,
     /// What any other call refers to, in case it is refused.
     keys: OnceLock<String>,
 }
@@ -37,11 +36,6 @@ impl Call {
             object: OnceLock::new(),
             keys: OnceLock::new(),
         })
-    }
-
-    /// Returns the call of a request.
-    pub fn of<T>(request: &Request<T>) -> Arc<Call> {
-        request.call.clone()
     }
 
     /// Names the keys for the audit line of a refusal. Frequent calls do this only after a failed check.
@@ -69,11 +63,6 @@ impl Call {
             error,
         );
     }
-}
-
-/// Marks a call as administrative, and names its object for the audit log. The text must contain no secret.
-pub(crate) fn describe<T>(request: &Request<T>, object: impl FnOnce(&T) -> String) {
-    request.call.object.get_or_init(|| object(request.get_ref()));
 }
 
 /// Describes a key range for the audit log.

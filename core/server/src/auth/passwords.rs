@@ -61,7 +61,7 @@ impl Passwords {
 
     /// Returns whether `password` matches `hash`, which is empty if the user has none. Fails with
     /// `ResourceExhausted` if `user` or `address` has reached a login limit.
-    pub(super) async fn verify(
+    pub async fn verify(
         &self,
         user: &str,
         address: &str,

@@ -46,10 +46,10 @@ impl AuthSettings {
             return Ok(());
         }
         let (least, most) = BCRYPT_COSTS.into_inner();
-        Err(StartError::Config {
-            setting: "--bcrypt-cost",
-            reason: format!("is {}, must be between {least} and {most}", self.bcrypt_cost),
-        })
+        Err(StartError::config(
+            "--bcrypt-cost",
+            format!("is {}, must be between {least} and {most}", self.bcrypt_cost),
+        ))
     }
 }
 
@@ -63,9 +63,6 @@ impl TokenKind {
             "" => Ok(TokenKind::Disabled),
             other => Err(format!("{other:?} is not a kind of token; use simple or jwt")),
         };
-        kind.map_err(|reason| StartError::Config {
-            setting: "--auth-token",
-            reason,
-        })
+        kind.map_err(|reason| StartError::config("--auth-token", reason))
     }
 }

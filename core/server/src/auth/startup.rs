@@ -11,7 +11,7 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// The time between the start of a member and the first call from a leader, after which
 /// [`Member::is_outdated`] is informed.
-pub(super) struct Startup {
+pub(crate) struct Startup {
     deadline: Instant,
     is_over: AtomicBool,
 }

@@ -1,9 +1,10 @@
 //! Issues and verifies tokens of the configured kind. Verified tokens are cached, so a call costs one lookup.
 
 use std::sync::Mutex;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::now_unix_ms;
 use cfgstore_store::Secret;
 use tonic::Status;
 
@@ -17,7 +18,7 @@ const MAX_TOKEN_BYTES: usize = 4_096;
 
 /// The content of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Claims {
+pub(crate) struct Claims {
     pub user: String,
     /// The auth revision at the login.
     pub auth_revision: u64,
@@ -25,7 +26,7 @@ pub(super) struct Claims {
 }
 
 /// The tokens of one member. Each `secret` parameter is the cluster's current token secret.
-pub(super) struct Tokens {
+pub(crate) struct Tokens {
     pub kind: TokenKind,
     ttl_ms: u64,
     /// Computes the signatures of JWTs, which take milliseconds with large keys.
@@ -148,10 +149,6 @@ impl Tokens {
             .get(&crc32c::crc32c(token.as_bytes()))
             .is_some()
     }
-}
-
-pub(crate) fn now_unix_ms() -> u64 {
-    in_ms(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 fn in_ms(duration: Duration) -> u64 {

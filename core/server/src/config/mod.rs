@@ -5,8 +5,8 @@
 //! port.
 
 mod address;
+pub(crate) mod compaction;
 pub(crate) mod discovery;
-pub(crate) mod duration;
 mod exposure;
 mod tls;
 mod zookeeper;
@@ -23,11 +23,16 @@ use crate::auth::AuthSettings;
 use crate::metrics::MetricsConfig;
 use crate::otlp::OtlpConfig;
 use crate::start_error::{StartError, check_socket_path};
-use crate::tasks::compactor::AutoCompaction;
 pub use address::ListenAddress;
 pub(crate) use address::{host_of, without_port};
+pub use compaction::{AutoCompaction, BOUNDED_REVISIONS};
 pub use tls::TlsConfig;
 pub use zookeeper::ZooKeeperConfig;
+
+/// The etcd version whose API this server implements. Clients use it to detect features.
+pub(crate) const ETCD_API_VERSION: &str = "3.6.0";
+/// The corresponding cluster version, which all members support.
+pub(crate) const ETCD_CLUSTER_VERSION: &str = "3.6";
 
 /// Number of bytes by which a request may exceed `max_request_bytes` on the wire before it is rejected unread
 /// (as in etcd).
@@ -311,10 +316,7 @@ impl Config {
         }
         self.member_config()
             .validate()
-            .map_err(|error| StartError::Config {
-                setting: error.setting,
-                reason: error.reason,
-            })?;
+            .map_err(|error| StartError::config(error.setting, error.reason))?;
         let addresses = self.listen.iter().chain(&self.zookeeper.listen);
         let sockets = addresses.filter_map(|address| match address {
             ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => Some(path.clone()),

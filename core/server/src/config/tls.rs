@@ -59,6 +59,9 @@ impl TlsConfig {
     }
 }
 
+const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
+                            certificate of the authority that issues them";
+
 impl Config {
     fn client_addresses(&self) -> impl Iterator<Item = &ListenAddress> {
         self.listen
@@ -68,34 +71,34 @@ impl Config {
             .chain(&self.zookeeper.listen)
     }
 
-    pub(super) fn validate_tls(&self) -> Result<(), StartError> {
-        const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
-                                    certificate of the authority that issues them";
-        let refuse = |setting, reason: &str| {
-            Err(StartError::Config {
-                setting,
-                reason: reason.to_owned(),
-            })
+    fn validate_client_tls<'a>(
+        &self,
+        mut urls: impl Iterator<Item = &'a ListenAddress>,
+    ) -> Result<(), StartError> {
+        let Some(url) = urls.find(|address| address.is_tls()) else {
+            return Ok(());
         };
-        if let Some(url) = self.client_addresses().find(|address| address.is_tls()) {
-            if !self.client_tls.has_certificate() {
-                let (setting, kind) = match self.listen_metrics.contains(url) {
-                    true => ("--listen-metrics-urls", "metrics secure"),
-                    false if self.zookeeper.listen.contains(url) => ("--listen-zookeeper-urls", "ZooKeeper"),
-                    false => ("--listen-client-urls", "client"),
-                };
-                return refuse(
-                    setting,
-                    &format!(
-                        "client TLS key/cert (--cert-file, --key-file) must be provided for {kind} url {url}"
-                    ),
-                );
-            }
-            // etcd would accept every certificate of a public authority.
-            if self.client_tls.lacks_authority() {
-                return refuse("--trusted-ca-file", NO_AUTHORITY);
-            }
+        if !self.client_tls.has_certificate() {
+            let (setting, kind) = match self.listen_metrics.contains(url) {
+                true => ("--listen-metrics-urls", "metrics secure"),
+                false if self.zookeeper.listen.contains(url) => ("--listen-zookeeper-urls", "ZooKeeper"),
+                false => ("--listen-client-urls", "client"),
+            };
+            let reason = format!(
+                "client TLS key/cert (--cert-file, --key-file) must be provided for {kind} url {url}"
+            );
+            return Err(StartError::config(setting, reason));
         }
+        // etcd would accept every certificate of a public authority.
+        if self.client_tls.lacks_authority() {
+            return Err(StartError::config("--trusted-ca-file", NO_AUTHORITY));
+        }
+        Ok(())
+    }
+
+    pub(super) fn validate_tls(&self) -> Result<(), StartError> {
+        self.validate_client_tls(self.client_addresses())?;
+        let refuse = |setting, reason: &str| Err(StartError::config(setting, reason));
         let peers = &self.peer_tls;
         let listens = !self.listen_peers_tls.is_empty();
         let advertises = self.peer_urls.iter().any(|url| url.starts_with("https://"));
@@ -121,8 +124,11 @@ impl Config {
     }
 
     /// Loads the certificates for clients, if an address needs them. The data directory must be locked.
-    pub(crate) fn start_client_tls(&self) -> Result<Option<ServerTls>, StartError> {
-        if !self.client_addresses().any(ListenAddress::is_tls) {
+    pub(crate) fn start_client_tls(
+        &self,
+        addresses: &[ListenAddress],
+    ) -> Result<Option<ServerTls>, StartError> {
+        if !addresses.iter().any(ListenAddress::is_tls) {
             if self.client_tls.is_set() || self.client_tls.cert_auth {
                 tracing::warn!(
                     "the TLS flags for clients have no effect, because no client URL starts with https://"
@@ -130,8 +136,9 @@ impl Config {
             }
             return Ok(None);
         }
+        self.validate_client_tls(addresses.iter())?;
         let mut urls = self.advertise_client_urls.clone();
-        urls.extend(self.client_addresses().map(ToString::to_string));
+        urls.extend(addresses.iter().map(ToString::to_string));
         self.client_tls.start("client", &self.data_dir, &urls).map(Some)
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use cfgstore_client::RESERVED_PREFIX;
+use cfgstore_common::namespace::is_reserved;
 use cfgstore_store::Secret;
 use ring::digest::SHA1_OUTPUT_LEN;
 
@@ -59,14 +59,11 @@ impl ZooKeeperConfig {
     pub(super) fn validate(&self, max_request_bytes: usize) -> Result<(), StartError> {
         let require = |holds: bool, setting, reason: &str| match holds {
             true => Ok(()),
-            false => Err(StartError::Config {
-                setting,
-                reason: reason.to_owned(),
-            }),
+            false => Err(StartError::config(setting, reason)),
         };
         let prefix = self.prefix.as_bytes();
         require(
-            (prefix.is_empty() || prefix.ends_with(b"/")) && !prefix.starts_with(RESERVED_PREFIX),
+            (prefix.is_empty() || prefix.ends_with(b"/")) && !is_reserved(prefix),
             "--zookeeper-prefix",
             "must be empty or end in /, and must lie outside /_cfgstore/",
         )?;

@@ -136,13 +136,13 @@ impl Context {
     /// otherwise the leader.
     fn is_connected(&self) -> bool {
         let status = self.member.status();
-        let peers = self.member.stats().peers;
+        let peers = self.member.stats().peers();
         match status.leader_id {
             _ if status.is_leader => {
-                let reached = 1 + peers.iter().filter(|peer| peer.active).count();
+                let reached = 1 + peers.values().filter(|peer| peer.active.load(Relaxed)).count();
                 2 * reached > 1 + peers.len()
             }
-            Some(leader) => !peers.iter().any(|peer| peer.id == leader && !peer.active),
+            Some(leader) => peers.get(&leader).is_none_or(|peer| peer.active.load(Relaxed)),
             None => true,
         }
     }
@@ -158,5 +158,57 @@ fn violates_schema(applied: &Applied) -> bool {
             matches!(outcome.result, Err(failure) if failure.error == TreeError::SchemaViolation)
         }
         result => matches!(result, Err(CommandError::SchemaViolation { .. })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_store::{Put, SchemaRule, SetSchema, Txn, TxnOp};
+    use tonic::Code;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_servers_transaction_passes_the_schemas_and_excludes_clients() {
+        let dir = tempfile::tempdir().unwrap();
+        let ctx = crate::context::open(&dir).await;
+        let propose = |command| ctx.propose(Caller::default(), command);
+        let put = |key: &'static str, value: &'static str| Put {
+            key: key.into(),
+            value: value.into(),
+            ..Put::default()
+        };
+        let state = put("/_cfgstore/change/1/state", "published");
+        let publish = |value| {
+            Command::ServerTxn(Txn {
+                success: vec![TxnOp::Put(state.clone()), TxnOp::Put(put("/limit", value))],
+                ..Txn::default()
+            })
+        };
+        let bind = SetSchema {
+            pattern: "*".into(),
+            schema: Some(SchemaRule {
+                schema: r#"{"type": "integer"}"#.into(),
+                sealed: false,
+            }),
+            checked_revision: 1,
+            extended: false,
+        };
+        propose(Command::SetSchema(bind)).await.unwrap();
+
+        let refused = propose(publish("true")).await.err().unwrap();
+        assert!(refused.message().starts_with("cfgstore: /limit"), "{refused}");
+        let revision = propose(publish("7")).await.unwrap().header.revision;
+        for key in [&state.key[..], b"/limit"] {
+            assert_eq!(ctx.member.state().get(key).unwrap().mod_revision(), revision);
+        }
+
+        let refused = propose(Command::Put(state.clone())).await.err().unwrap();
+        assert_eq!(refused.code(), Code::FailedPrecondition);
+        assert_eq!(
+            refused.message(),
+            "cfgstore: only the server writes the keys below /_cfgstore/change/; keep your own keys outside /_cfgstore/"
+        );
+        ctx.member.shutdown().await.unwrap();
     }
 }

@@ -55,7 +55,7 @@ impl Inherited {
             .filter_map(|entry| entry.file_name().to_str()?.parse().ok())
             .collect();
         for fd in open.into_iter().filter(|fd| self.has(*fd)) {
-            sys::close(fd);
+            cfgstore_os::close(fd);
         }
     }
 

@@ -19,7 +19,6 @@ use crate::config::Config;
 use crate::embedded::inherited::Inherited;
 use crate::embedded::thread::ServerThread;
 use crate::start_error::StartError;
-use crate::sys;
 
 /// Prefix of an address that selects an in-process member. It is followed by an absolute path.
 pub const EMBEDDED: &str = "embedded:";
@@ -208,7 +207,7 @@ pub fn end_all() {
 fn close_in_children() {
     static ONCE: Once = Once::new();
     // Registration fails only when memory is exhausted. Forked children then keep the directory locked.
-    ONCE.call_once(|| drop(sys::on_fork_in_child(after_fork_in_child)));
+    ONCE.call_once(|| drop(cfgstore_os::on_fork_in_child(after_fork_in_child)));
 }
 
 /// Runs in a child right after the fork. Allocates, which the C library makes safe there.

@@ -9,10 +9,10 @@ use tokio::sync::oneshot;
 
 use crate::config::Config;
 use crate::host::placed::Placed;
+use crate::listeners::Urls;
 use crate::metrics::Registry;
 use crate::server::Server;
 use crate::start_error::StartError;
-use crate::sys;
 
 /// A [`Server`] on a dedicated thread, for programs that embed a member. Usable from any thread.
 ///
@@ -32,9 +32,7 @@ struct ServerInfo {
     lock: Placed,
     socket: PathBuf,
     mirror_dir: Option<PathBuf>,
-    urls: Vec<String>,
-    http_urls: Vec<String>,
-    metrics_urls: Vec<String>,
+    urls: Urls,
     registry: Registry,
 }
 
@@ -50,7 +48,7 @@ impl ServerThread {
         let (stop, stopped) = oneshot::channel::<()>();
         let body = move || {
             // Signals belong to the embedding program. Threads started from here inherit the mask.
-            sys::block_all_signals();
+            cfgstore_os::block_all_signals();
             runtime.block_on(async {
                 match Server::start(config).await {
                     Err(error) => drop(started.send(Err(error))),
@@ -60,9 +58,7 @@ impl ServerThread {
                             lock: Placed::at(HostPaths::new(server.data_dir()).lock()),
                             socket: server.socket().to_path_buf(),
                             mirror_dir: server.mirror_dir(),
-                            urls: server.urls().to_vec(),
-                            http_urls: server.http_urls().to_vec(),
-                            metrics_urls: server.metrics_urls().to_vec(),
+                            urls: server.listening().clone(),
                             registry: server.registry().clone(),
                         };
                         let _ = started.send(Ok(info));
@@ -107,17 +103,12 @@ impl ServerThread {
 
     /// The addresses served besides the host's socket, with the ports that the system chose.
     pub fn urls(&self) -> &[String] {
+        self.info.urls.of("clients")
+    }
+
+    /// See [`Server::listening`].
+    pub fn listening(&self) -> &Urls {
         &self.info.urls
-    }
-
-    /// The addresses that serve only HTTP, with the ports that the system chose.
-    pub fn http_urls(&self) -> &[String] {
-        &self.info.http_urls
-    }
-
-    /// The addresses that serve only metrics and health checks, with the ports that the system chose.
-    pub fn metrics_urls(&self) -> &[String] {
-        &self.info.metrics_urls
     }
 
     /// The server's metrics.

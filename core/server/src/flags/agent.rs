@@ -6,7 +6,7 @@ use std::time::Duration;
 use cfgstore_client::{Credentials, Secret, TlsOptions};
 use clap::Args;
 
-use crate::config::duration;
+use crate::duration;
 use crate::start_error::StartError;
 
 #[derive(Debug, Default, PartialEq, Args)]
@@ -51,10 +51,7 @@ impl AgentFlags {
     }
 
     pub fn credentials(&self) -> Result<Option<Credentials>, StartError> {
-        let refuse = |reason| StartError::Config {
-            setting: "--password-file",
-            reason,
-        };
+        let refuse = |reason| StartError::config("--password-file", reason);
         let (password, file) = match &self.password_file {
             Some(file) if file == Path::new("-") => {
                 let password =
@@ -79,11 +76,10 @@ impl AgentFlags {
         if *self == AgentFlags::default() {
             return Ok(());
         }
-        Err(StartError::Config {
-            setting: "--endpoints",
-            reason: "is required with --cacert, --cert, --key, --server-name, --user, --password-file and \
-                     --give-up-after; a member uses --cert-file, --key-file and --trusted-ca-file"
-                .to_owned(),
-        })
+        Err(StartError::config(
+            "--endpoints",
+            "is required with --cacert, --cert, --key, --server-name, --user, --password-file and \
+                     --give-up-after; a member uses --cert-file, --key-file and --trusted-ca-file",
+        ))
     }
 }

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::values::{Switch, given};
 use crate::config::discovery;
-use crate::config::duration;
+use crate::duration;
 use crate::start_error::StartError;
 
 const ENDPOINTS: &str = "--discovery-endpoints";

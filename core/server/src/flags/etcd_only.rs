@@ -139,10 +139,7 @@ pub(super) fn check(matches: &ArgMatches) -> Result<Vec<&'static str>, StartErro
     let value = |name: &str| matches.get_one::<String>(name).map(String::as_str);
     for (name, harmless, reason) in NOT_SUPPORTED {
         if value(name).is_some_and(|value| !is_harmless(value, harmless)) {
-            return Err(StartError::Config {
-                setting: name,
-                reason: (*reason).to_owned(),
-            });
+            return Err(StartError::config(name, *reason));
         }
     }
     let given = WITHOUT_EFFECT.iter().filter(|name| value(name).is_some());

@@ -2,7 +2,8 @@
 
 use clap::Args;
 
-use crate::config::{Config, duration};
+use crate::config::Config;
+use crate::duration;
 use crate::start_error::StartError;
 
 #[derive(Debug, Args)]

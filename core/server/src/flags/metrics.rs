@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::config::duration;
+use crate::duration;
 use crate::metrics::MetricsConfig;
 use crate::start_error::StartError;
 

@@ -28,12 +28,12 @@ pub use logs::Logging;
 use values::{Switch, listed};
 
 use crate::agent::AgentConfig;
-use crate::config::duration;
+use crate::config::AutoCompaction;
 use crate::config::{Config, ListenAddress, MirrorUse};
+use crate::duration;
 use crate::hooks::Hook;
 use crate::host::data_dir;
 use crate::start_error::StartError;
-use crate::tasks::compactor::AutoCompaction;
 
 /// Stores and serves configuration for this host or for a cluster.
 ///
@@ -48,7 +48,7 @@ pub struct Flags {
     /// The etcd flags that were given but have no effect.
     #[arg(skip)]
     without_effect: Vec<String>,
-    /// Data directory [default: $CFGSTORE_DATA_DIR, or a per-user directory]
+    /// Data directory [default: $CFGSTORE_DATA_DIR, else /var/lib/cfgstore if it exists or for root, else per user]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Run as this host's agent for these cfgstore or etcd members (comma-separated http://host:port). The
@@ -67,7 +67,7 @@ pub struct Flags {
     /// Additional addresses that serve only metrics and health checks
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_metrics_urls: Vec<String>,
-    /// Addresses that serve only HTTP; --listen-client-urls then serves only gRPC
+    /// Addresses that serve only HTTP; --listen-client-urls then serves only HTTP/2
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_http_urls: Vec<String>,
     /// Origins whose web pages may send requests, or * for all [default: none]
@@ -242,12 +242,11 @@ impl Flags {
                 .is_some()
                 .then_some(("--initial-cluster", &self.listen_peer_urls)))
         {
-            return Err(StartError::Config {
+            return Err(StartError::config(
                 setting,
-                reason: "applies only to members, but --endpoints starts an agent, which serves only the host's socket: remove one \
-                         of the two flags"
-                    .to_owned(),
-            });
+                "applies only to members, but --endpoints starts an agent, which serves only the host's socket: remove one \
+                         of the two flags",
+            ));
         }
         let data_dir = match &self.data_dir {
             Some(data_dir) => data_dir.clone(),

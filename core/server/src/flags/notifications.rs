@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use cfgstore_notify::AllowedTargets;
 use clap::Args;
 
-use crate::config::duration;
 use crate::config::{Config, DEFAULT_SECRETS_DIR};
+use crate::duration;
 use crate::hooks::{Hook, MAX_HOOKS};
 use crate::start_error::StartError;
 

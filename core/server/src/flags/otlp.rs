@@ -79,7 +79,8 @@ impl OtlpFlags {
         let endpoint = match self.otlp_endpoint.as_deref() {
             None | Some("") => None,
             Some("env") => environment.parsed("OTEL_EXPORTER_OTLP_ENDPOINT", URL, url),
-            Some(text) => Some(url(text).ok_or_else(|| invalid("--otlp-endpoint", URL))?),
+            // The error does not repeat the value, which may contain a secret.
+            Some(text) => Some(url(text).ok_or_else(|| StartError::config("--otlp-endpoint", URL))?),
         };
         if let Some(url) = endpoint {
             let collector = Collector {
@@ -105,7 +106,9 @@ impl OtlpFlags {
             config.traces = Some(Collector {
                 url: url(&format!("http://{}", self.distributed_tracing_address))
                     .filter(|url| url.port().is_some())
-                    .ok_or_else(|| invalid("--distributed-tracing-address", "must be host:port"))?,
+                    .ok_or_else(|| {
+                        StartError::config("--distributed-tracing-address", "must be host:port")
+                    })?,
                 protocol: Protocol::Grpc,
                 tls: None,
                 headers: HeaderMap::new(),
@@ -156,14 +159,6 @@ impl OtlpFlags {
             self.distributed_tracing_instance_id.as_deref(),
         ));
         resource
-    }
-}
-
-/// Returns an error that does not repeat the value, which may contain a secret.
-fn invalid(setting: &'static str, reason: &str) -> StartError {
-    StartError::Config {
-        setting,
-        reason: reason.to_owned(),
     }
 }
 
@@ -275,7 +270,7 @@ impl Environment<'_> {
         {
             return Ok(connector);
         }
-        Connector::new(&trusting).map_err(|error| invalid("--otlp-endpoint", &error.to_string()))
+        Connector::new(&trusting).map_err(|error| StartError::config("--otlp-endpoint", error.to_string()))
     }
 }
 

@@ -136,22 +136,17 @@ fn check_name(name: &str, members: &[InitialMember], listen_urls: &[String]) -> 
     else {
         return Ok(());
     };
-    Err(StartError::Config {
-        setting: "--name",
-        reason: format!(
+    Err(StartError::config(
+        "--name",
+        format!(
             "is {name:?}, but --initial-cluster lists this member's peer URL under {:?}; use that name",
             other.name
         ),
-    })
+    ))
 }
 
 fn check_myself(name: &str, members: &[InitialMember], advertise: &[String]) -> Result<(), StartError> {
-    let refuse = |reason| {
-        Err(StartError::Config {
-            setting: "--initial-cluster",
-            reason,
-        })
-    };
+    let refuse = |reason| Err(StartError::config("--initial-cluster", reason));
     let Some(myself) = members.iter().find(|member| member.name == name) else {
         return refuse(format!(
             "does not name this member, {name:?} (see --name); it names {}",

@@ -1,17 +1,20 @@
 //! Collects flags with the same precedence as etcd. A configuration file overrides all other sources. Without
 //! one, the environment supplies the flags that the command line omits.
 
+use std::any::TypeId;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::Path;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
+use cfgstore_client::Secret;
+use cfgstore_documents::{Value, parse_yaml_as_text};
 use clap::error::ErrorKind;
-use clap::{ArgMatches, CommandFactory, FromArgMatches};
-use yaml_rust2::yaml::Hash;
-use yaml_rust2::{Yaml, YamlLoader};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
 use super::{Flags, etcd_only};
-use crate::service::ETCD_API_VERSION;
+use crate::config::ETCD_API_VERSION;
 
 /// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
 const ENVIRONMENT_PREFIX: &str = "ETCD_";
@@ -96,10 +99,11 @@ fn current_name(name: &str) -> &str {
     name.strip_prefix("experimental-").unwrap_or(name)
 }
 
-fn long_names() -> BTreeSet<String> {
+fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
     let command = command();
     let names = command
         .get_arguments()
+        .filter(|argument| is_wanted(argument))
         .flat_map(|argument| argument.get_long_and_visible_aliases().unwrap_or_default());
     names.map(str::to_owned).collect()
 }
@@ -111,7 +115,7 @@ fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsSt
         .filter_map(|argument| argument.to_str()?.strip_prefix("--"))
         .map(|flag| flag.split_once('=').map_or(flag, |(name, _)| name).to_owned())
         .collect();
-    let known = long_names();
+    let known = long_names(|_| true);
     let mut found: Vec<String> = Vec::new();
     for (variable, value) in environment {
         let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else {
@@ -143,16 +147,17 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
         let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
         command().error(ErrorKind::ValueValidation, text)
     };
-    let size_bytes = std::fs::metadata(path)
-        .map_err(|error| refuse(error.to_string()))?
-        .len();
-    if size_bytes > MAX_CONFIG_FILE_BYTES {
+    // A pipe or a device does not tell its size, so the read itself is bounded.
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_CONFIG_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| refuse(error.to_string()))?;
+    if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
         return Err(refuse(format!(
-            "is {size_bytes} bytes long, at most {MAX_CONFIG_FILE_BYTES} are read"
+            "is longer than the limit of {MAX_CONFIG_FILE_BYTES} bytes"
         )));
     }
-    let text = std::fs::read_to_string(path).map_err(|error| refuse(error.to_string()))?;
-    let flags = parse(&text).map_err(refuse)?;
+    let flags = parse(&bytes).map_err(refuse)?;
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     command()
@@ -162,38 +167,41 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
 }
 
 /// Converts the entries of a file to flags, skipping entries without a value.
-fn parse(text: &str) -> Result<Vec<String>, String> {
-    let documents = YamlLoader::load_from_str(text).map_err(|error| format!("is not YAML: {error}"))?;
-    let map = match documents.as_slice() {
-        [] => return Ok(Vec::new()),
-        [Yaml::Hash(map)] => map,
-        [Yaml::Null] => return Ok(Vec::new()),
+fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
+    let map = match parse_yaml_as_text(bytes).map_err(|error| error.to_string())? {
+        Value::Null => return Ok(Vec::new()),
+        Value::Object(map) => map,
         _ => return Err("must be one YAML map from flag names, without dashes, to values".to_owned()),
     };
-    let mut flags = Vec::new();
+    let mut entries = Vec::new();
     for (name, value) in map {
-        let Some(name) = name.as_str() else {
-            return Err(format!("has the name {name:?}, which is not a flag"));
-        };
-        if let Yaml::Hash(section) = value {
-            add_section(name, section, &mut flags)?;
-        } else {
-            flags.extend(flag(name, value)?);
+        match value {
+            Value::Object(section) => add_section(&name, section, &mut entries)?,
+            value => entries.push((name, value)),
         }
+    }
+    let text_flags = long_names(takes_text);
+    let mut flags = Vec::new();
+    for (name, value) in &entries {
+        let name = current_name(name);
+        flags.extend(flag(name, value, text_flags.contains(name))?);
     }
     Ok(flags)
 }
 
-fn add_section(name: &str, section: &Hash, flags: &mut Vec<String>) -> Result<(), String> {
+fn add_section(
+    name: &str,
+    section: Vec<(String, Value)>,
+    entries: &mut Vec<(String, Value)>,
+) -> Result<(), String> {
     for (key, value) in section {
         match value {
             // The discovery section has subsections for the client, TLS and the user.
-            Yaml::Hash(inner) if name == DISCOVERY => add_section(name, inner, flags)?,
-            _ => {
-                let key = key.as_str().unwrap_or_default();
-                let name = in_section(name, key)
+            Value::Object(inner) if name == DISCOVERY => add_section(name, inner, entries)?,
+            value => {
+                let name = in_section(name, &key)
                     .ok_or_else(|| format!("has a map under {name:?}, where a value is expected"))?;
-                flags.extend(flag(&name, value)?);
+                entries.push((name, value));
             }
         }
     }
@@ -227,18 +235,48 @@ const DURATIONS: [&str; 5] = [
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
 const REPEATED: [&str; 2] = ["on-change", "local-access"];
 
-fn flag(name: &str, value: &Yaml) -> Result<Vec<String>, String> {
-    let name = current_name(name);
-    let scalar = |value: &Yaml| match value {
-        Yaml::Integer(number) if DURATIONS.contains(&name) => Ok(format!("{number}ns")),
-        Yaml::String(text) | Yaml::Real(text) => Ok(text.clone()),
-        Yaml::Integer(number) => Ok(number.to_string()),
-        Yaml::Boolean(flag) => Ok(flag.to_string()),
-        Yaml::Null => Ok(String::new()),
+/// Returns whether `007` or `True` is text for a flag. Times, and the hidden flags that only etcd implements,
+/// are strings for clap alone.
+fn takes_text(argument: &Arg) -> bool {
+    let texts = [
+        TypeId::of::<String>(),
+        TypeId::of::<PathBuf>(),
+        TypeId::of::<Secret>(),
+    ];
+    let value_names = argument.get_value_names().unwrap_or_default();
+    texts
+        .iter()
+        .any(|text| argument.get_value_parser().type_id() == *text)
+        && !argument.is_hide_set()
+        && !value_names
+            .iter()
+            .any(|name| name == "TIME" || name == "RETENTION")
+}
+
+/// Converts YAML's spellings of an integer or a boolean to that of the command line.
+fn respelled(name: &str, text: &str) -> String {
+    let integer = match text.split_at_checked(2) {
+        Some(("0x", digits)) => i64::from_str_radix(digits, 16),
+        Some(("0o", digits)) => i64::from_str_radix(digits, 8),
+        _ => text.parse(),
+    };
+    match integer {
+        Ok(number) if DURATIONS.contains(&name) => format!("{number}ns"),
+        Ok(number) => number.to_string(),
+        Err(_) if matches!(text, "True" | "TRUE" | "False" | "FALSE") => text.to_ascii_lowercase(),
+        Err(_) => text.to_owned(),
+    }
+}
+
+fn flag(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
+    let scalar = |value: &Value| match value {
+        Value::String(text) if takes_text => Ok(text.clone()),
+        Value::String(text) => Ok(respelled(name, text)),
+        Value::Null => Ok(String::new()),
         _ => Err(format!("{name:?} is neither a value nor a list of values")),
     };
     let mut values = match value {
-        Yaml::Array(list) => list.iter().map(scalar).collect::<Result<Vec<_>, _>>()?,
+        Value::Array(list) => list.iter().map(scalar).collect::<Result<Vec<_>, _>>()?,
         other => vec![scalar(other)?],
     };
     if !REPEATED.contains(&name) {
@@ -299,8 +337,52 @@ discovery-config:
             "--discovery-insecure-transport=true",
             "--discovery-user=u",
         ];
-        assert_eq!(parse(text).unwrap(), expected);
-        assert_eq!(parse("").unwrap(), [""; 0]);
+        assert_eq!(parse(text.as_bytes()).unwrap(), expected);
+        assert_eq!(parse(b"").unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn a_scalar_keeps_its_text_where_the_flag_takes_text() {
+        for (line, flag) in [
+            ("name: 007", "--name=007"),
+            ("name: True", "--name=True"),
+            ("data-dir: 010", "--data-dir=010"),
+            ("initial-cluster-token: 0x10", "--initial-cluster-token=0x10"),
+            ("discovery-token: 1e5", "--discovery-token=1e5"),
+            ("discovery-password: +1", "--discovery-password=+1"),
+            ("cors: [01, 02]", "--cors=01,02"),
+            ("snapshot-count: 0x10", "--snapshot-count=16"),
+            ("max-txn-ops: 010", "--max-txn-ops=10"),
+            ("auto-compaction-retention: 0o10", "--auto-compaction-retention=8"),
+            ("grpc-keepalive-timeout: 0x10", "--grpc-keepalive-timeout=16ns"),
+            ("pre-vote: True", "--pre-vote=true"),
+            ("auto-tls: FALSE", "--auto-tls=false"),
+        ] {
+            assert_eq!(parse(line.as_bytes()).unwrap(), [flag]);
+        }
+    }
+
+    #[test]
+    fn a_file_is_read_like_a_document() {
+        let text = "\u{feff}client-transport-security: &tls\r\n  key-file:\t/k\r\npeer-transport-security:\r\n  <<: *tls\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            assert_eq!(parse(bytes).unwrap(), ["--key-file=/k", "--peer-key-file=/k"]);
+        }
+    }
+
+    #[test]
+    fn endless_files_and_aliases_are_refused() {
+        let error = from_file(Path::new("/dev/zero"), None).unwrap_err().to_string();
+        assert!(error.contains("longer than the limit"), "{error}");
+        let bomb = (1..60).fold("a0: &a0 [1]\n".to_owned(), |text, i| {
+            text + &format!("a{i}: &a{i} [*a{0}, *a{0}]\n", i - 1)
+        });
+        assert!(
+            parse(bomb.as_bytes())
+                .unwrap_err()
+                .contains("expand to more than")
+        );
     }
 
     #[test]
@@ -326,9 +408,9 @@ discovery-config:
             ("a: [[b]]", "neither a value"),
             ("a: 'b", "not YAML"),
             ("config-file: x", "another file"),
-            ("{[a]: b}", "not a flag"),
+            ("{[a]: b}", "can't be a name"),
         ] {
-            let error = parse(text).unwrap_err();
+            let error = parse(text.as_bytes()).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }

@@ -138,7 +138,7 @@ impl TlsFlags {
         let config = self.for_clients()?;
         let is_unused = config.is_set() && !listen_metrics.iter().any(ListenAddress::is_tls);
         if is_unused || self.for_peers()?.is_set() {
-            return Err(refuse(
+            return Err(StartError::config(
                 "--endpoints",
                 "starts an agent, which takes --cacert, --cert and --key instead of a member's TLS flags",
             ));
@@ -147,7 +147,7 @@ impl TlsFlags {
     }
 
     fn protocol(&self) -> Result<Protocol, StartError> {
-        let invalid = |setting| move |error: SettingsError| refuse(setting, &error.to_string());
+        let invalid = |setting| move |error: SettingsError| StartError::config(setting, error.to_string());
         let min = given(&self.tls_min_version).map_or(Ok(Version::Tls12), str::parse);
         let max = given(&self.tls_max_version).map_or(Ok(Version::Tls13), str::parse);
         Protocol::new(
@@ -162,7 +162,10 @@ impl TlsFlags {
 
     fn self_signed_years(&self, is_automatic: bool) -> Result<Option<u32>, StartError> {
         match is_automatic.then_some(self.self_signed_cert_validity) {
-            Some(0) => Err(refuse("--self-signed-cert-validity", "must be at least 1")),
+            Some(0) => Err(StartError::config(
+                "--self-signed-cert-validity",
+                "must be at least 1",
+            )),
             years => Ok(years),
         }
     }
@@ -179,7 +182,7 @@ fn key_files(
             key_file: key.into(),
         })),
         (None, None) => Ok(None),
-        _ => Err(refuse(flags, "must be set together")),
+        _ => Err(StartError::config(flags, "must be set together")),
     }
 }
 
@@ -193,13 +196,9 @@ fn allowed(
         (true, true) => Ok(AllowedNames::Any),
         (false, true) => Ok(AllowedNames::CommonNames(common_names)),
         (true, false) => Ok(AllowedNames::Hosts(hosts)),
-        (false, false) => Err(refuse(flags, "are mutually exclusive: remove one of them")),
-    }
-}
-
-fn refuse(setting: &'static str, reason: &str) -> StartError {
-    StartError::Config {
-        setting,
-        reason: reason.to_owned(),
+        (false, false) => Err(StartError::config(
+            flags,
+            "are mutually exclusive: remove one of them",
+        )),
     }
 }

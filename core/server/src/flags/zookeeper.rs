@@ -5,7 +5,8 @@ use clap::Args;
 
 use super::addresses;
 use super::values::given;
-use crate::config::{ZooKeeperConfig, duration};
+use crate::config::ZooKeeperConfig;
+use crate::duration;
 use crate::start_error::StartError;
 
 #[derive(Debug, Args)]

@@ -19,7 +19,7 @@ use crate::net::interruptible::Interruptible;
 /// shorter timeouts, so this one mainly catches incomplete requests.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+static GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 /// The message of etcd.
 const EXCEEDED: &str = "context deadline exceeded";
 /// The protocol allows this many digits in a timeout.

@@ -2,30 +2,35 @@
 //!
 //! The [`Server`] counts and traces each call and applies its [`deadline`]. Its [`Backend`] reads the messages of
 //! the [`request`] and builds the [`response`]. Only decoding and encoding depend on a message's type, so the rest
-//! is compiled once for all methods. Requests may be compressed with [`gzip`].
+//! is compiled once for all methods. Requests may be compressed with [`gzip`], and [`unread`] limits the
+//! responses that clients do not read.
 
+mod channel;
 mod deadline;
 mod gzip;
 pub(crate) mod request;
 pub(crate) mod response;
+pub(crate) mod unread;
 
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tonic::body::Body;
-use tonic::codegen::http::header::CONTENT_TYPE;
 use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, Response};
 use tonic::{Code, Status};
 
+pub(crate) use crate::framing::{Streaming, is_grpc};
 use crate::metrics::Calls;
+use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
-use crate::rpc::RPCS;
+use crate::rpc::{RPCS, Rpc};
 use crate::trace::Tracer;
+pub use channel::Channel;
+pub(crate) use deadline::CALL_TIMEOUT;
 use deadline::Deadline;
-pub(crate) use deadline::{CALL_TIMEOUT, GRPC_TIMEOUT};
-pub(crate) use request::{Request, Streaming};
+pub(crate) use request::Request;
 
 /// Completes when a call has failed or its response can start.
 pub(crate) type Responding<'a> = BoxFuture<'a, Result<Response<Body>, Status>>;
@@ -40,6 +45,9 @@ pub(crate) trait Backend: Send + Sync {
         body: Body,
         peer: &'a Arc<Peer>,
     ) -> Responding<'a>;
+
+    /// Returns the budget for a request that is read before its call is made.
+    fn request_budget(&self, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> &MemoryBudget;
 }
 
 /// The entry point of all calls, whether they come from a connection or from the JSON gateway.
@@ -82,10 +90,4 @@ impl Server {
         }
         refusal
     }
-}
-
-/// Returns whether a request or a response has gRPC's content type.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
-    let content_type = headers.get(CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use cfgstore_store::Caller;
 use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::stream;
 use http_body::Body;
 use prost::Message;
 use tonic::codegen::StdError;
@@ -17,15 +18,13 @@ use tonic::{Code, Status};
 
 use super::gzip::Inflater;
 use crate::auth::Call;
+use crate::framing::HEAD_BYTES;
+use crate::framing::Streaming;
 use crate::net::caller::Peer;
-use crate::net::framing::HEAD_BYTES;
 
 static GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 /// The flag in the prefix of a compressed message.
 const COMPRESSED: u8 = 1;
-
-/// The messages of one direction of a call.
-pub(crate) type Streaming<T> = BoxStream<'static, Result<T, Status>>;
 
 /// A request that has passed the gate of a member.
 pub(crate) struct Request<T> {
@@ -37,6 +36,20 @@ pub(crate) struct Request<T> {
 impl<T> Request<T> {
     pub fn get_ref(&self) -> &T {
         &self.message
+    }
+
+    pub fn call(&self) -> Arc<Call> {
+        self.call.clone()
+    }
+
+    /// Returns the caller that the gate established.
+    pub fn caller(&self) -> Caller {
+        self.call.caller.clone()
+    }
+
+    /// Marks the call as administrative, and names its object for the audit log. The text must contain no secret.
+    pub fn describe(&self, object: impl FnOnce(&T) -> String) {
+        self.call.object.get_or_init(|| object(&self.message));
     }
 
     pub fn into_inner(self) -> T {

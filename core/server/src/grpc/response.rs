@@ -15,7 +15,7 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
 use tonic::metadata::GRPC_CONTENT_TYPE;
 
 use super::Streaming;
-use crate::net::framing::{HEAD_BYTES, trailers};
+use crate::framing::{HEAD_BYTES, trailers};
 
 /// Messages that are ready together are combined until they reach this size.
 const COMBINED_BYTES: usize = 32 << 10;

@@ -1,7 +1,7 @@
 //! Creates the data directory with restrictive permissions and locks it while the server runs.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
-use std::io::{self, Read, Seek, Write};
+use std::io::{Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,7 +11,6 @@ use cfgstore_client::trust;
 
 use super::placed::Placed;
 use crate::start_error::StartError;
-use crate::sys;
 
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.
 const DIR_MODE: u32 = 0o700;
@@ -37,9 +36,8 @@ pub(crate) struct DataDirLock {
 
 impl Drop for DataDirLock {
     fn drop(&mut self) {
-        // Closing is not enough: a forked child that inherited the descriptor would keep the lock.
-        self.directory.iter().for_each(sys::unlock);
-        sys::unlock(&self.file);
+        self.directory.iter().for_each(cfgstore_os::unlock);
+        cfgstore_os::unlock(&self.file);
     }
 }
 
@@ -71,10 +69,7 @@ fn check_user(paths: &HostPaths) -> Result<(), StartError> {
         paths.data_dir().display()
     );
     if paths.autostart_lock().exists() {
-        return Err(StartError::Config {
-            setting: "--data-dir",
-            reason,
-        });
+        return Err(StartError::config("--data-dir", reason));
     }
     tracing::warn!("{reason}");
     Ok(())
@@ -89,7 +84,7 @@ fn make_private(paths: &HostPaths) -> Result<(), StartError> {
         paths.lock(),
     ] {
         let is_own_file =
-            |found: Metadata| found.is_file() && found.uid() == rustix::process::geteuid().as_raw();
+            |found: Metadata| found.is_file() && found.uid() == cfgstore_os::effective_user_id();
         if path.symlink_metadata().is_ok_and(is_own_file) {
             std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600))
                 .map_err(|error| StartError::io("change the mode of", &path, error))?;
@@ -133,15 +128,15 @@ pub(crate) fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
         tracing::warn!(directory = %below.display(), "a subdirectory holds the data of another member, which is not served");
         return Ok(());
     }
-    Err(StartError::Config {
-        setting: "--data-dir",
-        reason: format!(
+    Err(StartError::config(
+        "--data-dir",
+        format!(
             "{dir} holds no store, but its subdirectory {below} does: move the contents of that up into {dir}, or \
              name it as the data directory. For an empty store, choose another directory",
             dir = data_dir.display(),
             below = below.display()
         ),
-    })
+    ))
 }
 
 fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
@@ -153,15 +148,11 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         .mode(0o600)
         .open(path)
         .map_err(|error| StartError::io("write the lock file", path, error))?;
-    match sys::try_lock_exclusive(&file) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            return Err(StartError::InUse {
-                data_dir: data_dir.to_path_buf(),
-                pid: holder(&file),
-            });
-        }
-        Err(error) => return Err(StartError::io("lock", path, error)),
+    if !cfgstore_os::try_lock(&file).map_err(|error| StartError::io("lock", path, error))? {
+        return Err(StartError::InUse {
+            data_dir: data_dir.to_path_buf(),
+            pid: holder(&file),
+        });
     }
     let directory = lock_directory(data_dir)?;
     let found = file
@@ -175,7 +166,9 @@ fn lock(path: &Path, data_dir: &Path) -> Result<DataDirLock, StartError> {
         .and_then(|()| writeln!(file, "{}", std::process::id()));
     match written {
         // A full disk must not prevent the store from serving its existing data.
-        Err(error) if !is_full(&error) => Err(StartError::io("write the lock file", path, error)),
+        Err(error) if !cfgstore_os::is_out_of_space(&error) => {
+            Err(StartError::io("write the lock file", path, error))
+        }
         _ => Ok(DataDirLock {
             file,
             directory,
@@ -191,30 +184,23 @@ fn lock_directory(data_dir: &Path) -> Result<Option<File>, StartError> {
         return Ok(None);
     };
     let deadline = Instant::now() + PREDECESSOR_EXIT;
-    while let Err(error) = sys::try_lock_exclusive(&directory) {
-        if error.kind() != io::ErrorKind::WouldBlock {
-            return Ok(None);
+    loop {
+        match cfgstore_os::try_lock(&directory) {
+            Ok(false) => {}
+            locked => return Ok(locked.is_ok().then_some(directory)),
         }
         if Instant::now() >= deadline {
-            return Err(StartError::Config {
-                setting: "--data-dir",
-                reason: format!(
+            return Err(StartError::config(
+                "--data-dir",
+                format!(
                     "{dir} is still used by a server whose lock file was removed: find its process with `lslocks`, \
                      and end it",
                     dir = data_dir.display()
                 ),
-            });
+            ));
         }
         std::thread::sleep(Duration::from_millis(20));
     }
-    Ok(Some(directory))
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
 }
 
 fn holder(file: &File) -> Option<u32> {

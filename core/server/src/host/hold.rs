@@ -20,7 +20,7 @@ use tonic::{Response, Status};
 
 use super::metrics::HostMetrics;
 use crate::errors;
-use crate::grpc::Streaming;
+use crate::framing::Streaming;
 use crate::stop::Stop;
 use crate::trace;
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::RESERVED_PREFIX;
 use cfgstore_client::host::HostPaths;
+use cfgstore_common::namespace::is_reserved;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
 };
@@ -103,7 +103,7 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
 
 /// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not.
 pub(crate) fn is_public(key: &[u8]) -> bool {
-    !key.starts_with(RESERVED_PREFIX)
+    !is_reserved(key)
 }
 
 /// The write side of the mirror. Only the mirror thread uses it.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_mirror::acl::{self, Grantee};
+use cfgstore_os::effective_user_id;
 
 use crate::start_error::StartError;
-use crate::sys;
 
 /// Each rule has a mirror, which every write updates.
 const MAX_RULES: usize = 64;
@@ -40,13 +40,13 @@ impl Rule {
         let uid = |name: &str| {
             name.parse()
                 .ok()
-                .or_else(|| sys::user_id(name))
+                .or_else(|| Some(cfgstore_os::User::named(name)?.uid))
                 .ok_or("the unix user does not exist")
         };
         let (subject, name) = match subject.split_once(':').ok_or(syntax)? {
             ("user", name) => (Subject::User(uid(name)?), name),
             ("group", name) => {
-                let gid = name.parse().ok().or_else(|| sys::group_id(name));
+                let gid = cfgstore_os::group_id(name);
                 (
                     Subject::Group(gid.ok_or("the unix group does not exist")?),
                     subject,
@@ -64,7 +64,7 @@ impl Rule {
             }
             _ => return Err(syntax.to_owned()),
         };
-        if [0, server_uid()].map(Subject::User).contains(&subject) {
+        if [0, effective_user_id()].map(Subject::User).contains(&subject) {
             return Err(
                 "root and the user of cfgstored can read all its files; run the program as another user"
                     .to_owned(),
@@ -112,23 +112,26 @@ pub(crate) struct Rules(Arc<[Arc<Rule>]>);
 impl Rules {
     /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
     pub fn load(flags: &[String], paths: &HostPaths) -> Result<Rules, StartError> {
-        let file = match std::fs::read_to_string(paths.rules()) {
+        let file = match std::fs::read(paths.rules()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // A client that starts the server passes no rules. The server's group could then read all keys.
                 if flags.is_empty() && !paths.rule_links().is_empty() {
-                    return Err(StartError::Config {
-                        setting: "--local-access",
-                        reason: format!(
+                    return Err(StartError::config(
+                        "--local-access",
+                        format!(
                             "this host had rules at its last start; pass them again or write them to {}, or \
                              create that file empty to remove all rules",
                             paths.rules().display()
                         ),
-                    });
+                    ));
                 }
-                String::new()
+                Vec::new()
             }
             read => read.map_err(|error| StartError::io("read", &paths.rules(), error))?,
         };
+        let file = cfgstore_common::text::decode(&file).map_err(|error| {
+            StartError::config("--local-access", format!("{}: {error}", paths.rules().display()))
+        })?;
         let lines = flags
             .iter()
             .map(String::as_str)
@@ -136,10 +139,7 @@ impl Rules {
             .map(str::trim);
         let mut rules: Vec<Arc<Rule>> = Vec::new();
         for text in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            let refuse = |reason| StartError::Config {
-                setting: "--local-access",
-                reason: format!("{text:?}: {reason}"),
-            };
+            let refuse = |reason| StartError::config("--local-access", format!("{text:?}: {reason}"));
             let rule = Rule::parse(text).map_err(refuse)?;
             if rules.iter().any(|earlier| earlier.subject == rule.subject) {
                 return Err(refuse(
@@ -232,17 +232,17 @@ impl Rules {
 
     fn decide(&self, process: &Process) -> LocalAccess {
         let rule_of = |subject| self.iter().find(|rule| rule.subject == subject);
-        match process.subjects(server_uid()).into_iter().find_map(rule_of) {
+        match process
+            .subjects(effective_user_id())
+            .into_iter()
+            .find_map(rule_of)
+        {
             Some(rule) => LocalAccess::Rule(rule.clone()),
-            None if process.is_owner(server_uid()) => LocalAccess::Owner,
+            None if process.is_owner(effective_user_id()) => LocalAccess::Owner,
             None if self.is_empty() => LocalAccess::Group,
             None => LocalAccess::Refused,
         }
     }
-}
-
-pub(crate) fn server_uid() -> u32 {
-    rustix::process::geteuid().as_raw()
 }
 
 #[cfg(test)]

@@ -7,11 +7,14 @@ use std::net::IpAddr;
 
 use tonic::body::Body;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header, request};
+use tonic::codegen::http::{
+    HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, Version, header, request,
+};
 
 use super::response;
 use crate::config::{Config, host_of, without_port};
 use crate::net::caller::Peer;
+use crate::rpc::NATIVE_HEADER;
 
 /// The wildcard in a list of hosts or origins.
 const ANY: &str = "*";
@@ -27,11 +30,19 @@ const CORS: [(HeaderName, &str); 2] = [
     ),
 ];
 
+/// Returns whether a request comes from a program that could also make gRPC calls on its connection. A web page
+/// cannot set the header, because [`CORS`] lacks it. `te: trailers` would prove nothing, because Firefox sends it.
+/// HTTP/1 is excluded, because a proxy there would lend its certificate to anybody who sets the header.
+pub(super) fn is_native(head: &request::Parts) -> bool {
+    let has = |name: &str| head.headers.contains_key(name);
+    head.version == Version::HTTP_2 && has(NATIVE_HEADER) && !has("origin")
+}
+
 /// Returns an error response if the request's host name is not allowed. This prevents DNS rebinding, in which
 /// the owner of a web page points its domain at this server. With TLS, the certificate prevents it.
 pub(super) fn refuse_host(head: &request::Parts, config: &Config) -> Option<Response<Body>> {
     let peer = head.extensions.get::<Peer>();
-    if peer.is_some_and(|peer| peer.is_tls) {
+    if peer.is_some_and(|peer| peer.is_tls) || is_native(head) {
         return None;
     }
     let asked = head
@@ -149,6 +160,13 @@ mod tests {
         }
         let refusal = refuse_host(&head("evil.example:2379", None), &config).unwrap();
         assert_eq!(refusal.status(), 421);
+        let mut native = head("evil.example", None);
+        native
+            .headers
+            .insert(NATIVE_HEADER, HeaderValue::from_static("true"));
+        assert!(refuse_host(&native, &config).is_some());
+        native.version = Version::HTTP_2;
+        assert!(refuse_host(&native, &config).is_none());
         config.host_whitelist = vec!["*".to_owned()];
         assert!(refuse_host(&head("evil.example", None), &config).is_none());
     }

@@ -7,28 +7,12 @@ use tonic::body::Body;
 use tonic::codegen::http::{Response, StatusCode};
 
 use super::response::{text, with_type};
-use crate::agent::Monitor;
 use crate::context::Context;
+use crate::metrics::health::{Check, Kind};
+use crate::role::AgentRole;
 
 /// The name of etcd's alarm for diverged members.
 const CORRUPT: &str = "CORRUPT";
-
-/// A check that `/livez` or `/readyz` performs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Check {
-    DataCorruption,
-    SerializableRead,
-    LinearizableRead,
-    NonLearner,
-}
-
-const LIVEZ: &[Check] = &[Check::SerializableRead];
-const READYZ: &[Check] = &[
-    Check::DataCorruption,
-    Check::SerializableRead,
-    Check::LinearizableRead,
-    Check::NonLearner,
-];
 
 /// The requested endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,65 +23,16 @@ pub(super) enum Probe {
     Checks(Kind, &'static [Check]),
 }
 
-/// The two lists of checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Livez,
-    Readyz,
-}
-
-impl Check {
-    /// Every check, in the order of their discriminants.
-    pub const ALL: [Check; 4] = [
-        Check::DataCorruption,
-        Check::SerializableRead,
-        Check::LinearizableRead,
-        Check::NonLearner,
-    ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Check::DataCorruption => "data_corruption",
-            Check::SerializableRead => "serializable_read",
-            Check::LinearizableRead => "linearizable_read",
-            Check::NonLearner => "non_learner",
-        }
-    }
-
-    async fn run(self, ctx: &Context) -> Result<(), String> {
-        match self {
-            Check::DataCorruption if alarms(ctx).contains(&CORRUPT) => {
-                Err(format!("alarm activated: {CORRUPT}"))
-            }
-            Check::LinearizableRead => match ctx.linearizable().await {
-                Ok(()) => Ok(()),
-                Err(status) => Err(status.message().to_owned()),
-            },
-            Check::NonLearner if ctx.member.status().is_learner => {
-                Err("not supported for learner".to_owned())
-            }
-            // A running member can always read its local state.
-            Check::SerializableRead | Check::DataCorruption | Check::NonLearner => Ok(()),
-        }
-    }
-}
-
-impl Kind {
-    /// Every kind, in the order of their discriminants.
-    pub const ALL: [Kind; 2] = [Kind::Livez, Kind::Readyz];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Kind::Livez => "livez",
-            Kind::Readyz => "readyz",
-        }
-    }
-
-    pub fn checks(self) -> &'static [Check] {
-        match self {
-            Kind::Livez => LIVEZ,
-            Kind::Readyz => READYZ,
-        }
+async fn run(check: Check, ctx: &Context) -> Result<(), String> {
+    match check {
+        Check::DataCorruption if alarms(ctx).contains(&CORRUPT) => Err(format!("alarm activated: {CORRUPT}")),
+        Check::LinearizableRead => match ctx.linearizable().await {
+            Ok(()) => Ok(()),
+            Err(status) => Err(status.message().to_owned()),
+        },
+        Check::NonLearner if ctx.member.status().is_learner => Err("not supported for learner".to_owned()),
+        // A running member can always read its local state.
+        Check::SerializableRead | Check::DataCorruption | Check::NonLearner => Ok(()),
     }
 }
 
@@ -124,7 +59,7 @@ impl Probe {
 
     /// An agent with an old copy is ready. Otherwise an outage of the members would take the applications, which
     /// can still read, out of their load balancers.
-    pub fn respond_for_agent(self, agent: &Monitor) -> Response<Body> {
+    pub fn respond_for_agent(self, agent: &dyn AgentRole) -> Response<Body> {
         match self {
             Probe::Health => health_response(agent.fault()),
             Probe::Checks(Kind::Readyz, _) if !agent.has_copy() => text(
@@ -191,7 +126,7 @@ async fn run_checks(
     let mut lines = String::new();
     let mut failed = false;
     for check in checks.iter().filter(|check| !excluded.contains(check.name())) {
-        let result = check.run(ctx).await;
+        let result = run(*check, ctx).await;
         ctx.metrics.health.count_check(kind, *check, result.is_ok());
         match result {
             Ok(()) => lines.push_str(&format!("[+]{} ok\n", check.name())),
@@ -243,7 +178,10 @@ mod tests {
     #[test]
     fn paths_name_all_checks_or_one() {
         assert_eq!(Probe::of("/health"), Some(Probe::Health));
-        assert_eq!(Probe::of("/livez"), Some(Probe::Checks(Kind::Livez, LIVEZ)));
+        assert_eq!(
+            Probe::of("/livez"),
+            Some(Probe::Checks(Kind::Livez, Kind::Livez.checks()))
+        );
         assert_eq!(
             Probe::of("/readyz/linearizable_read"),
             Some(Probe::Checks(Kind::Readyz, &[Check::LinearizableRead]))

@@ -1,13 +1,12 @@
 //! The endpoint `/metrics`.
 
 use std::io::Write;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http_body_util::Full;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::body::Body;
 use tonic::codegen::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
 use tonic::codegen::http::{HeaderMap, HeaderValue, Response, StatusCode, request};
@@ -21,19 +20,6 @@ const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const CONFINED: &str = "this host has --local-access rules, so its socket shows metrics only to root and to the \
                         server's user: use an address of --listen-metrics-urls\n";
-
-const MAX_UNREAD_PAGES: usize = 4;
-
-/// Limits the pages that one connection has requested but not read, because HTTP/2 allows thousands. A limit
-/// for the whole process would let one client lock out all others.
-#[derive(Clone, Debug)]
-pub(crate) struct UnreadPages(Arc<Semaphore>);
-
-impl Default for UnreadPages {
-    fn default() -> UnreadPages {
-        UnreadPages(Arc::new(Semaphore::new(MAX_UNREAD_PAGES)))
-    }
-}
 
 /// A page that counts as unread until the connection has sent it.
 struct Unread {
@@ -107,6 +93,7 @@ mod tests {
     use tonic::codegen::http::Request;
 
     use super::*;
+    use crate::net::caller::MAX_UNREAD_PAGES;
 
     #[test]
     fn gzip_is_used_only_if_it_is_accepted() {

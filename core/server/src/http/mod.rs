@@ -4,28 +4,22 @@
 //! and status codes match etcd.
 
 mod access;
-mod discard;
 mod gateway;
 mod health;
 mod metrics;
-mod response;
 mod vars;
 
 use std::sync::Arc;
 
+use cfgstore_gateway::{Gateway, discard, response};
 use tonic::body::Body;
 use tonic::codegen::http::header::CONNECTION;
 use tonic::codegen::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, request};
 
-use crate::context::Context;
 use crate::grpc;
-use crate::net::budget::MemoryBudget;
 use crate::net::caller::Peer;
 use crate::role::Role;
 pub(crate) use access::refuse_origin;
-use gateway::Gateway;
-pub(crate) use health::{Check, Kind};
-pub(crate) use metrics::UnreadPages;
 use response::{json, not_get, text};
 
 const METRICS: &str = "/metrics";
@@ -77,15 +71,12 @@ struct Inner {
 
 impl HttpService {
     /// Creates a service with all endpoints. The gateway calls `grpc`.
-    pub fn new(ctx: Arc<Context>, request_budget: MemoryBudget, grpc: Arc<grpc::Server>) -> HttpService {
-        let gateway = Some(Gateway::new(grpc, request_budget, &ctx));
-        HttpService(Arc::new(Inner {
-            role: Role::Member(ctx),
-            gateway,
-        }))
+    pub fn new(role: Role, grpc: Arc<grpc::Server>) -> HttpService {
+        let gateway = Some(gateway::new(&role, grpc));
+        HttpService(Arc::new(Inner { role, gateway }))
     }
 
-    /// Creates a service with only health checks and metrics, for agents and `--listen-metrics-urls`.
+    /// Creates a service with only health checks and metrics, for `--listen-metrics-urls`.
     pub fn for_monitoring(role: Role) -> HttpService {
         HttpService(Arc::new(Inner { role, gateway: None }))
     }
@@ -96,7 +87,7 @@ impl HttpService {
         let response = self.0.respond(&mut head, &mut body).await;
         // For HTTP/1, hyper reads the rest of a short body itself.
         if head.version == Version::HTTP_2 {
-            discard::discard(&mut body).await;
+            discard(&mut body).await;
         }
         response
     }
@@ -120,7 +111,7 @@ impl Inner {
         response
     }
 
-    async fn route(&self, head: &request::Parts, body: &mut Body) -> Response<Body> {
+    async fn route(&self, head: &mut request::Parts, body: &mut Body) -> Response<Body> {
         let path = head.uri.path();
         let is_get = head.method == Method::GET;
         if path == METRICS {
@@ -130,29 +121,31 @@ impl Inner {
             return match &self.role {
                 _ if !is_get => not_get(),
                 Role::Member(ctx) => probe.respond(ctx, head.uri.query().unwrap_or_default()).await,
-                Role::Agent(agent) => probe.respond_for_agent(agent),
+                Role::Agent(agent) => probe.respond_for_agent(&**agent),
             };
         }
         let not_found = || text(StatusCode::NOT_FOUND, "404 page not found\n");
-        let (Role::Member(ctx), Some(gateway)) = (&self.role, &self.gateway) else {
+        let Some(gateway) = &self.gateway else {
             return not_found();
         };
         if path.starts_with("/v3/") {
-            let has_name = head
-                .extensions
-                .get::<Peer>()
-                .is_some_and(|peer| peer.common_name.is_some());
+            // A browser presents its certificate for any page, so the certificate must not identify its user.
+            let is_native = access::is_native(head);
+            let peer = head.extensions.get_mut::<Peer>().filter(|_| !is_native);
+            let has_name = peer.is_some_and(|peer| peer.common_name.take().is_some());
             // etcd also refuses a named certificate beside a token, because its gateway calls with the server's
-            // own certificate. Ours has no identity to lend, and removes the client's.
-            if has_name && ctx.member.state().auth().is_enabled() && !gateway::names_user(head) {
+            // own certificate. Ours has no identity to lend.
+            let has_users =
+                || matches!(&self.role, Role::Member(ctx) if ctx.member.state().auth().is_enabled());
+            if has_name && has_users() && !gateway::names_user(head) {
                 return text(StatusCode::BAD_REQUEST, COMMON_NAME_IGNORED);
             }
             return gateway.respond(head, body).await;
         }
-        match path {
-            "/version" if is_get => json(StatusCode::OK, vars::version()),
-            "/version" => not_get(),
-            "/debug/vars" => json(StatusCode::OK, vars::debug(ctx)),
+        match (path, &self.role) {
+            ("/version", _) if is_get => json(StatusCode::OK, vars::version()),
+            ("/version", _) => not_get(),
+            ("/debug/vars", Role::Member(ctx)) => json(StatusCode::OK, vars::debug(ctx)),
             _ => not_found(),
         }
     }

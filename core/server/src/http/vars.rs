@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::config::ETCD_API_VERSION;
 use crate::context::Context;
-use crate::service::ETCD_API_VERSION;
 
 /// The body of `/version`.
 pub(super) fn version() -> String {

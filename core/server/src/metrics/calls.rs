@@ -12,7 +12,7 @@ use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, Response};
 use tonic::{Code, Status};
 
-use super::body::{Received, Sent};
+use super::body::{received, sent};
 use crate::rpc;
 
 /// Upper bounds of the latency buckets, in seconds: Prometheus' defaults plus shorter ones.
@@ -20,11 +20,11 @@ const BOUNDS_SECS: [f64; 15] = [
     0.0001, 0.0003, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
 /// [`BOUNDS_SECS`] in milliseconds.
-pub(super) const BOUNDS_MILLIS: [f64; BOUNDS_SECS.len()] = [
+pub(crate) const BOUNDS_MILLIS: [f64; BOUNDS_SECS.len()] = [
     0.1, 0.3, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0, 250.0, 500.0, 1_000.0, 2_500.0, 5_000.0, 10_000.0,
 ];
 /// The names of the gRPC status codes, indexed by code.
-pub(super) const CODE_NAMES: [&str; 17] = [
+pub(crate) const CODE_NAMES: [&str; 17] = [
     "OK",
     "Canceled",
     "Unknown",
@@ -61,8 +61,8 @@ pub(crate) struct Counts {
     server_streams: bool,
     started: AtomicU64,
     handled: [AtomicU64; CODE_NAMES.len()],
-    pub(super) received: AtomicU64,
-    pub(super) sent: AtomicU64,
+    pub(crate) received: AtomicU64,
+    pub(crate) sent: AtomicU64,
     /// Latencies of successful and of failed calls. Streams are not included.
     succeeded: Recorder,
     failed: Recorder,
@@ -70,7 +70,7 @@ pub(crate) struct Counts {
 
 impl Calls {
     pub fn new() -> Calls {
-        let mut methods: Vec<Counts> = rpc::client_methods()
+        let mut methods: Vec<Counts> = cfgstore_gateway::client_methods()
             .into_iter()
             .map(|(path, method)| Counts {
                 path,
@@ -103,7 +103,7 @@ impl Calls {
         let counts = &self.methods[at];
         counts.started.fetch_add(1, Relaxed);
         if counts.client_streams {
-            *request = Body::new(Received::new(std::mem::take(request), self.clone(), at));
+            *request = received(std::mem::take(request), self.clone(), at);
         } else {
             self.count_received(at, 1);
         }
@@ -115,7 +115,7 @@ impl Calls {
         }
     }
 
-    pub(super) fn count_received(&self, at: usize, messages: u64) {
+    pub(crate) fn count_received(&self, at: usize, messages: u64) {
         self.methods[at].received.fetch_add(messages, Relaxed);
     }
 }
@@ -192,7 +192,7 @@ impl Running {
             Some(code) => self.end(code),
             None if self.counts().server_streams => {
                 let body = response.body_mut();
-                *body = Body::new(Sent::new(std::mem::take(body), self));
+                *body = sent(std::mem::take(body), self);
             }
             None => {
                 self.counts().sent.fetch_add(1, Relaxed);
@@ -222,7 +222,7 @@ impl Drop for Running {
 }
 
 /// Returns the status code in headers or trailers, if present.
-pub(super) fn code_in(headers: &HeaderMap) -> Option<Code> {
+pub(crate) fn code_in(headers: &HeaderMap) -> Option<Code> {
     let code = headers.get(Status::GRPC_STATUS)?;
     Some(Code::from_bytes(code.as_bytes()))
 }

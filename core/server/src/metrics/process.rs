@@ -23,7 +23,7 @@ impl Process {
             max_fds: sys::max_open_files(),
             ..Process::default()
         };
-        let (ticks_per_sec, page_bytes) = sys::clock_ticks_and_page_bytes();
+        let (ticks_per_sec, page_bytes) = (cfgstore_os::clock_ticks_per_sec() as f64, sys::page_bytes());
         let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
         // The process name in parentheses can contain any character. Field 3 is the first one after it.
         let fields: Vec<&str> = stat

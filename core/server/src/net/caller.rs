@@ -1,25 +1,23 @@
 //! Extracts the caller's identity from a request.
 //!
-//! A [`Caller`] accompanies each command from the service into the log. [`crate::auth`] adds the
+//! A [`Caller`] accompanies each command from the service into the log. [`crate::admission`] adds the
 //! authenticated user to it.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use cfgstore_store::Caller;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
-use crate::grpc::Request;
 use crate::host::rules::LocalAccess;
-use crate::http::UnreadPages;
 use crate::net::budget::ConnectionBytes;
-use crate::watch::WaitingBytes;
 
 /// Metadata key for the client's self-reported name. The server does not verify it.
-pub(crate) const CLIENT_NAME: HeaderName = HeaderName::from_static("cfgstore-client-name");
+const CLIENT_NAME: HeaderName = HeaderName::from_static("cfgstore-client-name");
 
 /// Metadata key for the client's comment on a write.
-pub(crate) const COMMENT: HeaderName = HeaderName::from_static("cfgstore-comment");
+const COMMENT: HeaderName = HeaderName::from_static("cfgstore-comment");
 
 /// Maximum length of a client name, which is written to the log with every change.
 const MAX_CLIENT_NAME_BYTES: usize = 128;
@@ -34,6 +32,8 @@ pub(crate) struct Peer {
     /// The common name of the client's verified certificate. Set only with `--client-cert-auth`.
     pub common_name: Option<Arc<str>>,
     pub is_tls: bool,
+    /// Whether the client is on this host, at any of the unix sockets.
+    pub is_unix: bool,
     /// Whether the connection arrived at a socket that is bound to a loopback address.
     pub is_loopback_port: bool,
     /// The streams that the client's address may still open, or `None` without a limit.
@@ -52,9 +52,21 @@ pub(crate) struct Peer {
     pub pages: UnreadPages,
 }
 
-/// Returns the caller that the gate established for a request.
-pub(crate) fn of<T>(request: &Request<T>) -> Caller {
-    request.call.caller.clone()
+/// The size of the queued watch events of one connection or one member.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingBytes(pub AtomicUsize);
+
+pub(crate) const MAX_UNREAD_PAGES: usize = 4;
+
+/// Limits the pages that one connection has requested but not read, because HTTP/2 allows thousands. A limit
+/// for the whole process would let one client lock out all others.
+#[derive(Clone, Debug)]
+pub(crate) struct UnreadPages(pub Arc<Semaphore>);
+
+impl Default for UnreadPages {
+    fn default() -> UnreadPages {
+        UnreadPages(Arc::new(Semaphore::new(MAX_UNREAD_PAGES)))
+    }
 }
 
 /// Returns what is known about a caller before authentication.

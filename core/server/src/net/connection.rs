@@ -29,7 +29,7 @@ use crate::net::socket::{ReadHalf, Socket, WriteHalf};
 /// Size of each read while the `:authority` filter is active.
 const FILTERED_READ_BYTES: usize = 4_096;
 /// The first byte of a TLS handshake. No HTTP request starts with it.
-pub(super) const TLS_HANDSHAKE: u8 = 0x16;
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 
 /// An accepted connection, with its slot and its per-connection state.
 #[derive(Debug)]
@@ -104,6 +104,7 @@ impl Connection {
         connection.peer.is_own_process = process
             .as_ref()
             .is_some_and(|(_, pid)| pid.unsigned_abs() == std::process::id());
+        connection.peer.is_unix = true;
         connection.process = process;
         connection
     }

@@ -13,7 +13,7 @@ use crate::net::per_address::LOG_INTERVAL;
 
 /// Why a connection was not served.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     Timeout,
     Tls,
     AddressLimit,
@@ -54,7 +54,7 @@ impl Cause {
 
 /// The dropped connections of all client sockets of a process.
 #[derive(Debug, Default)]
-pub(super) struct Dropped([Mutex<Tally>; Cause::ALL.len()]);
+pub(crate) struct Dropped([Mutex<Tally>; Cause::ALL.len()]);
 
 #[derive(Debug, Default)]
 struct Tally {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
 use tonic::Status;
 
-use crate::net::framing::trailers;
+use crate::framing::trailers;
 
 /// Forwards a body until `interrupt` completes, and then ends with the status that it returned.
 pub(crate) struct Interruptible<B> {

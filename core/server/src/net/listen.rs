@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::effective_user_id;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream, unix};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::ListenAddress;
 use crate::host::placed::{CHECK_INTERVAL, Placed, Repair};
-use crate::host::rules::{Rules, server_uid};
+use crate::host::rules::Rules;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
@@ -254,7 +255,7 @@ impl Acceptor {
                 })
                 .await;
                 let uid = stream.peer.filter(|_| *limits_users).map(|peer| peer.uid());
-                if uid.is_none_or(|uid| [0, server_uid()].contains(&uid) || slot.assign_to(uid)) {
+                if uid.is_none_or(|uid| [0, effective_user_id()].contains(&uid) || slot.assign_to(uid)) {
                     break Connection::unix(stream, slot);
                 }
             },

@@ -4,41 +4,33 @@
 //!
 //! 1. [`listen`] binds the sockets and accepts connections. Each connection occupies one of the [`slots`],
 //!    whose number depends on the limit on [`open_files`].
-//! 2. [`accept`] applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
+//! 2. The listener applies the limits [`per_address`], starts TLS if the [`port`] serves it, and detects HTTP/1
 //!    or HTTP/2 from the first bytes of the [`connection`]. [`authority`] repairs a header that some gRPC
 //!    clients get wrong, and [`header_timeout`] ends connections that stall. [`dropped`] reports those that
 //!    are not served.
-//! 3. [`routes`] decides which services are available on which socket. [`http2`] runs the streams of a
-//!    connection, and the [`endpoint`] admits each of them.
+//! 3. [`http2`] runs the streams of a connection.
 //! 4. [`request_body`] charges the request to a memory [`budget`], and [`caller`] identifies the client.
 //! 5. [`outgoing`] combines the responses of a connection into few system calls.
-//!
-//! ZooKeeper's clients share the first stage and the limits, and continue in [`zookeeper`].
 
-mod accept;
-mod authority;
+pub(crate) mod authority;
 pub(crate) mod budget;
 pub(crate) mod caller;
 pub(crate) mod connection;
-mod dropped;
-mod endpoint;
-pub(crate) mod framing;
+pub(crate) mod dropped;
 mod header_timeout;
-mod http2;
+pub(crate) mod http2;
 pub(crate) mod interruptible;
 pub(crate) mod listen;
 mod local_stream;
 pub(crate) mod open_files;
 mod outgoing;
-mod per_address;
+pub(crate) mod per_address;
 mod per_user;
 pub(crate) mod port;
 pub(crate) mod request_body;
-pub(crate) mod routes;
 pub(crate) mod slots;
 mod socket;
 mod socket_file;
-mod zookeeper;
 
 use std::time::Duration;
 
@@ -46,7 +38,7 @@ use std::time::Duration;
 pub(crate) const SMALL_DATA_BYTES: usize = 16 << 10;
 
 /// When the server stops, a connection without a call stays open for this long, for a request that is under way.
-const LINGER: Duration = Duration::from_millis(200);
+pub(crate) const LINGER: Duration = Duration::from_millis(200);
 
 /// Returns the time in which a client must read this much, if it may pause for `idle_timeout`.
 pub(crate) fn time_to_read(bytes: usize, idle_timeout: Duration) -> Duration {

@@ -6,16 +6,17 @@ use crate::start_error::StartError;
 
 /// As in etcd, an address that is listed with `http` and with `https` serves both on one socket.
 #[derive(Debug)]
-pub(crate) struct Port {
-    pub listener: Listener,
+pub struct Port {
+    pub(crate) listener: Listener,
     /// One URL for each scheme, with the port that the system chose.
-    pub urls: Vec<ListenAddress>,
+    pub(crate) urls: Vec<ListenAddress>,
 }
 
 impl Port {
-    pub async fn bind_all(urls: &[ListenAddress]) -> Result<Vec<Port>, StartError> {
+    /// Binds `urls`, and records in them the ports that the system chose.
+    pub async fn bind_all(urls: &mut Vec<ListenAddress>) -> Result<Vec<Port>, StartError> {
         let mut ports: Vec<Port> = Vec::new();
-        for url in urls {
+        for url in &*urls {
             let other_scheme = url.clone().with_tls(!url.is_tls());
             if let Some(port) = ports.iter_mut().find(|port| port.urls.contains(&other_scheme)) {
                 port.urls.push(url.clone());
@@ -31,18 +32,19 @@ impl Port {
                 urls: vec![bound.with_tls(url.is_tls())],
             });
         }
+        *urls = ports.iter().flat_map(|port| port.urls.clone()).collect();
         Ok(ports)
     }
 
-    pub fn serves_tls(&self) -> bool {
+    pub(crate) fn serves_tls(&self) -> bool {
         self.urls.iter().any(ListenAddress::is_tls)
     }
 
-    pub fn serves_plain_text(&self) -> bool {
+    pub(crate) fn serves_plain_text(&self) -> bool {
         !self.urls.iter().all(ListenAddress::is_tls)
     }
 
-    pub fn is_loopback(&self) -> bool {
+    pub(crate) fn is_loopback(&self) -> bool {
         self.urls[0]
             .tcp()
             .is_some_and(|address| address.ip().to_canonical().is_loopback())

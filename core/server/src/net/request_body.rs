@@ -15,8 +15,8 @@ use tonic::Status;
 use tonic::codegen::StdError;
 
 use crate::errors;
+use crate::framing::Messages;
 use crate::net::budget::Share;
-use crate::net::framing::Messages;
 
 /// A request body that fails when it exceeds the memory budget.
 #[derive(Debug)]

@@ -25,7 +25,7 @@ impl AccessService {
         &self,
         request: Request<pb::WatchAccessRequest>,
     ) -> Result<Response<Streaming<pb::WatchAccessResponse>>, Status> {
-        let call = Call::of(&request);
+        let call = request.call();
         let mut roles = request.into_inner().roles;
         if roles.len() > MAX_ROLES || roles.iter().map(String::len).sum::<usize>() > MAX_ROLES_BYTES {
             return Err(Status::invalid_argument(format!(

@@ -13,11 +13,11 @@ use tonic::{Response, Status};
 use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
+use crate::errors::mismatch;
 use crate::grpc::{Request, Streaming};
 use crate::host::hold::{self, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
-use crate::service::kv::mismatch;
 use crate::service::lock_queue;
 use crate::service::session;
 
@@ -64,7 +64,7 @@ impl AgentService {
     ) -> Result<Response<HoldResponses>, Status> {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
-            call: Call::of(&request),
+            call: request.call(),
             ends_with_server: request.peer.is_own_process,
             lease: None,
         };

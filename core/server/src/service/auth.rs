@@ -9,12 +9,12 @@ use cfgstore_store::{
 };
 use tonic::{Response, Status};
 
-use super::bounded;
-use crate::auth::{self, Call, keys_text};
+use crate::admission;
+use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::Request;
-use crate::net::caller;
+use crate::grpc::unread::bounded;
 
 pub(super) struct Auth(pub Arc<Context>);
 
@@ -25,11 +25,8 @@ impl Auth {
         request: &Request<T>,
         command: AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
-        auth::describe(request, |_| object(&command));
-        let done = self
-            .0
-            .propose(caller::of(request), Command::Auth(command))
-            .await?;
+        request.describe(|_| object(&command));
+        let done = self.0.propose(request.caller(), Command::Auth(command)).await?;
         Ok(Some(done.header))
     }
 }
@@ -118,9 +115,9 @@ impl Auth {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let call = Call::of(&request);
+        let call = request.call();
         let pb::AuthenticateRequest { name, password } = request.into_inner();
-        let token = auth::log_in(&self.0, &call, name, password).await?;
+        let token = admission::log_in(&self.0, &call, name, password).await?;
         let header = Some(self.0.current_header());
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
@@ -151,7 +148,7 @@ impl Auth {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        let (caller, name) = (caller::of(&request), &request.get_ref().name);
+        let (caller, name) = (request.caller(), &request.get_ref().name);
         let is_own = caller.roles.is_none() && caller.user.as_ref() == Some(name);
         let state = self
             .0
@@ -174,7 +171,7 @@ impl Auth {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        let state = self.0.read_as_root(&caller::of(&request)).await?;
+        let state = self.0.read_as_root(&request.caller()).await?;
         Ok(Response::new(pb::AuthUserListResponse {
             header: Some(self.0.header(state.revision())),
             users: state.auth().users().map(|(name, _)| name.to_owned()).collect(),
@@ -245,7 +242,7 @@ impl Auth {
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        let (caller, name) = (caller::of(&request), &request.get_ref().role);
+        let (caller, name) = (request.caller(), &request.get_ref().role);
         let check = |access: &Access<'_>| {
             if access.has_role(name) {
                 Ok(())
@@ -274,7 +271,7 @@ impl Auth {
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        let state = self.0.read_as_root(&caller::of(&request)).await?;
+        let state = self.0.read_as_root(&request.caller()).await?;
         Ok(Response::new(pb::AuthRoleListResponse {
             header: Some(self.0.header(state.revision())),
             roles: state.auth().roles().map(|(name, _)| name.to_owned()).collect(),

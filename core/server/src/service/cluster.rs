@@ -9,11 +9,9 @@ use cfgstore_replica::MemberInfo;
 use tonic::codegen::http::Uri;
 use tonic::{Response, Status};
 
-use crate::auth;
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::Request;
-use crate::net::caller;
 
 pub(super) struct Cluster(pub Arc<Context>);
 
@@ -25,11 +23,11 @@ impl Cluster {
         request: &Request<T>,
         object: impl FnOnce(&T) -> String,
     ) -> Result<(), Status> {
-        auth::describe(request, object);
+        request.describe(object);
         if self.0.member.status().is_leader {
-            self.0.serializable_as_root(&caller::of(request)).await?;
+            self.0.serializable_as_root(&request.caller()).await?;
         } else {
-            self.0.read_as_root(&caller::of(request)).await?;
+            self.0.read_as_root(&request.caller()).await?;
         }
         Ok(())
     }

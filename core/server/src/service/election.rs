@@ -8,20 +8,18 @@ use cfgstore_store::{
     Access, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn,
     TxnOp,
 };
-use tokio::sync::oneshot;
 use tonic::{Response, Status};
 
 use super::observe::{self, Observed};
-use crate::auth::{self, Call, Guard};
+use crate::admission::Guard;
+use crate::auth;
 use crate::context::{Context, Done};
+use crate::convert;
 use crate::errors;
+use crate::errors::mismatch;
 use crate::grpc::Request;
-use crate::net::caller;
-use crate::service::convert;
 use crate::service::lock_queue;
-use crate::service::mismatch;
 use crate::service::session;
-use crate::trace;
 
 pub(super) struct Elections(pub Arc<Context>);
 
@@ -87,34 +85,33 @@ impl Elections {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let (call, caller) = (Call::of(&request), caller::of(&request));
-        let mut request = request.into_inner();
-        let guard = lock_queue::guard(&self.0, call, &request.name, request.lease)
+        let (call, caller) = (request.call(), request.caller());
+        let pb::CampaignRequest { name, lease, value } = request.into_inner();
+        let guard = lock_queue::guard(&self.0, call, &name, lease)
             .await
             .map_err(errors::without_code)?;
-        request.lease = session::lease_or_orphan(&self.0, caller.clone(), request.lease).await?;
-        // Use a separate task: this future is dropped when the client disconnects, but the candidacy must
-        // still be withdrawn.
-        let (reply, waiting) = oneshot::channel();
-        tokio::spawn(trace::inherit(campaign(
-            self.0.clone(),
-            caller,
-            guard,
-            request,
-            reply,
-        )));
-        waiting
-            .await
-            .unwrap_or_else(|_| Err(errors::stopped()))
-            .map(Response::new)
-            .map_err(errors::without_code)
+        let lease = session::lease_or_orphan(&self.0, caller.clone(), lease).await?;
+        let respond = move |ctx: &Context, entry: &lock_queue::QueueEntry, turn: Option<i64>| match turn {
+            Some(_) => Ok(pb::CampaignResponse {
+                header: Some(entry.header),
+                leader: Some(pb::LeaderKey {
+                    name: entry.name.clone(),
+                    key: entry.key.clone(),
+                    rev: entry.create_revision,
+                    lease,
+                }),
+            }),
+            None if ctx.member.state().lease(lease).is_none() => Err(errors::lease_not_found(lease)),
+            None => Err(not_leader()),
+        };
+        lock_queue::join(self.0.clone(), caller, guard, name, lease, Some(value), respond).await
     }
 
     pub async fn proclaim(
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let mut leader = leader.ok_or_else(missing_leader)?;
         let key = KeyRange::Single(&leader.key);
@@ -135,7 +132,7 @@ impl Elections {
         let check = |access: &Access<'_>| access.check_read(KeyRange::new(&start, &end));
         let state = self
             .0
-            .read(&caller::of(&request), check)
+            .read(&request.caller(), check)
             .await
             .map_err(errors::without_code)?;
         let leader = state
@@ -150,7 +147,7 @@ impl Elections {
     pub async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Observed>, Status> {
         self.0.linearizable().await?;
         let (start, end) = lock_queue::range_of(&request.get_ref().name);
-        let guard = Guard::for_reading(&self.0, Call::of(&request), &start, &end)
+        let guard = Guard::for_reading(&self.0, request.call(), &start, &end)
             .await
             .map_err(errors::without_code)?;
         let leaders = observe::observe(self.0.clone(), request.into_inner().name)?;
@@ -161,7 +158,7 @@ impl Elections {
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         let leader = request.into_inner().leader.ok_or_else(missing_leader)?;
         let delete = TxnOp::DeleteRange(DeleteRange {
             key: leader.key.clone(),
@@ -170,47 +167,5 @@ impl Elections {
         // Resigning without being the leader is not an error.
         let (_, header) = if_leading(&self.0, caller, &leader, delete).await?;
         Ok(Response::new(pb::ResignResponse { header: Some(header) }))
-    }
-}
-
-async fn campaign(
-    ctx: Arc<Context>,
-    caller: Caller,
-    guard: Guard,
-    request: pb::CampaignRequest,
-    mut reply: oneshot::Sender<Result<pb::CampaignResponse, Status>>,
-) {
-    let pb::CampaignRequest { name, lease, value } = request;
-    let entry = match lock_queue::enqueue(&ctx, caller.clone(), &name, lease, Some(value)).await {
-        Ok(entry) => entry,
-        Err(status) => return drop(reply.send(Err(status))),
-    };
-    let leader = pb::LeaderKey {
-        name,
-        key: entry.key.clone(),
-        rev: entry.create_revision,
-        lease,
-    };
-    let turn = tokio::select! {
-        turn = guard.run(lock_queue::turn(&ctx, &entry)) => turn,
-        () = reply.closed() => return lock_queue::withdraw_later(ctx, caller, entry),
-    };
-    let turn = match turn {
-        Ok(turn) => turn,
-        Err(refusal) => {
-            lock_queue::withdraw_later(ctx, caller, entry);
-            return drop(reply.send(Err(refusal)));
-        }
-    };
-    let result = turn.and_then(|turn| match turn {
-        Some(_) => Ok(pb::CampaignResponse {
-            header: Some(entry.header),
-            leader: Some(leader),
-        }),
-        None if ctx.member.state().lease(lease).is_none() => Err(errors::lease_not_found(lease)),
-        None => Err(not_leader()),
-    });
-    if reply.send(result).is_err() {
-        lock_queue::withdraw_later(ctx, caller, entry);
     }
 }

@@ -13,12 +13,14 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use super::methods::{self, Content, Method, Services};
-use super::unread::DeadlineBody;
-use crate::auth::{self, Call};
+use crate::admission;
+use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
+use crate::features::Features;
 use crate::grpc::request::Reader;
 use crate::grpc::response::{self, ResponseBody};
+use crate::grpc::unread::DeadlineBody;
 use crate::grpc::{Backend, CALL_TIMEOUT, Responding};
 use crate::host::mirror::Mirror;
 use crate::net::budget::MemoryBudget;
@@ -41,19 +43,25 @@ pub(crate) struct Gate {
 
 impl Gate {
     /// Creates the services for either local or remote clients.
-    pub fn new(ctx: &Arc<Context>, request_budget: MemoryBudget, mirror: &Mirror, local: bool) -> Gate {
+    pub fn new(
+        ctx: &Arc<Context>,
+        features: &Arc<Features>,
+        request_budget: MemoryBudget,
+        mirror: &Mirror,
+        local: bool,
+    ) -> Gate {
         let method = |rpc| (methods::of(rpc), methods::max_message_bytes(rpc, &ctx.config));
         Gate {
             ctx: ctx.clone(),
             request_budget,
-            services: Services::new(ctx, mirror, local),
+            services: Services::new(ctx, features, mirror, local),
             methods: RPCS.iter().map(method).collect(),
         }
     }
 
     /// Decides about a call that could not be admitted at once.
     async fn admit(&self, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> Result<Arc<Call>, Status> {
-        let call = auth::admit(&self.ctx, rpc, headers, peer).await?;
+        let call = admission::admit(&self.ctx, rpc, headers, peer).await?;
         let Some(status) = call.refusal.clone().filter(|_| rpc.needs != Needs::KeysPerWatch) else {
             return Ok(call);
         };
@@ -75,8 +83,8 @@ impl Gate {
         peer: &Arc<Peer>,
     ) -> Result<tonic::Response<Content>, Status> {
         // The request is charged to the budget until the service responds.
-        let share =
-            auth::request_budget(&self.ctx, Some(call), &self.request_budget).share(peer.requests.clone());
+        let share = admission::request_budget(&self.ctx, Some(call), &self.request_budget)
+            .share(peer.requests.clone());
         let (method, max_message_bytes) = self.methods[row];
         let serving = match method {
             Method::OneRequest(serve) => {
@@ -105,6 +113,11 @@ impl Gate {
 }
 
 impl Backend for Gate {
+    fn request_budget(&self, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> &MemoryBudget {
+        let call = admission::admit_at_once(&self.ctx, rpc, headers, peer);
+        admission::request_budget(&self.ctx, call.as_deref(), &self.request_budget)
+    }
+
     fn call<'a>(
         &'a self,
         row: Option<usize>,
@@ -124,7 +137,7 @@ impl Backend for Gate {
                 return Err(errors::no_leader());
             }
             // The rare steps are boxed, which keeps this future small.
-            let call = match auth::admit_at_once(ctx, rpc, headers, peer) {
+            let call = match admission::admit_at_once(ctx, rpc, headers, peer) {
                 Some(call) => call,
                 None => Box::pin(self.admit(rpc, headers, peer)).await?,
             };

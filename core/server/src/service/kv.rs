@@ -7,15 +7,18 @@ use cfgstore_store::{Command, KeyRange, Outcome, Txn, TxnOp};
 use prost::Message;
 use tonic::{Response, Status};
 
+use super::jobs;
 use super::range_stream::{self, RangeStream};
-use super::{INLINE_KEYS, bounded, build_write_response, jobs};
-use crate::auth::{self, Call, Guard};
+use crate::admission::Guard;
+use crate::auth::{self, Call};
+use crate::context::INLINE_KEYS;
 use crate::context::{Context, Done, PUT_COST_BYTES};
+use crate::convert;
 use crate::errors;
+use crate::errors::mismatch;
 use crate::grpc::Request;
+use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
-use crate::net::caller;
-use crate::service::convert;
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
@@ -95,7 +98,7 @@ impl Kv {
             return Err(mismatch(&outcome));
         };
         let response = move || bounded(convert::txn_response(header, &outcome), false);
-        build_write_response(&self.ctx, keys, response).await
+        self.ctx.build_write_response(keys, response).await
     }
 
     /// Runs `read`, on another thread if it is long.
@@ -147,12 +150,6 @@ fn is_serializable(txn: &pb::TxnRequest) -> bool {
             Some(Op::RequestTxn(txn)) => is_serializable(txn),
             _ => false,
         })
-}
-
-/// Returns the error for an outcome that does not match its command, which indicates a bug.
-pub(crate) fn mismatch(outcome: &Outcome) -> Status {
-    tracing::error!(?outcome, "the outcome does not match the command");
-    Status::internal("cfgstore: the outcome does not match the command")
 }
 
 /// The gRPC methods.
@@ -239,7 +236,7 @@ impl Kv {
         };
         let keys = outcome.prev.len();
         let response = move || bounded(convert::delete_response(header, &outcome), false);
-        build_write_response(&self.ctx, keys, response).await
+        self.ctx.build_write_response(keys, response).await
     }
 
     pub async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
@@ -261,8 +258,8 @@ impl Kv {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let caller = caller::of(&request);
-        auth::describe(&request, |request| format!("revision {}", request.revision));
+        let caller = request.caller();
+        request.describe(|request| format!("revision {}", request.revision));
         // `physical` asks to wait until the space is freed. It is ignored, because compaction in memory is
         // immediate.
         let command = Command::Compact(convert::compact(request.get_ref()));

@@ -9,13 +9,12 @@ use futures_util::stream::ReadyChunks;
 use futures_util::{StreamExt, stream};
 use tonic::{Response, Status};
 
-use super::bounded;
 use crate::auth::{self, Call};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::errors::mismatch;
+use crate::grpc::unread::bounded;
 use crate::grpc::{Request, Streaming};
-use crate::net::caller;
-use crate::service::kv::mismatch;
 use crate::service::session;
 
 /// Maximum number of renewals of one stream that share a call to the leader.
@@ -107,7 +106,7 @@ impl Leases {
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         let request = request.into_inner();
         let Done { outcome, header } = session::grant(&self.0, caller, request.id, request.ttl).await?;
         match outcome {
@@ -125,7 +124,7 @@ impl Leases {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         let command = Command::LeaseRevoke(LeaseRevoke {
             id: request.into_inner().id,
         });
@@ -139,7 +138,7 @@ impl Leases {
     ) -> Result<Response<Streaming<pb::LeaseKeepAliveResponse>>, Status> {
         let renewals = Renewals {
             ctx: self.0.clone(),
-            call: Call::of(&request),
+            call: request.call(),
         };
         let requests = request.into_inner().ready_chunks(MAX_RENEWALS_PER_CALL);
         let responses = stream::unfold(Some((renewals, requests)), |open| async move {
@@ -159,7 +158,7 @@ impl Leases {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         let request = request.into_inner();
         self.0.linearizable().await?;
         let state = self.0.member.state();
@@ -200,7 +199,7 @@ impl Leases {
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         self.0.linearizable().await?;
         let state = self.0.member.state();
         let header = Some(self.0.header(state.revision()));

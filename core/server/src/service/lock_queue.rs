@@ -17,13 +17,16 @@ use cfgstore_store::{
     Caller, Command, Compare, CompareResult, CompareTarget, KeyRange, Outcome, Put, Record, State, Txn,
     TxnOp, TxnOpOutcome, prefix_range_end,
 };
-use tonic::Status;
+use tokio::sync::oneshot;
+use tonic::{Response, Status};
 
-use crate::auth::{Call, Guard};
+use crate::admission::Guard;
+use crate::auth::Call;
 use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::errors;
-use crate::service::mismatch;
+use crate::errors::mismatch;
 use crate::service::session;
+use crate::trace;
 
 /// An entry in the queue of a lock.
 #[derive(Clone, Debug)]
@@ -35,7 +38,7 @@ pub(crate) struct QueueEntry {
     /// The response header of the write that enqueued the entry.
     pub header: ResponseHeader,
     /// The name of the lock.
-    name: Bytes,
+    pub name: Bytes,
     /// The mod revision that the key has as long as the entry belongs to this call.
     mod_revision: i64,
 }
@@ -112,6 +115,43 @@ pub(crate) async fn enqueue(
         create_revision: put.prev.as_ref().map_or(put.revision, Record::create_revision),
         mod_revision: put.revision,
     })
+}
+
+/// Serves a call that joins a queue, like [`enqueue`], and waits. `respond` receives the result of [`turn`].
+pub(crate) async fn join<T: Send + 'static>(
+    ctx: Arc<Context>,
+    caller: Caller,
+    guard: Guard,
+    name: Bytes,
+    lease: i64,
+    value: Option<Bytes>,
+    respond: impl FnOnce(&Context, &QueueEntry, Option<i64>) -> Result<T, Status> + Send + 'static,
+) -> Result<Response<T>, Status> {
+    // Use a separate task: this future is dropped when the client disconnects, but the entry must still be
+    // withdrawn.
+    let (mut reply, waiting) = oneshot::channel();
+    tokio::spawn(trace::inherit(async move {
+        let entry = match enqueue(&ctx, caller.clone(), &name, lease, value).await {
+            Ok(entry) => entry,
+            Err(status) => return drop(reply.send(Err(status))),
+        };
+        let turn = tokio::select! {
+            turn = guard.run(turn(&ctx, &entry)) => turn,
+            () = reply.closed() => return withdraw_later(ctx, caller, entry),
+        };
+        let result = match turn {
+            Ok(turn) => turn.and_then(|turn| respond(&ctx, &entry, turn)),
+            Err(refusal) => {
+                withdraw_later(ctx, caller, entry);
+                return drop(reply.send(Err(refusal)));
+            }
+        };
+        if reply.send(result).is_err() {
+            withdraw_later(ctx, caller, entry);
+        }
+    }));
+    let result = waiting.await.unwrap_or_else(|_| Err(errors::stopped()));
+    result.map(Response::new).map_err(errors::without_code)
 }
 
 fn is_equal(key: &Bytes, target: CompareTarget) -> Compare {

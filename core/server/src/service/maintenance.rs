@@ -10,19 +10,15 @@ use pb::downgrade_request::DowngradeAction;
 use tonic::{Response, Status};
 
 use super::snapshot;
-use crate::auth::{self, Call, Guard};
+use crate::admission::Guard;
+use crate::auth;
+use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::context::{Context, Done};
 use crate::errors;
+use crate::errors::mismatch;
 use crate::grpc::{Request, Streaming};
-use crate::net::caller;
-use crate::service::hash_kv::{KvHash, hash_kv, hash_of_compaction};
-use crate::service::kv::mismatch;
 use crate::tasks::compaction_hashes::CompactionHash;
-
-/// The etcd version whose API this server implements. Clients use it to detect features.
-pub(crate) const ETCD_API_VERSION: &str = "3.6.0";
-/// The corresponding cluster version, which all members support.
-pub(crate) const ETCD_CLUSTER_VERSION: &str = "3.6";
+use crate::tasks::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 
 pub(super) struct Maintenance(pub Arc<Context>);
 
@@ -137,9 +133,9 @@ impl Maintenance {
         &self,
         request: Request<pb::AlarmRequest>,
     ) -> Result<Response<pb::AlarmResponse>, Status> {
-        let caller = caller::of(&request);
+        let caller = request.caller();
         if request.get_ref().action != i32::from(AlarmAction::Get) {
-            auth::describe(&request, |request| {
+            request.describe(|request| {
                 format!(
                     "{:?} {:?} of member {:x}",
                     request.action(),
@@ -213,7 +209,7 @@ impl Maintenance {
         &self,
         request: Request<pb::HashRequest>,
     ) -> Result<Response<pb::HashResponse>, Status> {
-        let state = self.0.serializable_as_root(&caller::of(&request)).await?;
+        let state = self.0.serializable_as_root(&request.caller()).await?;
         let header = self.0.header(state.revision());
         let hash = self.0.long_work.run_cancellable(move |call| {
             // Start with a bucket name, like etcd. The hash of an empty store is then not 0, which JSON
@@ -257,7 +253,7 @@ impl Maintenance {
         request: Request<pb::HashKvRequest>,
     ) -> Result<Response<pb::HashKvResponse>, Status> {
         let revision = request.get_ref().revision;
-        let state = self.0.serializable_as_root(&caller::of(&request)).await?;
+        let state = self.0.serializable_as_root(&request.caller()).await?;
         let header = self.0.header(state.revision());
         let due = match self.0.compaction_hashes.of(revision) {
             Some(CompactionHash::Known(hash)) => return Ok(Response::new(hash_response(header, hash))),
@@ -276,7 +272,7 @@ impl Maintenance {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Streaming<pb::SnapshotResponse>>, Status> {
-        let guard = Guard::new(&self.0, Call::of(&request), |access| access.check_root()).await?;
+        let guard = Guard::new(&self.0, request.call(), |access| access.check_root()).await?;
         Ok(snapshot::start(&self.0).await?.map(|pieces| guard.stream(pieces)))
     }
 
@@ -284,8 +280,8 @@ impl Maintenance {
         &self,
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
-        auth::describe(&request, |request| format!("member {:x}", request.target_id));
-        self.0.serializable_as_root(&caller::of(&request)).await?;
+        request.describe(|request| format!("member {:x}", request.target_id));
+        self.0.serializable_as_root(&request.caller()).await?;
         let target = request.into_inner().target_id;
         if !self.0.member.status().is_leader {
             return Err(errors::not_leader());

@@ -8,21 +8,20 @@ use futures_util::future::BoxFuture;
 use prost::Message;
 use tonic::{Response, Status};
 
-use super::unread::LargeMessage;
-use super::{
-    access, agent, auth, cluster, election, health, history, hosts, import, kv, lease, lock, maintenance,
-    notifications, schemas,
-};
+use super::{access, agent, auth, cluster, election, health, kv, lease, lock, maintenance};
 use crate::auth::Call;
 use crate::config::Config;
 use crate::context::Context;
+use crate::features::{Features, hosts};
 use crate::grpc::request::{decode, decode_each};
 use crate::grpc::response::{ResponseBody, encode, encode_each};
+use crate::grpc::unread::LargeMessage;
 use crate::grpc::{Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
 use crate::rpc::Rpc;
 use crate::watch::WatchService;
+use crate::zookeeper::import;
 
 /// The services for either local or remote clients.
 pub(super) struct Services {
@@ -31,21 +30,18 @@ pub(super) struct Services {
     auth: auth::Auth,
     cluster: cluster::Cluster,
     elections: election::Elections,
+    features: Arc<Features>,
     health: health::Health,
-    history: history::HistoryService,
-    hosts: hosts::HostsService,
     import: import::ImportService,
     kv: kv::Kv,
     leases: lease::Leases,
     locks: lock::Locks,
     maintenance: maintenance::Maintenance,
-    notifications: notifications::Notifications,
-    schemas: schemas::SchemaService,
     watch: WatchService,
 }
 
 impl Services {
-    pub fn new(ctx: &Arc<Context>, mirror: &Mirror, local: bool) -> Services {
+    pub fn new(ctx: &Arc<Context>, features: &Arc<Features>, mirror: &Mirror, local: bool) -> Services {
         Services {
             access: access::AccessService(ctx.clone()),
             agent: agent::AgentService {
@@ -56,15 +52,8 @@ impl Services {
             auth: auth::Auth(ctx.clone()),
             cluster: cluster::Cluster(ctx.clone()),
             elections: election::Elections(ctx.clone()),
+            features: features.clone(),
             health: health::Health(ctx.clone()),
-            history: history::HistoryService {
-                ctx: ctx.clone(),
-                mirror: local.then(|| mirror.clone()),
-            },
-            hosts: hosts::HostsService {
-                ctx: ctx.clone(),
-                mirror: mirror.clone(),
-            },
             import: import::ImportService(ctx.clone()),
             kv: kv::Kv {
                 ctx: ctx.clone(),
@@ -73,8 +62,6 @@ impl Services {
             leases: lease::Leases(ctx.clone()),
             locks: lock::Locks(ctx.clone()),
             maintenance: maintenance::Maintenance(ctx.clone()),
-            notifications: notifications::Notifications(ctx.clone()),
-            schemas: schemas::SchemaService(ctx.clone()),
             watch: WatchService(ctx.clone()),
         }
     }
@@ -117,13 +104,13 @@ fn encoded_stream(response: Response<Streaming<Bytes>>) -> Response<Content> {
 /// Builds a [`Method`] from a function of one of the [`Services`], the kind of its request, and the function above
 /// that converts its response.
 macro_rules! method {
-    ($service:ident.$function:ident, single => $convert:ident) => {
-        Method::OneRequest(method!($service.$function, input, decode(input)?, $convert))
+    ($($function:ident).+, single => $convert:ident) => {
+        Method::OneRequest(method!($($function).+, input, decode(input)?, $convert))
     };
-    ($service:ident.$function:ident, stream => $convert:ident) => {
-        Method::RequestStream(method!($service.$function, input, decode_each(input), $convert))
+    ($($function:ident).+, stream => $convert:ident) => {
+        Method::RequestStream(method!($($function).+, input, decode_each(input), $convert))
     };
-    ($service:ident.$function:ident, $input:ident, $message:expr, $convert:ident) => {
+    ($($function:ident).+, $input:ident, $message:expr, $convert:ident) => {
         |services, $input, call, peer| {
             Box::pin(async move {
                 let request = Request {
@@ -131,7 +118,7 @@ macro_rules! method {
                     call,
                     peer,
                 };
-                services.$service.$function(request).await.map($convert)
+                services$(.$function)+(request).await.map($convert)
             })
         }
     };
@@ -195,26 +182,30 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Access/Watch" => method!(access.watch, single => stream),
         "/cfgstore.v1.Agent/Status" => method!(agent.status, single => single),
         "/cfgstore.v1.Agent/Hold" => method!(agent.hold, stream => stream),
-        "/cfgstore.v1.History/Changes" => method!(history.changes, single => stream),
-        "/cfgstore.v1.History/At" => method!(history.at, single => single),
-        "/cfgstore.v1.History/Apply" => method!(history.apply, single => single),
-        "/cfgstore.v1.History/Rollback" => method!(history.rollback, single => single),
-        "/cfgstore.v1.History/SetRetention" => method!(history.set_retention, single => single),
-        "/cfgstore.v1.History/ListRetention" => method!(history.list_retention, single => single),
-        "/cfgstore.v1.Hosts/Report" => method!(hosts.report, stream => stream),
-        "/cfgstore.v1.Hosts/List" => method!(hosts.list, single => single),
-        "/cfgstore.v1.Hosts/Check" => method!(hosts.check, single => single),
-        "/cfgstore.v1.Notifications/Set" => method!(notifications.set, single => single),
-        "/cfgstore.v1.Notifications/Remove" => method!(notifications.remove, single => single),
-        "/cfgstore.v1.Notifications/List" => method!(notifications.list, single => single),
-        "/cfgstore.v1.Notifications/DeadLetters" => method!(notifications.dead_letters, single => single),
-        "/cfgstore.v1.Notifications/RetryDeadLetters" => {
-            method!(notifications.retry_dead_letters, single => single)
+        "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),
+        "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
+        "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),
+        "/cfgstore.v1.History/Rollback" => method!(features.history.rollback, single => single),
+        "/cfgstore.v1.History/SetRetention" => method!(features.history.set_retention, single => single),
+        "/cfgstore.v1.History/ListRetention" => method!(features.history.list_retention, single => single),
+        "/cfgstore.v1.Hosts/Report" => method!(features.hosts.report, stream => stream),
+        "/cfgstore.v1.Hosts/List" => method!(features.hosts.list, single => single),
+        "/cfgstore.v1.Hosts/Check" => method!(features.hosts.check, single => single),
+        "/cfgstore.v1.Keys/List" => method!(features.keys.list, single => single),
+        "/cfgstore.v1.Keys/Search" => method!(features.keys.search, single => single),
+        "/cfgstore.v1.Notifications/Set" => method!(features.notifications.set, single => single),
+        "/cfgstore.v1.Notifications/Remove" => method!(features.notifications.remove, single => single),
+        "/cfgstore.v1.Notifications/List" => method!(features.notifications.list, single => single),
+        "/cfgstore.v1.Notifications/DeadLetters" => {
+            method!(features.notifications.dead_letters, single => single)
         }
-        "/cfgstore.v1.Schemas/Bind" => method!(schemas.bind, single => single),
-        "/cfgstore.v1.Schemas/Unbind" => method!(schemas.unbind, single => single),
-        "/cfgstore.v1.Schemas/List" => method!(schemas.list, single => single),
-        "/cfgstore.v1.Schemas/Check" => method!(schemas.check, single => single),
+        "/cfgstore.v1.Notifications/RetryDeadLetters" => {
+            method!(features.notifications.retry_dead_letters, single => single)
+        }
+        "/cfgstore.v1.Schemas/Bind" => method!(features.schemas.bind, single => single),
+        "/cfgstore.v1.Schemas/Unbind" => method!(features.schemas.unbind, single => single),
+        "/cfgstore.v1.Schemas/List" => method!(features.schemas.list, single => single),
+        "/cfgstore.v1.Schemas/Check" => method!(features.schemas.check, single => single),
         "/cfgstore.v1.ZooKeeper/Import" => method!(import.import, single => single),
         "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),
         path => unreachable!("{path} has a row but no method"),
@@ -236,7 +227,7 @@ mod tests {
 
     #[test]
     fn every_rpc_has_a_method_that_reads_its_kind_of_request() {
-        for (path, descriptor) in rpc::client_methods() {
+        for (path, descriptor) in cfgstore_gateway::client_methods() {
             let reads_stream = matches!(of(rpc::properties(&path)), Method::RequestStream(_));
             assert_eq!(reads_stream, descriptor.is_client_streaming(), "{path}");
         }

@@ -11,8 +11,9 @@ use futures_util::{Stream, stream};
 use tonic::Status;
 
 use crate::context::Context;
+use crate::convert;
 use crate::errors;
-use crate::service::{convert, lock_queue};
+use crate::service::lock_queue;
 use crate::watch::Interest;
 
 pub(super) type Observed = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;

@@ -8,7 +8,7 @@ use futures_util::{Stream, stream};
 use prost::Message;
 use tonic::Status;
 
-use crate::service::convert;
+use crate::convert;
 
 pub(super) type RangeStream = Pin<Box<dyn Stream<Item = Result<pb::RangeStreamResponse, Status>> + Send>>;
 

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use crate::context::{Context, Done};
 use crate::errors;
-use crate::service::mismatch;
+use crate::errors::mismatch;
 use crate::stop::Stop;
 
 /// TTL of the lease that is created when the caller provides no lease. As in etcd, it is never renewed.

@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
-use super::unread::Finite;
 use crate::context::Context;
 use crate::errors;
+use crate::grpc::unread::Finite;
 
 type SnapshotStream = ReceiverStream<Result<SnapshotResponse, Status>>;
 

@@ -10,7 +10,7 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_store::State;
 use tokio::sync::Notify;
 
-use crate::service::hash_kv::{KvHash, hash_of_compaction};
+use crate::tasks::hash_kv::{KvHash, hash_of_compaction};
 use crate::workers::Workers;
 
 /// Number of hashes to keep (as in etcd).

@@ -10,7 +10,7 @@ use cfgstore_replica::Mandate;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command};
 
 use crate::context::Context;
-use crate::tasks::ticks;
+use crate::runtime::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::context::Context;
-use crate::tasks::ticks;
+use crate::runtime::ticks;
 
 /// Number of election timeouts without a leader after which these streams end (as in etcd).
 const MAX_ELECTION_TIMEOUTS: u32 = 3;

@@ -1,13 +1,9 @@
 //! Runs each call in its trace context. For a call without one, this costs one lookup of a header.
 
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-
-use bytes::Bytes;
 use cfgstore_client::trace::{self, TraceContext};
+use cfgstore_http::observed;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::http::request;
 use hyper::{Response, Uri};
 use tonic::body::Body;
@@ -71,55 +67,27 @@ fn end_with(response: Response<Body>, mut span: Span) -> Response<Body> {
     match Status::from_header_map(response.headers()) {
         Some(status) => span.end(status.code()),
         None if span.record.method.ends_when_open => span.end(Code::Ok),
-        None => {
-            return response.map(|body| {
-                Body::new(EndsSpan {
-                    body,
-                    span: Some(span),
-                })
-            });
-        }
+        None => return response.map(|body| ending_span(body, span)),
     }
     response
 }
 
-/// A response body whose first frame ends a span.
-struct EndsSpan {
-    body: Body,
-    span: Option<Span>,
-}
-
-impl HttpBody for EndsSpan {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if let Some(mut span) = self.span.take() {
-            let code = match &frame {
-                Some(Ok(frame)) => {
-                    span.record.revision = frame
-                        .data_ref()
-                        .and_then(|data| span.record.method.revision_in(data));
-                    let status = frame.trailers_ref().and_then(Status::from_header_map);
-                    status.map_or(Code::Ok, |status| status.code())
-                }
-                Some(Err(status)) => status.code(),
-                None => Code::Unknown,
-            };
-            span.end(code);
-        }
-        Poll::Ready(frame)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
+/// Wraps a response body, so that its first frame ends the span.
+fn ending_span(body: Body, span: Span) -> Body {
+    let mut span = Some(span);
+    Body::new(observed(body, move |frame| {
+        let Some(mut span) = span.take() else { return };
+        let code = match frame {
+            Some(Ok(frame)) => {
+                span.record.revision = frame
+                    .data_ref()
+                    .and_then(|data| span.record.method.revision_in(data));
+                let status = frame.trailers_ref().and_then(Status::from_header_map);
+                status.map_or(Code::Ok, |status| status.code())
+            }
+            Some(Err(status)) => status.code(),
+            None => Code::Unknown,
+        };
+        span.end(code);
+    }))
 }

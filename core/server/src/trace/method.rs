@@ -6,8 +6,7 @@ use std::sync::Arc;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use prost::Message;
 
-use crate::net::framing::HEAD_BYTES;
-use crate::rpc;
+use crate::framing::HEAD_BYTES;
 
 /// The methods that respond when their wait for a lock has ended.
 const LOCKS: [&str; 3] = [
@@ -32,17 +31,19 @@ pub(super) struct Method {
 
 impl Method {
     pub fn by_path() -> HashMap<String, Arc<Method>> {
-        let methods = rpc::client_methods().into_iter().map(|(path, descriptor)| {
-            let waits_for_lock = LOCKS.contains(&path.as_str());
-            let first_field = descriptor.output().get_field(1);
-            let method = Method {
-                name: path[1..].to_owned(),
-                waits_for_lock,
-                ends_when_open: descriptor.is_server_streaming() && !waits_for_lock,
-                has_header: first_field.is_some_and(|field| field.name() == "header"),
-            };
-            (path, Arc::new(method))
-        });
+        let methods = cfgstore_gateway::client_methods()
+            .into_iter()
+            .map(|(path, descriptor)| {
+                let waits_for_lock = LOCKS.contains(&path.as_str());
+                let first_field = descriptor.output().get_field(1);
+                let method = Method {
+                    name: path[1..].to_owned(),
+                    waits_for_lock,
+                    ends_when_open: descriptor.is_server_streaming() && !waits_for_lock,
+                    has_header: first_field.is_some_and(|field| field.name() == "header"),
+                };
+                (path, Arc::new(method))
+            });
         methods.collect()
     }
 

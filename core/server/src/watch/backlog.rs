@@ -4,16 +4,14 @@
 //! behind and is later served from history, so its client still receives the events.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::net::caller::WaitingBytes;
 
 /// Maximum size of the queued events per stream, per connection and per member.
 pub(super) const MAX_STREAM_BYTES: usize = 1 << 20;
 const MAX_CONNECTION_BYTES: usize = 8 << 20;
 const MAX_MEMBER_BYTES: usize = 128 << 20;
-
-/// The size of the queued events of one connection or one member.
-#[derive(Debug, Default)]
-pub(crate) struct WaitingBytes(AtomicUsize);
 
 /// The counters to which the events of one stream are charged.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,7 @@ use cfgstore_proto::mvccpb::{Event, KeyValue};
 use cfgstore_store::{Record, State};
 use prost::encoding::message;
 
-use crate::service::convert;
+use crate::convert;
 
 /// The field number of `WatchResponse.events`.
 const EVENTS_FIELD: u32 = 11;

@@ -1,5 +1,6 @@
 //! Dispatches new events to synced watches.
 
+use crate::net::caller::WaitingBytes;
 use std::collections::HashMap;
 use std::iter::Peekable;
 use std::pin::Pin;
@@ -12,7 +13,7 @@ use cfgstore_store::{Changes, KeyRange, Record, State};
 use foldhash::fast::FixedState;
 use tokio::sync::{oneshot, watch};
 
-use super::backlog::{MAX_STREAM_BYTES, WaitingBytes};
+use super::backlog::MAX_STREAM_BYTES;
 use super::event::SharedEvent;
 use super::index::Index;
 use super::interest::{Interest, Touched};

@@ -27,7 +27,6 @@ mod spec;
 mod stream;
 mod wake_flag;
 
-pub(crate) use backlog::WaitingBytes;
 pub(crate) use hub::Hub;
 pub(crate) use interest::Interest;
 pub(crate) use service::WatchService;

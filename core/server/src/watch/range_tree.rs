@@ -8,28 +8,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-/// The exclusive end of a range.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The exclusive end of a range. The order of the variants makes `Unbounded` the greatest end.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum End {
     Before(Bytes),
     Unbounded,
-}
-
-impl PartialOrd for End {
-    fn partial_cmp(&self, other: &End) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Ord for End {
-    fn cmp(&self, other: &End) -> Ordering {
-        match (self, other) {
-            (End::Before(a), End::Before(b)) => a.cmp(b),
-            (End::Before(_), End::Unbounded) => Ordering::Less,
-            (End::Unbounded, End::Before(_)) => Ordering::Greater,
-            (End::Unbounded, End::Unbounded) => Ordering::Equal,
-        }
-    }
 }
 
 impl End {

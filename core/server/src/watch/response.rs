@@ -4,7 +4,7 @@ use cfgstore_proto::etcdserverpb::WatchResponse;
 use prost::Message;
 
 use super::event::SharedEvent;
-use crate::net::framing::HEAD_BYTES;
+use crate::framing::HEAD_BYTES;
 
 /// The encoded size of `fragment: true`.
 const FRAGMENT_FLAG_BYTES: usize = 2;

@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, coop};
 use tokio::time::Interval;
 use tonic::Status;
 
-use super::backlog::{Backlog, WaitingBytes};
+use super::backlog::Backlog;
 use super::catch_up::{LargeRead, Reader, Step};
 use super::event::SharedEvent;
 use super::hub::Admission;
@@ -32,7 +32,8 @@ use super::wake_flag::WakeFlag;
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
-use crate::tasks::ticks;
+use crate::net::caller::WaitingBytes;
+use crate::runtime::ticks;
 
 /// The watch id in responses that reject a watch or apply to all watches.
 const NO_WATCH_ID: i64 = -1;

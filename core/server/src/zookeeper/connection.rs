@@ -11,6 +11,7 @@ use cfgstore_zookeeper::{
     self as wire, DecodeError, ErrorCode, LENGTH_BYTES, Request, RequestHeader, Response, opcode,
 };
 
+use super::ZooKeeper;
 use super::end::End;
 use super::handshake::{self, Accepted};
 use super::hub::View;
@@ -18,32 +19,24 @@ use super::identity::{AuthFailure, Identity};
 use super::link::Link;
 use super::transport::{Events, Transport};
 use super::writes::Group;
-use crate::context::Context;
-use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection as Socket;
 
 /// Serves a connection whose first bytes were `first`, until it ends or the server stops.
-pub(crate) async fn serve(
-    ctx: &Context,
-    mut socket: Socket,
-    first: [u8; LENGTH_BYTES],
-    identity: Identity,
-    requests: &MemoryBudget,
-) {
+pub(super) async fn serve(zk: &ZooKeeper, mut socket: Socket, first: [u8; LENGTH_BYTES], identity: Identity) {
     let address = identity.caller().address.clone();
     let mut registered = None;
     let served = async {
         // The large futures are boxed, so that an idle connection holds little memory.
         let Accepted { link, zxid, response } =
-            Box::pin(handshake::accept(ctx, &mut socket, first, &identity)).await?;
-        let mut transport = Transport::new(ctx, &link, socket, requests);
+            Box::pin(handshake::accept(zk, &mut socket, first, &identity)).await?;
+        let mut transport = Transport::new(zk, &link, socket);
         transport.count_request();
         transport.response().extend(response);
-        ctx.zookeeper.renewals.note_activity(&link, true);
-        ctx.zookeeper.add(link.clone());
+        zk.hub.renewals.note_activity(&link, true);
+        zk.hub.add(link.clone());
         registered = Some(link.id);
         let mut connection = Connection {
-            ctx,
+            zk,
             link: &link,
             transport,
             identity,
@@ -54,18 +47,18 @@ pub(crate) async fn serve(
     };
     let Err(end) = tokio::select! {
         biased;
-        () = ctx.stop.stopped() => Err(End::Stopping),
+        () = zk.ctx.stop.stopped() => Err(End::Stopping),
         ended = served => ended,
     };
-    ctx.zookeeper.log_end(address.as_deref(), &end);
+    zk.hub.log_end(address.as_deref(), &end);
     if let Some(id) = registered {
-        ctx.zookeeper.remove(id).await;
+        zk.hub.remove(id).await;
     }
 }
 
 /// A connection after its handshake.
 pub(super) struct Connection<'a> {
-    pub ctx: &'a Context,
+    pub zk: &'a ZooKeeper,
     pub link: &'a Arc<Link>,
     pub transport: Transport<'a>,
     pub identity: Identity,
@@ -84,8 +77,8 @@ impl<'a> Connection<'a> {
                 continue;
             };
             let (header, body) = RequestHeader::decode(&frame)?;
-            self.ctx
-                .zookeeper
+            self.zk
+                .hub
                 .renewals
                 .note_activity(self.link, header.opcode != opcode::PING);
             if self.transport.is_full() {
@@ -98,11 +91,11 @@ impl<'a> Connection<'a> {
 
     /// Fails if the session or the credentials are no longer valid.
     fn check_session(&mut self) -> Result<(), End> {
-        let state = self.ctx.member.state();
+        let state = self.zk.ctx.member.state();
         if !self.link.owns_session(&state) {
             return Err(End::SessionLost);
         }
-        if !self.identity.is_current(self.ctx, &state) {
+        if !self.identity.is_current(&self.zk.ctx, &state) {
             return Err(End::Credentials);
         }
         self.transport.is_known = self.identity.is_known(&state);
@@ -137,7 +130,7 @@ impl<'a> Connection<'a> {
             }
             Request::Ping => {
                 // A ping does not wait for a long dispatch.
-                if let Some(view) = self.ctx.zookeeper.try_view(&self.ctx.member, self.zxid) {
+                if let Some(view) = self.zk.hub.try_view(&self.zk.ctx.member, self.zxid) {
                     self.zxid = view.zxid;
                 }
                 self.respond(xid, Ok(Response::Empty));
@@ -164,7 +157,7 @@ impl<'a> Connection<'a> {
 
     /// Waits until the events up to `zxid` are dispatched.
     pub async fn dispatched(&mut self, zxid: i64) -> Result<View<'a>, End> {
-        let view = self.ctx.zookeeper.view(&self.ctx.member, zxid);
+        let view = self.zk.hub.view(&self.zk.ctx.member, zxid);
         self.transport.during(Events::Send, view).await
     }
 
@@ -190,7 +183,7 @@ impl<'a> Connection<'a> {
     }
 
     async fn sync(&mut self, xid: i32, path: &str) -> Result<(), End> {
-        let barrier = self.ctx.member.read_barrier();
+        let barrier = self.zk.ctx.member.read_barrier();
         self.transport
             .during(Events::Send, barrier)
             .await?
@@ -199,14 +192,14 @@ impl<'a> Connection<'a> {
     }
 
     async fn respond_at_newest(&mut self, xid: i32, response: Response<'_>) -> Result<(), End> {
-        let zxid = handshake::newest_zxid(self.ctx)?;
+        let zxid = handshake::newest_zxid(&self.zk.ctx)?;
         self.zxid = self.dispatched(zxid).await?.zxid;
         self.respond(xid, Ok(response));
         Ok(())
     }
 
     async fn authenticate(&mut self, xid: i32, scheme: &str, credentials: &[u8]) -> Result<(), End> {
-        let login = self.identity.authenticate(self.ctx, scheme, credentials);
+        let login = self.identity.authenticate(&self.zk.ctx, scheme, credentials);
         match self.transport.during(Events::Send, login).await? {
             Ok(()) => {}
             Err(AuthFailure::Refused) => return self.refuse_and_end(xid, ErrorCode::AuthFailed).await,
@@ -224,7 +217,7 @@ impl<'a> Connection<'a> {
         self.transport.flush().await?;
         self.link.lock().is_closing = true;
         let (id, owner) = (self.link.session_id, self.link.id);
-        handshake::propose(self.ctx, TreeCommand::SessionClose { id, owner }).await?;
+        handshake::propose(&self.zk.ctx, TreeCommand::SessionClose { id, owner }).await?;
         self.respond_at_newest(xid, Response::Empty).await?;
         self.transport.flush().await?;
         Err(End::Left)

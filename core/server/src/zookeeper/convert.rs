@@ -77,22 +77,6 @@ pub(super) fn wire_acl(acl: &Acl) -> Vec<wire::Acl<'_>> {
     entries.collect()
 }
 
-pub(super) fn stat(stat: tree::Stat) -> wire::Stat {
-    wire::Stat {
-        czxid: stat.czxid,
-        mzxid: stat.mzxid,
-        ctime: stat.ctime,
-        mtime: stat.mtime,
-        version: stat.version,
-        cversion: stat.cversion,
-        aversion: stat.aversion,
-        ephemeral_owner: stat.ephemeral_owner,
-        data_length: stat.data_length,
-        num_children: stat.num_children,
-        pzxid: stat.pzxid,
-    }
-}
-
 pub(super) fn event(event: &TreeEvent) -> WatchEvent<'_> {
     let kind = match event.kind {
         tree::EventKind::Created => EventKind::Created,

@@ -10,6 +10,7 @@ use cfgstore_zookeeper::{ConnectRequest, ConnectResponse, LENGTH_BYTES, frame_le
 use ring::digest::{SHA256, digest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::ZooKeeper;
 use super::end::End;
 use super::identity::Identity;
 use super::link::Link;
@@ -33,43 +34,43 @@ pub(super) struct Accepted {
 
 /// Reads and runs the request that starts with the bytes `first`.
 pub(super) async fn accept(
-    ctx: &Context,
+    zk: &ZooKeeper,
     socket: &mut Socket,
     first: [u8; LENGTH_BYTES],
     identity: &Identity,
 ) -> Result<Accepted, End> {
     let mut frame = vec![0; frame_length(&first, MAX_CONNECT_BYTES)?.unwrap_or_default()];
-    let read = tokio::time::timeout(ctx.config.handshake_timeout, socket.read_exact(&mut frame));
+    let read = tokio::time::timeout(zk.ctx.config.handshake_timeout, socket.read_exact(&mut frame));
     read.await.map_err(|_| End::Silent)??;
     let request = ConnectRequest::decode(&frame)?;
     // A client has little time to find a member that works, so it must not wait here.
-    if !words::is_serving(ctx) {
+    if !words::is_serving(&zk.ctx) {
         return Err(End::NotServing);
     }
     // Only a current state proves that a session has ended or that a zxid does not exist.
-    if newest_zxid(ctx)? < request.last_zxid_seen || request.session_id != 0 {
-        ask_leader(ctx, ctx.member.read_barrier()).await?;
+    if newest_zxid(&zk.ctx)? < request.last_zxid_seen || request.session_id != 0 {
+        ask_leader(&zk.ctx, zk.ctx.member.read_barrier()).await?;
     }
     let mut response = Vec::new();
-    let session = find_session(ctx, &request);
+    let session = find_session(&zk.ctx, &request);
     if session.is_none() && request.session_id != 0 {
         ConnectResponse::expired(&request).encode(&mut response);
         socket.write_all(&response).await?;
         socket.shutdown().await?;
         return Err(End::SessionLost);
     }
-    let (seen, current) = (request.last_zxid_seen, newest_zxid(ctx)?);
+    let (seen, current) = (request.last_zxid_seen, newest_zxid(&zk.ctx)?);
     if seen > current {
         return Err(End::FutureZxid { seen, current });
     }
     let new_password: [u8; 16] = rand::random();
     let (link, password) = match session {
         Some(session) => (
-            resume(ctx, request.session_id, session, identity).await?,
+            resume(zk, request.session_id, session, identity).await?,
             request.password,
         ),
         None => (
-            open(ctx, request.timeout_ms, &new_password, identity).await?,
+            open(zk, request.timeout_ms, &new_password, identity).await?,
             &new_password[..],
         ),
     };
@@ -82,7 +83,7 @@ pub(super) async fn accept(
     granted.encode(&mut response);
     Ok(Accepted {
         link: Arc::new(link),
-        zxid: newest_zxid(ctx)?,
+        zxid: newest_zxid(&zk.ctx)?,
         response,
     })
 }
@@ -121,36 +122,36 @@ fn find_session(ctx: &Context, request: &ConnectRequest<'_>) -> Option<Session> 
     (session.password_hash == hash(request.password)).then_some(session)
 }
 
-async fn open(ctx: &Context, asked_ms: i32, password: &[u8], identity: &Identity) -> Result<Link, End> {
-    if !identity.may_open_session(ctx) {
+async fn open(zk: &ZooKeeper, asked_ms: i32, password: &[u8], identity: &Identity) -> Result<Link, End> {
+    if !identity.may_open_session(&zk.ctx) {
         return Err(End::TooManySessions);
     }
-    let config = &ctx.config.zookeeper;
+    let config = &zk.ctx.config.zookeeper;
     let asked = Duration::from_millis(asked_ms.try_into().unwrap_or(0));
     let timeout_ms = asked
         .clamp(config.min_session_timeout, config.max_session_timeout)
         .as_millis() as u32;
     let id = rand::random_range(SESSION_IDS);
-    let link = Link::new(ctx, id, timeout_ms, identity.clone());
+    let link = Link::new(zk, id, timeout_ms, identity.clone());
     let session = Session {
         owner: link.id,
         timeout_ms,
         password_hash: hash(password),
     };
-    propose(ctx, TreeCommand::SessionOpen { id, session }).await?;
+    propose(&zk.ctx, TreeCommand::SessionOpen { id, session }).await?;
     Ok(link)
 }
 
 /// Takes a session over. This needs a command even at the same member, because a write of the previous
 /// connection may still be in flight, and must not be applied after a request of the new one.
-async fn resume(ctx: &Context, id: i64, session: Session, identity: &Identity) -> Result<Link, End> {
-    let link = Link::new(ctx, id, session.timeout_ms, identity.clone());
-    if ask_leader(ctx, ctx.member.lease_keep_alive(id)).await? == 0 {
+async fn resume(zk: &ZooKeeper, id: i64, session: Session, identity: &Identity) -> Result<Link, End> {
+    let link = Link::new(zk, id, session.timeout_ms, identity.clone());
+    if ask_leader(&zk.ctx, zk.ctx.member.lease_keep_alive(id)).await? == 0 {
         // The expiry is not certain until it is committed. The client learns of it at its next attempt.
         return Err(End::SessionLost);
     }
-    propose(ctx, TreeCommand::SessionMove { id, owner: link.id }).await?;
-    ctx.zookeeper.close(session.owner, End::SessionLost);
+    propose(&zk.ctx, TreeCommand::SessionMove { id, owner: link.id }).await?;
+    zk.hub.close(session.owner, End::SessionLost);
     Ok(link)
 }
 

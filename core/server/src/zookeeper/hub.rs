@@ -33,7 +33,7 @@ const LARGE_RELEASE_BYTES: u64 = 1 << 20;
 /// Minimum time between two warnings about connections, which clients can cause at will.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the ZooKeeper connections of one member share.
+/// The connections of one member, with their watches.
 pub(crate) struct Hub {
     table: Mutex<Table>,
     dispatched: Notify,

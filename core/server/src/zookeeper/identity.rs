@@ -13,10 +13,11 @@ use cfgstore_store::{Auth, AuthError, Caller, State};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use tonic::Code;
 
+use crate::admission;
 use crate::audit::Event;
 use crate::context::Context;
+use crate::errors;
 use crate::net::connection::Connection;
-use crate::{auth, errors};
 
 /// The client name in the history and the audit log.
 const CLIENT: &str = "zookeeper";
@@ -214,7 +215,7 @@ impl Identity {
         if self.caller.auth_revision != 0 && self.caller.user.as_deref() != Some(name) {
             return Err(self.refuse(ctx));
         }
-        let login = auth::log_in_without_token(ctx, &self.caller, LOGIN_CALL, name, password.to_owned());
+        let login = admission::log_in_without_token(ctx, &self.caller, LOGIN_CALL, name, password.to_owned());
         let auth_revision = login.await.map_err(|status| match status.code() {
             Code::InvalidArgument => AuthFailure::Refused,
             _ => AuthFailure::Undecided,

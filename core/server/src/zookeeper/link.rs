@@ -11,12 +11,12 @@ use cfgstore_store::State;
 use cfgstore_store::tree::{TreeEvent, TreeView};
 use cfgstore_zookeeper::WatchEvent;
 
+use super::ZooKeeper;
 use super::charge::Charge;
 use super::convert;
 use super::end::End;
 use super::identity::Identity;
 use super::sessions::Liveness;
-use crate::context::Context;
 
 /// Maximum size of the events that wait for one client.
 const MAX_EVENT_BYTES: usize = 16 << 20;
@@ -52,7 +52,7 @@ pub(super) struct Shared {
 }
 
 impl Link {
-    pub fn new(ctx: &Context, session_id: i64, timeout_ms: u32, identity: Identity) -> Link {
+    pub fn new(zk: &ZooKeeper, session_id: i64, timeout_ms: u32, identity: Identity) -> Link {
         Link {
             id: rand::random(),
             session_id,
@@ -66,7 +66,7 @@ impl Link {
                 is_closing: false,
                 events: Vec::new(),
                 event_count: 0,
-                event_charge: Charge::new(&ctx.zookeeper.response_budget),
+                event_charge: Charge::new(&zk.hub.response_budget),
                 end: None,
                 waker: Waker::noop().clone(),
             }),
@@ -86,9 +86,9 @@ impl Link {
         owner == Some(self.id)
     }
 
-    pub fn count_sent(&self, ctx: &Context, packets: u64) {
+    pub fn count_sent(&self, zk: &ZooKeeper, packets: u64) {
         self.sent.fetch_add(packets, Relaxed);
-        ctx.metrics.zookeeper.sent.fetch_add(packets, Relaxed);
+        zk.traffic.sent.fetch_add(packets, Relaxed);
     }
 }
 

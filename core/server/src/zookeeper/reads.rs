@@ -72,7 +72,7 @@ impl Connection<'_> {
             state
         };
         let (body, identity, zxid) = (body.to_vec(), self.identity.clone(), self.zxid);
-        let work = Box::pin(self.ctx.zookeeper.workers.run_when_free(move || {
+        let work = Box::pin(self.zk.hub.workers.run_when_free(move || {
             let request = Request::decode(header.opcode, &body).expect("the request was decoded before");
             let (mut owned, mut output) = (Owned::default(), Vec::new());
             let response = reader(&state, &identity)
@@ -109,7 +109,7 @@ impl Connection<'_> {
             Read::GetEphemerals { prefix } => ("getEphemerals", prefix),
             Read::GetAllChildrenNumber { path } => ("getAllChildrenNumber", path),
         };
-        self.identity.audit_refusal(self.ctx, operation, path);
+        self.identity.audit_refusal(&self.zk.ctx, operation, path);
     }
 }
 
@@ -159,9 +159,7 @@ fn run<'a, 's: 'a>(
         _ => return Err(ErrorCode::Unimplemented),
     };
     Ok(match read {
-        Read::Exists { path, .. } => {
-            Response::Stat(convert::stat(reader.exists(path).map_err(convert::error)?))
-        }
+        Read::Exists { path, .. } => Response::Stat(reader.exists(path).map_err(convert::error)?),
         Read::GetData { path, .. } => {
             let (data, stat) = data(reader, path, &mut allowance)?;
             Response::Data { data, stat }
@@ -175,7 +173,7 @@ fn run<'a, 's: 'a>(
             let (acl, stat) = reader.acl(path).map_err(convert::error)?;
             Response::Acl {
                 acl: convert::wire_acl(owned.acl.insert(acl)),
-                stat: convert::stat(stat),
+                stat,
             }
         }
         // The number of nodes that the prefix skips is not known in advance.
@@ -226,7 +224,7 @@ fn data<'s>(
 ) -> Result<(Option<&'s [u8]>, Stat), ErrorCode> {
     let (data, stat) = reader.data(path).map_err(convert::error)?;
     allowance.spend(0, data.map_or(0, <[u8]>::len))?;
-    Ok((data, convert::stat(stat)))
+    Ok((data, stat))
 }
 
 fn children<'s>(
@@ -237,5 +235,5 @@ fn children<'s>(
     let (names, stat) = reader.children(path).map_err(convert::error)?;
     allowance.spend(stat.num_children as usize, 0)?;
     let names = names.map(|name| allowance.spend(0, name.len()).map(|()| name));
-    Ok((names.collect::<Result<_, _>>()?, convert::stat(stat)))
+    Ok((names.collect::<Result<_, _>>()?, stat))
 }

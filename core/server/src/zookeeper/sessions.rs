@@ -18,10 +18,11 @@ use futures_util::FutureExt;
 use tokio::sync::Notify;
 
 use super::SLICE;
+use super::ZooKeeper;
 use super::end::End;
 use super::link::Link;
 use crate::context::Context;
-use crate::tasks::ticks;
+use crate::runtime::ticks;
 
 const GRACE: Duration = Duration::from_secs(SESSION_GRACE_SECS as u64);
 /// A request causes a renewal if the previous one is older than this. The rest of `GRACE` lets it complete.
@@ -83,8 +84,8 @@ impl Renewals {
 }
 
 /// Renews the queued sessions until the task is aborted.
-pub(super) async fn renew(ctx: &Context) {
-    let renewals = &ctx.zookeeper.renewals;
+pub(super) async fn renew(zk: &ZooKeeper) {
+    let renewals = &zk.hub.renewals;
     let mut ticks = ticks(RENEWAL_INTERVAL);
     loop {
         tokio::select! {
@@ -93,7 +94,7 @@ pub(super) async fn renew(ctx: &Context) {
         }
         let links = std::mem::take(&mut *renewals.queued.lock().ignore_poison());
         if !links.is_empty() {
-            renew_together(ctx, &links).await;
+            renew_together(&zk.ctx, &links).await;
         }
     }
 }
@@ -120,15 +121,15 @@ async fn renew_together(ctx: &Context, links: &[Arc<Link>]) {
 }
 
 /// Ends the connections that can no longer be served, until the task is aborted.
-pub(super) async fn inspect(ctx: &Context) {
+pub(super) async fn inspect(zk: &ZooKeeper) {
     let mut ticks = ticks(INSPECTION_INTERVAL);
     loop {
         ticks.tick().await;
-        let is_cut_off = !ctx.member.has_leader() && ctx.leader_loss.lost().now_or_never().is_some();
-        let links = ctx.zookeeper.links();
+        let is_cut_off = !zk.ctx.member.has_leader() && zk.ctx.leader_loss.lost().now_or_never().is_some();
+        let links = zk.hub.links();
         for slice in links.chunks(SLICE) {
             // This state is newer than the list, so it contains the handshake of each connection.
-            let (state, now) = (ctx.member.state(), Instant::now());
+            let (state, now) = (zk.ctx.member.state(), Instant::now());
             for link in slice {
                 let mut shared = link.lock();
                 if is_cut_off {

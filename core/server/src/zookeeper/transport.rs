@@ -17,11 +17,10 @@ use bytes::{Buf, BytesMut};
 use cfgstore_zookeeper::{LENGTH_BYTES, frame_length};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::ZooKeeper;
 use super::charge::Charge;
 use super::end::End;
 use super::link::Link;
-use crate::context::Context;
-use crate::net::budget::MemoryBudget;
 use crate::net::connection::Connection as Socket;
 
 /// The size of one read. No further request is served while the output has this size.
@@ -44,7 +43,7 @@ pub(super) enum Events {
 
 /// A socket with its buffers.
 pub(super) struct Transport<'a> {
-    ctx: &'a Context,
+    zk: &'a ZooKeeper,
     link: &'a Arc<Link>,
     socket: Socket,
     /// Whether the client had a user or needed none at its last request.
@@ -67,24 +66,19 @@ pub(super) struct Transport<'a> {
 }
 
 impl<'a> Transport<'a> {
-    pub fn new(
-        ctx: &'a Context,
-        link: &'a Arc<Link>,
-        socket: Socket,
-        requests: &MemoryBudget,
-    ) -> Transport<'a> {
+    pub fn new(zk: &'a ZooKeeper, link: &'a Arc<Link>, socket: Socket) -> Transport<'a> {
         Transport {
-            ctx,
+            zk,
             link,
             socket,
-            is_known: link.lock().identity.is_known(&ctx.member.state()),
+            is_known: link.lock().identity.is_known(&zk.ctx.member.state()),
             input: BytesMut::new(),
             ahead: Vec::new(),
             is_input_large: false,
-            input_charge: Charge::new(requests),
+            input_charge: Charge::new(&zk.requests),
             output: Vec::new(),
             written_bytes: 0,
-            output_charge: Charge::new(&ctx.zookeeper.response_budget),
+            output_charge: Charge::new(&zk.hub.response_budget),
             last_read: Instant::now(),
             uncovered: None,
             outstanding: 0,
@@ -95,7 +89,7 @@ impl<'a> Transport<'a> {
     /// Removes the next request from the input, if it is complete.
     pub fn next_frame(&mut self) -> Result<Option<BytesMut>, End> {
         let max_bytes = if self.is_known {
-            self.ctx.config.zookeeper.max_packet_bytes
+            self.zk.ctx.config.zookeeper.max_packet_bytes
         } else {
             MAX_ANONYMOUS_PACKET_BYTES
         };
@@ -113,8 +107,8 @@ impl<'a> Transport<'a> {
         self.uncovered = Some(self.last_read);
         self.outstanding += 1;
         self.link.received.fetch_add(1, Relaxed);
-        self.ctx.metrics.zookeeper.received.fetch_add(1, Relaxed);
-        self.ctx.metrics.zookeeper.outstanding.fetch_add(1, Relaxed);
+        self.zk.traffic.received.fetch_add(1, Relaxed);
+        self.zk.traffic.outstanding.fetch_add(1, Relaxed);
     }
 
     /// Moves the queued events to the output.
@@ -122,7 +116,7 @@ impl<'a> Transport<'a> {
         let events = self.link.lock().take_events();
         if let Some((bytes, count)) = events {
             self.output.extend_from_slice(&bytes);
-            self.link.count_sent(self.ctx, count);
+            self.link.count_sent(self.zk, count);
         }
     }
 
@@ -173,7 +167,7 @@ impl<'a> Transport<'a> {
             if sent.is_pending() {
                 // A client whose pings are behind a long pipeline can only show that it reads.
                 if self.written_bytes > written_bytes {
-                    self.ctx.zookeeper.renewals.note_activity(self.link, false);
+                    self.zk.hub.renewals.note_activity(self.link, false);
                 }
                 self.read_ahead(cx);
             }
@@ -211,7 +205,7 @@ impl<'a> Transport<'a> {
                 return;
             }
             self.ahead.extend_from_slice(read.filled());
-            self.ctx.zookeeper.renewals.note_activity(self.link, false);
+            self.zk.hub.renewals.note_activity(self.link, false);
         }
     }
 
@@ -276,8 +270,8 @@ impl<'a> Transport<'a> {
         let responses = std::mem::take(&mut self.responses);
         if responses > 0 {
             self.outstanding -= responses;
-            self.link.count_sent(self.ctx, responses);
-            let stats = &self.ctx.metrics.zookeeper;
+            self.link.count_sent(self.zk, responses);
+            let stats = &self.zk.traffic;
             stats.outstanding.fetch_sub(responses, Relaxed);
             stats.record_latency(self.last_read.elapsed(), responses);
         }
@@ -286,10 +280,6 @@ impl<'a> Transport<'a> {
 
 impl Drop for Transport<'_> {
     fn drop(&mut self) {
-        self.ctx
-            .metrics
-            .zookeeper
-            .outstanding
-            .fetch_sub(self.outstanding, Relaxed);
+        self.zk.traffic.outstanding.fetch_sub(self.outstanding, Relaxed);
     }
 }

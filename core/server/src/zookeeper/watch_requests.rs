@@ -46,7 +46,7 @@ impl Connection<'_> {
         let added = if self.transport.is_known {
             view.watches().add(self.link.id, kind, path)
         } else {
-            self.identity.audit_refusal(self.ctx, "addWatch", path);
+            self.identity.audit_refusal(&self.zk.ctx, "addWatch", path);
             Err(ErrorCode::NoAuth)
         };
         self.respond(xid, added.map(|()| Response::WatchAdded));

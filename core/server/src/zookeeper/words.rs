@@ -8,8 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use cfgstore_store::State;
 use cfgstore_store::tree::TreeView;
 
+use super::ZooKeeper;
 use crate::context::Context;
-use crate::tasks::enable_tree;
+use crate::zookeeper::enable_tree;
 
 /// Every text without a list of clients is shorter than this.
 pub(crate) const SHORT_BYTES: usize = 2_048;
@@ -28,15 +29,15 @@ pub(crate) fn is_serving(ctx: &Context) -> bool {
 }
 
 /// Returns the response to the first bytes of a connection, or `None` if they are not a word.
-pub(crate) fn respond(ctx: &Context, word: &[u8; 4]) -> Option<String> {
+pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4]) -> Option<String> {
     if !word.iter().all(u8::is_ascii_lowercase) {
         return None;
     }
-    let state = &*ctx.member.state();
+    let state = &*zk.ctx.member.state();
     let report = state
         .tree()
-        .filter(|_| is_serving(ctx))
-        .map(|tree| Report { ctx, state, tree });
+        .filter(|_| is_serving(&zk.ctx))
+        .map(|tree| Report { zk, state, tree });
     Some(match (word, report) {
         (b"ruok", _) => "imok".to_owned(),
         (b"envi", _) => format!("Environment:\nzookeeper.version={VERSION}\n"),
@@ -58,14 +59,14 @@ pub(crate) fn respond(ctx: &Context, word: &[u8; 4]) -> Option<String> {
 
 /// A member that accepts sessions.
 struct Report<'a> {
-    ctx: &'a Context,
+    zk: &'a ZooKeeper,
     state: &'a State,
     tree: TreeView<'a>,
 }
 
 impl Report<'_> {
     fn mode(&self) -> &'static str {
-        let member = &self.ctx.member;
+        let member = &self.zk.ctx.member;
         match member.status().is_leader {
             true if member.members().len() == 1 => "standalone",
             true => "leader",
@@ -75,7 +76,7 @@ impl Report<'_> {
     }
 
     fn server(&self, clients: &str) -> String {
-        let traffic = &self.ctx.metrics.zookeeper;
+        let traffic = &self.zk.traffic;
         lines(&[
             format!("Zookeeper version: {VERSION}"),
             format!(
@@ -85,7 +86,7 @@ impl Report<'_> {
             ),
             format!("Received: {}", traffic.received.load(Relaxed)),
             format!("Sent: {}", traffic.sent.load(Relaxed)),
-            format!("Connections: {}", self.ctx.zookeeper.summary().connections),
+            format!("Connections: {}", self.zk.hub.summary().connections),
             format!("Outstanding: {}", traffic.outstanding.load(Relaxed)),
             format!("Zxid: {:#x}", self.tree.zxid()),
             format!("Mode: {}", self.mode()),
@@ -100,7 +101,7 @@ impl Report<'_> {
         } else {
             MAX_LISTED_CLIENTS
         };
-        let clients = self.ctx.zookeeper.clients(limit).into_iter();
+        let clients = self.zk.hub.clients(limit).into_iter();
         let listed = clients.map(|client| {
             format!(
                 " /{}[1](queued=0,recved={},sent={})",
@@ -111,11 +112,7 @@ impl Report<'_> {
     }
 
     fn monitor(&self) -> String {
-        let (traffic, summary, mode) = (
-            &self.ctx.metrics.zookeeper,
-            self.ctx.zookeeper.summary(),
-            self.mode(),
-        );
+        let (traffic, summary, mode) = (&self.zk.traffic, self.zk.hub.summary(), self.mode());
         let mut values = vec![
             format!("zk_version\t{VERSION}"),
             format!("zk_server_state\t{mode}"),
@@ -136,14 +133,8 @@ impl Report<'_> {
             ),
         ];
         if mode == "leader" {
-            let followers = self
-                .ctx
-                .member
-                .stats()
-                .peers
-                .iter()
-                .filter(|peer| peer.active)
-                .count();
+            let peers = self.zk.ctx.member.stats().peers();
+            let followers = peers.values().filter(|peer| peer.active.load(Relaxed)).count();
             values.push(format!("zk_followers\t{followers}"));
             values.push(format!("zk_synced_followers\t{followers}"));
         }
@@ -151,7 +142,7 @@ impl Report<'_> {
     }
 
     fn settings(&self) -> String {
-        let (config, own) = (&self.ctx.config, &self.ctx.config.zookeeper);
+        let (config, own) = (&self.zk.ctx.config, &self.zk.ctx.config.zookeeper);
         let port = |is_tls: bool| {
             let mut addresses = own.listen.iter().filter(|address| address.is_tls() == is_tls);
             addresses
@@ -168,12 +159,12 @@ impl Report<'_> {
             ),
             format!("minSessionTimeout={}", own.min_session_timeout.as_millis()),
             format!("maxSessionTimeout={}", own.max_session_timeout.as_millis()),
-            format!("serverId={}", self.ctx.member_id as i64),
+            format!("serverId={}", self.zk.ctx.member_id as i64),
         ])
     }
 
     fn watches(&self) -> String {
-        let summary = self.ctx.zookeeper.summary();
+        let summary = self.zk.hub.summary();
         format!(
             "{} connections watching {} paths\nTotal watches:{}\n",
             summary.watching_connections, summary.watched_paths, summary.watches

@@ -42,14 +42,10 @@ impl Pending {
         match outcome {
             OpOutcome::Create { path, stat } => OpResult::Created {
                 path,
-                stat: self
-                    .with_stat
-                    .binary_search(&index)
-                    .is_ok()
-                    .then(|| convert::stat(*stat)),
+                stat: self.with_stat.binary_search(&index).is_ok().then_some(*stat),
             },
             OpOutcome::Delete => OpResult::Deleted,
-            OpOutcome::SetData(stat) | OpOutcome::SetAcl(stat) => OpResult::DataSet(convert::stat(*stat)),
+            OpOutcome::SetData(stat) | OpOutcome::SetAcl(stat) => OpResult::DataSet(*stat),
             OpOutcome::Check => OpResult::Checked,
         }
     }
@@ -116,7 +112,7 @@ impl Connection<'_> {
         let Group {
             commands, requests, ..
         } = std::mem::take(&mut self.group);
-        let proposal = Box::pin(self.ctx.propose_tree_writes(self.identity.caller(), &commands));
+        let proposal = Box::pin(self.zk.ctx.propose_tree_writes(self.identity.caller(), &commands));
         let results = self.transport.during(Events::Send, proposal).await?;
         let results = results.map_err(|status| End::cluster(status.message()))?;
         for ((request, command), result) in requests.iter().zip(&commands).zip(results) {
@@ -138,7 +134,7 @@ impl Connection<'_> {
             let ops = command.tree_ops();
             if let (ErrorCode::NoAuth, Some(op)) = (error, ops.get(index)) {
                 let (name, path) = describe(op);
-                self.identity.audit_refusal(self.ctx, name, path);
+                self.identity.audit_refusal(&self.zk.ctx, name, path);
             }
             self.respond(request.xid, request.failure(ops, index, error));
         }

@@ -1,9 +1,18 @@
 //! The JSON gateway. See `gateway_etcd.rs` for the comparison with etcd.
 
+use std::sync::Arc;
+
+use cfgstore_gateway::{Gateway, Reservation, Resources};
+use cfgstore_proto::rpc::Rpc;
+use futures_util::future::BoxFuture;
+use http_body_util::BodyExt;
 use serde_json::{Value, json};
+use tonic::Status;
+use tonic::body::Body;
 
 use crate::common::TestServer;
 use crate::http_client::HttpClient;
+use crate::members::{Host, Member, Proxy};
 
 #[tokio::test]
 async fn keys_are_put_got_and_deleted() {
@@ -188,4 +197,87 @@ async fn a_timeout_header_ends_a_waiting_call_and_a_stream() {
         .await;
     let last: Value = serde_json::from_str(watch.body.lines().last().unwrap()).unwrap();
     assert_eq!(last["error"]["code"], 4, "{watch:?}");
+}
+
+#[tokio::test]
+async fn an_agent_serves_it_with_a_limit_and_ends_its_streams_when_it_stops() {
+    let member = Member::etcd().await;
+    let mut host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let mut http = HttpClient::connect_socket(host.agent().socket()).await;
+    assert_eq!(http.get("/version").await.status, 200);
+    assert_eq!(
+        http.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#)
+            .await
+            .status,
+        200
+    );
+    let mirrored = crate::members::value(&host.reader().snapshot().unwrap(), "foo");
+    assert_eq!(mirrored.as_deref(), Some("bar"));
+    assert_eq!(
+        http.post("/v3/hosts/list", "").await.status,
+        501,
+        "etcd lacks the call"
+    );
+    assert_eq!(
+        http.post("/v3/kv/put", &" ".repeat((16 << 20) + 1)).await.status,
+        413
+    );
+
+    let mut http = HttpClient::connect_socket(host.agent().socket()).await;
+    let mut lines = http
+        .stream("/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#)
+        .await;
+    assert_eq!(lines.next().await.unwrap()["result"]["created"], true);
+    host.stop().await;
+    assert_eq!(lines.next().await.unwrap()["error"]["code"], 14);
+}
+
+/// The resources of a program that is not a server.
+struct OneMegabyte;
+
+impl Resources for OneMegabyte {
+    fn reserve(&self, _: &'static Rpc, _: &tonic::Request<()>) -> Reservation {
+        Box::new(|bytes| match bytes {
+            ..1_000_000 => Ok(()),
+            _ => Err(Status::resource_exhausted("full")),
+        })
+    }
+
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, Result<(), Status>> {
+        std::thread::spawn(work);
+        Box::pin(async { Ok(()) })
+    }
+}
+
+#[tokio::test]
+async fn the_crate_works_over_a_plain_channel() {
+    let server = TestServer::start().await;
+    let gateway = Gateway::new(server.channel.clone(), Arc::new(OneMegabyte), usize::MAX);
+    let post = async |path: &str, body: Value| {
+        let (head, ()) = hyper::Request::post(path).body(()).unwrap().into_parts();
+        let response = gateway.respond(&head, &mut Body::new(body.to_string())).await;
+        let (head, body) = response.into_parts();
+        let body = body.collect().await.unwrap().to_bytes();
+        let first = serde_json::Deserializer::from_slice(&body)
+            .into_iter::<Value>()
+            .next();
+        (head.status.as_u16(), first.unwrap().unwrap())
+    };
+    let large = "YWFh".repeat(10_000);
+    assert_eq!(
+        post("/v3/kv/put", json!({"key": "aw==", "value": large})).await.0,
+        200
+    );
+    assert_eq!(server.get("k").await.unwrap(), "a".repeat(30_000));
+    let (_, line) = post("/v3/history/changes", json!({"key": "aw=="})).await;
+    assert_eq!(line["result"]["changes"][0]["value"], large);
+    let (status, error) = post("/v3/lease/revoke", json!({"ID": 7})).await;
+    assert_eq!((status, &error["code"]), (404, &json!(5)));
+    for path in ["/v3/kv/range", "/v3/history/changes"] {
+        assert_eq!(
+            post(path, json!({"key": large.repeat(30)})).await.0,
+            429,
+            "{path}"
+        );
+    }
 }

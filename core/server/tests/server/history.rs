@@ -355,19 +355,19 @@ async fn apply_brings_a_range_to_the_desired_state() {
             "cfgstore: changed since revision 7: a/z was modified at revision 8; nothing was applied, review the change and apply again"
         )
     );
-    let many: Vec<String> = (0..10_001).map(|i| format!("a/{i}")).collect();
+    let many: Vec<String> = (0..100_001).map(|i| format!("a/{i}")).collect();
     let many: Vec<(&str, &str)> = many.iter().map(|key| (&key[..], "")).collect();
     for (request, why) in [
         (entries(&[("k", "1"), ("k", "1")]), "two entries for k"),
         (pruning("a/", &[("b", "1")]), "b is not within the range"),
         (entries(&[("", "1")]), "key is not provided"),
-        (entries(&many), "at most 10000 entries"),
+        (entries(&many), "at most 100000 entries"),
     ] {
         let refused = apply(&server, request).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{why}");
         assert!(refused.message().contains(why), "{why}: {}", refused.message());
     }
-    assert_eq!(apply(&server, entries(&many[1..])).await.unwrap().0, 9);
+    assert_eq!(apply(&server, entries(&many[..10_001])).await.unwrap().0, 9);
 }
 
 #[tokio::test]

@@ -359,11 +359,11 @@ async fn http_can_have_sockets_of_its_own() {
     server.put("k", "v").await;
     assert_eq!(raw(&server, b"GET /health HTTP/1.0\r\n\r\n").await, "");
 
-    let mut http = HttpClient::connect_to(&server.server.http_urls()[0]).await;
+    let mut http = HttpClient::connect_to(&server.server.listening().of("http")[0]).await;
     let found = http.post("/v3/kv/range", r#"{"key":"aw=="}"#).await.json();
     assert_eq!(found["kvs"][0]["value"], "dg==");
 
-    let mut metrics = HttpClient::connect_to(&server.server.metrics_urls()[0]).await;
+    let mut metrics = HttpClient::connect_to(&server.server.listening().of("metrics")[0]).await;
     assert_eq!(metrics.get("/health").await.status, 200);
     assert_eq!(metrics.get("/metrics").await.status, 200);
     assert_eq!(metrics.get("/version").await.status, 404);

@@ -1,12 +1,15 @@
 //! An HTTP/1 client that exposes unmodified responses.
 
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Bytes, Incoming};
+use std::path::Path;
+
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tonic::body::Body;
 
 use crate::common::{TestServer, soon};
 
@@ -16,7 +19,7 @@ pub fn authority(url: &str) -> &str {
 }
 
 pub struct HttpClient {
-    sender: http1::SendRequest<Full<Bytes>>,
+    sender: http1::SendRequest<Body>,
     authority: String,
 }
 
@@ -45,18 +48,33 @@ impl HttpClient {
     }
 
     pub async fn connect_to(url: &str) -> HttpClient {
-        let authority = authority(url).to_owned();
-        let stream = TcpStream::connect(&authority).await.unwrap();
+        HttpClient::over(TcpStream::connect(authority(url)).await.unwrap(), authority(url)).await
+    }
+
+    pub async fn connect_socket(path: &Path) -> HttpClient {
+        HttpClient::over(UnixStream::connect(path).await.unwrap(), "localhost").await
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        authority: &str,
+    ) -> HttpClient {
+        let authority = authority.to_owned();
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
         tokio::spawn(connection);
         HttpClient { sender, authority }
     }
 
     pub async fn send(&mut self, request: hyper::http::request::Builder, body: &str) -> Response<Incoming> {
-        let request = request
-            .header("host", &self.authority)
-            .body(Full::from(body.to_owned()))
-            .unwrap();
+        self.send_body(request, Body::new(body.to_owned())).await
+    }
+
+    pub async fn send_body(
+        &mut self,
+        request: hyper::http::request::Builder,
+        body: Body,
+    ) -> Response<Incoming> {
+        let request = request.header("host", &self.authority).body(body).unwrap();
         soon(self.sender.ready()).await.unwrap();
         soon(self.sender.send_request(request)).await.unwrap()
     }

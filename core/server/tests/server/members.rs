@@ -1,8 +1,11 @@
 //! Fixtures for agent tests: a `cfgstored` or etcd member, and a proxy that can be disconnected or
 //! redirected.
 
+#[path = "../../../../tests/src/etcd_command.rs"]
+mod etcd_command;
+
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -51,23 +54,7 @@ impl Member {
     pub async fn etcd() -> Member {
         let dir = tempfile::tempdir().unwrap();
         let [client, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let child = Command::new("etcd")
-            .args(["--name", "m", "--log-level", "error", "--data-dir"])
-            .arg(dir.path().join("etcd"))
-            .args([
-                "--listen-client-urls",
-                &client,
-                "--advertise-client-urls",
-                &client,
-            ])
-            .args([
-                "--listen-peer-urls",
-                &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ])
-            .args(["--initial-cluster", &format!("m={peer}")])
-            .args(["--heartbeat-interval", "20", "--election-timeout", "200"])
+        let child = etcd_command::etcd_command(&dir.path().join("etcd"), &client, &peer)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

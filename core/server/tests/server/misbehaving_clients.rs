@@ -163,7 +163,7 @@ async fn monitoring_answers_when_clients_have_taken_every_connection() {
         config.listen_metrics = config.listen.clone();
     })
     .await;
-    let mut monitor = HttpClient::connect_to(&server.server.metrics_urls()[0]).await;
+    let mut monitor = HttpClient::connect_to(&server.server.listening().of("metrics")[0]).await;
     let health = soon(monitor.get("/health")).await;
     assert_eq!(health.status, 200, "{health:?}");
     eventually("the member is ready", async || {

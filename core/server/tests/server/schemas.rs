@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use cfgstore_client::{Apply, BoundSchema, Client, DeleteOptions, Error, ErrorKind, PutOptions, Range, Txn};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::schemas_client::SchemasClient;
+use cfgstore_proto::etcdserverpb as etcd;
+use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use prost::Message;
 use tonic::Code;
 
@@ -190,12 +192,31 @@ async fn a_bad_value_in_a_branch_that_is_not_taken_is_no_obstacle() {
     let member = Member::cfgstored();
     let client = member.client();
     bind(&client, "n/*", r#"{"type": "integer"}"#).await;
-    let txn = || Txn::new().if_absent("n/a").put("n/a", "1").else_put("n/a", "bad");
-    client.txn(txn()).await.unwrap();
+    let mut kv = KvClient::connect(format!("http://{}", member.address()))
+        .await
+        .unwrap();
+    let branch = |value| {
+        vec![etcd::RequestOp {
+            request: Some(etcd::request_op::Request::RequestPut(put_request("n/a", value))),
+        }]
+    };
+    let txn = etcd::TxnRequest {
+        // The version of the key is 0.
+        compare: vec![etcd::Compare {
+            key: "n/a".into(),
+            target_union: Some(etcd::compare::TargetUnion::Version(0)),
+            ..Default::default()
+        }],
+        success: branch("1"),
+        failure: branch("bad"),
+    };
+    kv.txn(txn.clone()).await.unwrap();
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
     // Now the other branch is taken.
-    let error = client.txn(txn()).await.unwrap_err();
-    assert_eq!(violations_of(&error)[0].0, "n/a");
+    let refusal = kv.txn(txn).await.unwrap_err();
+    let details = refusal.metadata().get_bin("cfgstore-violations-bin").unwrap();
+    let violations = pb::Violations::decode(details.to_bytes().unwrap()).unwrap();
+    assert_eq!(violations.violations[0].key, "n/a");
     assert_eq!(value(&client, "n/a").await.as_deref(), Some("1"));
 }
 
@@ -330,7 +351,7 @@ async fn no_bad_value_slips_in_while_a_schema_is_bound() {
             "a writer failed"
         );
         match client.bind_schema(&integers, false).await {
-            Ok(()) => {}
+            Ok(_) => {}
             // Existing values are bad, or change all the time.
             Err(error) => {
                 assert!(

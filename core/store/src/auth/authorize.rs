@@ -6,6 +6,7 @@ use super::{Access, AuthError};
 use crate::caller::Caller;
 use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
 use crate::key::KeyRange;
+use crate::server_keys;
 use crate::state::State;
 use crate::tree::TreeCommand;
 
@@ -33,6 +34,8 @@ struct Checker<'a> {
     access: Access<'a>,
     /// The leases that were checked already, because many puts of a transaction may name the same one.
     leases: BTreeSet<i64>,
+    /// Whether the server has built the command. It then decides alone what happens to its own keys.
+    by_server: bool,
 }
 
 impl<'a> Checker<'a> {
@@ -43,6 +46,7 @@ impl<'a> Checker<'a> {
             state,
             access,
             leases: BTreeSet::new(),
+            by_server: false,
         }))
     }
 
@@ -50,7 +54,10 @@ impl<'a> Checker<'a> {
         match command {
             Command::Put(put) => self.put(put),
             Command::DeleteRange(delete) => self.delete(delete),
-            Command::Txn(txn) => self.txn(txn),
+            Command::Txn(txn) | Command::ServerTxn(txn) => {
+                self.by_server = matches!(command, Command::ServerTxn(_));
+                self.txn(txn)
+            }
             Command::Validated(validated) => self.command(&validated.command),
             // The result of a rollback shows which keys differed.
             Command::Rollback(rollback) => {
@@ -75,16 +82,13 @@ impl<'a> Checker<'a> {
     /// Checks both branches, so that the result does not depend on the data.
     fn txn(&mut self, txn: &Txn) -> Result<(), AuthError> {
         for compare in &txn.compare {
-            self.access
-                .check_read(KeyRange::new(&compare.key, &compare.range_end))?;
+            self.read(KeyRange::new(&compare.key, &compare.range_end))?;
         }
         txn.success
             .iter()
             .chain(&txn.failure)
             .try_for_each(|op| match op {
-                TxnOp::Range(range) => self
-                    .access
-                    .check_read(KeyRange::new(&range.key, &range.range_end)),
+                TxnOp::Range(range) => self.read(KeyRange::new(&range.key, &range.range_end)),
                 TxnOp::Put(put) => self.put(put),
                 TxnOp::DeleteRange(delete) => self.delete(delete),
                 TxnOp::Txn(nested) => self.txn(nested),
@@ -101,7 +105,17 @@ impl<'a> Checker<'a> {
         self.write(KeyRange::new(&delete.key, &delete.range_end), delete.prev_kv)
     }
 
+    fn read(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
+        if self.by_server && server_keys::prefix_of(keys).is_some() {
+            return Ok(());
+        }
+        self.access.check_read(keys)
+    }
+
     fn write(&self, keys: KeyRange<'_>, also_reads: bool) -> Result<(), AuthError> {
+        if self.by_server && server_keys::prefix_of(keys).is_some() {
+            return Ok(());
+        }
         if also_reads {
             self.access.check_read(keys)?;
         }

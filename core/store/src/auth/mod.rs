@@ -15,7 +15,6 @@ pub use access::Access;
 pub use command::AuthCommand;
 pub use error::AuthError;
 pub use key_set::KeySet;
-pub(crate) use role::LOCK_PREFIX;
 pub use role::{Permission, PermissionKind, Role};
 pub use user::{Secret, User};
 

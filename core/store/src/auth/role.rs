@@ -1,12 +1,10 @@
 //! Roles and their permissions.
 
 use bytes::Bytes;
+use cfgstore_common::namespace::{NAMESPACES, Rights};
 
 use super::{ENTRY_COST_BYTES, KeySet};
 use crate::key::{KeyRange, prefix_range_end};
-
-/// The prefix under which cfgstore's clients keep the queue of each lock, followed by the lock's name.
-pub(crate) const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
 
 /// The operations that a permission allows. The numbers are etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,18 +44,18 @@ impl Permission {
         KeyRange::new(&self.key, &self.range_end)
     }
 
-    /// Returns the implied permission on locks. A single key implies none, because the range of its queue
-    /// also contains the queues of longer names.
-    fn on_locks(&self) -> Option<Permission> {
-        let lock_key = |name: &[u8]| Bytes::from([LOCK_PREFIX, name].concat());
+    /// Returns the implied permission on the names below `prefix`. A single key implies none, because the range
+    /// of its lock's queue also contains the queues of longer names.
+    fn below(&self, prefix: &[u8]) -> Option<Permission> {
+        let key_of = |name: &[u8]| Bytes::from([prefix, name].concat());
         let range_end = match self.keys() {
             KeyRange::Single(_) => return None,
-            KeyRange::From(_) => prefix_range_end(LOCK_PREFIX),
-            KeyRange::Between(_, end) => lock_key(end),
+            KeyRange::From(_) => prefix_range_end(prefix),
+            KeyRange::Between(_, end) => key_of(end),
         };
         Some(Permission {
             kind: self.kind,
-            key: lock_key(&self.key),
+            key: key_of(&self.key),
             range_end,
         })
     }
@@ -77,7 +75,10 @@ pub struct Role {
 impl Role {
     pub(super) fn new(mut permissions: Vec<Permission>) -> Role {
         permissions.sort_by(|a, b| a.key.cmp(&b.key));
-        let implied: Vec<Permission> = permissions.iter().filter_map(Permission::on_locks).collect();
+        let mut implied = Vec::new();
+        for row in NAMESPACES.iter().filter(|row| row.rights == Rights::OfName) {
+            implied.extend(permissions.iter().filter_map(|granted| granted.below(row.prefix)));
+        }
         let all_except = |kind| {
             let others = permissions
                 .iter()

@@ -62,20 +62,15 @@ impl<E: Entry<Key = [u8]>> Index<E> {
     }
 
     /// See [`BTree::insert_along`].
+    #[inline]
     pub fn insert_along(&mut self, route: &Route, entry: E) -> Option<E> {
         self.prepare();
         self.note(|| Step::Insert(route.clone(), entry.clone()));
         let replaced = self.tree.insert_along(route, entry);
-        self.resize();
+        if replaced.is_none() {
+            self.resize();
+        }
         replaced
-    }
-
-    /// See [`BTree::replace_along`].
-    #[inline]
-    pub fn replace_along(&mut self, route: &Route, entry: E) -> E {
-        self.prepare();
-        self.note(|| Step::Replace(route.clone(), entry.clone()));
-        self.tree.replace_along(route, entry)
     }
 
     /// Removes an entry and returns it.

@@ -52,7 +52,11 @@ pub(crate) trait Entry: Clone {
 /// The steps of a search from the root: the index of a child in each branch, and then an index in the leaf.
 /// Missing steps are searched for, so the default suits every key.
 #[derive(Clone, Default)]
-pub(crate) struct Route(ArrayVec<u8, 12>);
+pub(crate) struct Route {
+    steps: ArrayVec<u8, 8>,
+    /// Whether the search found the key.
+    is_found: bool,
+}
 
 /// A persistent set of entries, ordered by their distinct keys.
 #[derive(Clone)]
@@ -98,12 +102,13 @@ impl<E: Entry> BTree<E> {
             match node {
                 Node::Branch(branch) => {
                     let at = branch.child_of::<E::Key>(key);
-                    let _ = route.0.try_push(at as u8);
+                    let _ = route.steps.try_push(at as u8);
                     node = &branch.children[at].node;
                 }
                 Node::Leaf(leaf) => {
                     let found = find::<E, E::Key>(leaf, key);
-                    let _ = route.0.try_push(found.unwrap_or_else(|at| at) as u8);
+                    let _ = route.steps.try_push(found.unwrap_or_else(|at| at) as u8);
+                    route.is_found = found.is_ok();
                     return (found.ok().map(|at| &leaf[at]), route);
                 }
             }
@@ -113,7 +118,7 @@ impl<E: Entry> BTree<E> {
     /// Returns the entry at the end of a route, which may come from any tree.
     fn at(&self, route: &Route) -> Option<&E> {
         let mut node = self.root.as_ref()?;
-        let (&last, steps) = route.0.split_last()?;
+        let (&last, steps) = route.steps.split_last()?;
         for &step in steps {
             let Node::Branch(branch) = node else { return None };
             node = &branch.children.get(usize::from(step))?.node;
@@ -155,19 +160,23 @@ impl<E: Entry> BTree<E> {
     }
 
     /// Like [`BTree::insert`], without a second search. The tree must be unchanged since it returned the route.
+    #[inline]
     pub fn insert_along(&mut self, route: &Route, entry: E) -> Option<E> {
-        debug_assert!(self.get_with_route(entry.key()).1.0.starts_with(&route.0));
+        if route.is_found {
+            return Some(self.replace_along(route, entry));
+        }
+        debug_assert!(self.get_with_route(entry.key()).1.steps.starts_with(&route.steps));
         let root = self.root.get_or_insert_with(Node::empty);
-        let replaced = root.insert_into_root(&route.0, entry);
+        let replaced = root.insert_into_root(&route.steps, entry);
         self.len += usize::from(replaced.is_none());
         replaced
     }
 
-    /// Like [`BTree::insert_along`] for a key that exists, and cheaper.
+    /// A replacement changes no count and splits no node, so it needs no way back to the root.
     #[inline]
     fn replace_along(&mut self, route: &Route, entry: E) -> E {
         let mut node = self.root.as_mut().expect("the key exists");
-        let mut steps = route.0.iter().map(|&step| usize::from(step));
+        let mut steps = route.steps.iter().map(|&step| usize::from(step));
         loop {
             match node {
                 Node::Branch(branch) => {

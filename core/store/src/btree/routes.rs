@@ -50,10 +50,16 @@ impl RouteCache {
         let hash = KeyHash::of(key);
         let guessed = self.guess(hash);
         if let Some(entry) = tree.at(&guessed).filter(|entry| entry.key() == key) {
-            return (Some(entry), guessed);
+            return (
+                Some(entry),
+                Route {
+                    is_found: true,
+                    ..guessed
+                },
+            );
         }
         let (entry, route) = tree.get_with_route(key);
-        if entry.is_some() && route.0.len() <= MAX_STEPS {
+        if entry.is_some() && route.steps.len() <= MAX_STEPS {
             self.remember(hash, &route);
         }
         (entry, route)
@@ -79,14 +85,14 @@ impl RouteCache {
 
 /// The first step is in the lowest bits.
 fn pack(route: &Route) -> u32 {
-    let steps = route.0.iter().rev();
+    let steps = route.steps.iter().rev();
     steps.fold(0, |packed, &step| packed << STEP_BITS | (u32::from(step) + 1))
 }
 
 fn unpack(mut packed: u32) -> Route {
     let mut route = Route::default();
     while let Some(step) = (packed % (1 << STEP_BITS)).checked_sub(1) {
-        route.0.push(step as u8);
+        route.steps.push(step as u8);
         packed >>= STEP_BITS;
     }
     route

@@ -18,7 +18,6 @@ const STEP_COST_BYTES: usize = 128;
 /// A change of one entry.
 pub(super) enum Step<E> {
     Insert(Route, E),
-    Replace(Route, E),
     Remove(E),
 }
 
@@ -40,7 +39,7 @@ impl<E: Entry<Key = [u8]>> Spare<E> {
 
     /// Notes a change of the current tree. Returns whether the copy is still worth keeping.
     pub fn note(&mut self, step: Step<E>) -> bool {
-        let (Step::Insert(_, entry) | Step::Replace(_, entry) | Step::Remove(entry)) = &step;
+        let (Step::Insert(_, entry) | Step::Remove(entry)) = &step;
         self.missed_bytes += STEP_COST_BYTES + entry.key().len();
         self.missed.push(step);
         self.missed_bytes < MAX_MISSED_BYTES
@@ -50,7 +49,7 @@ impl<E: Entry<Key = [u8]>> Spare<E> {
     pub fn catch_up(&mut self) {
         for steps in self.missed.chunks(PREFETCH_WIDTH) {
             self.tree.prefetch(steps.iter().filter_map(|step| match step {
-                Step::Replace(route, _) => Some(route),
+                Step::Insert(route, _) if route.is_found => Some(route),
                 _ => None,
             }));
         }
@@ -58,7 +57,6 @@ impl<E: Entry<Key = [u8]>> Spare<E> {
         for step in self.missed.drain(..) {
             match step {
                 Step::Insert(route, entry) => self.tree.insert_along(&route, entry),
-                Step::Replace(route, entry) => Some(self.tree.replace_along(&route, entry)),
                 Step::Remove(entry) => self.tree.remove(entry.key()),
             };
         }

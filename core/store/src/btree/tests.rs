@@ -93,12 +93,9 @@ fn apply(map: &mut Pairs, model: &mut BTreeMap<u16, u32>, step: &Step) {
                     let (found, mut route) = map.get_with_route(&key);
                     assert_eq!(value_of(found.copied()), model.get(&key).copied());
                     // A route in a very deep tree lacks its last steps.
-                    route.0.truncate(usize::from(key % 6));
-                    let replaced = if found.is_some() && key % 7 < 4 {
-                        Some(map.replace_along(&route, (key, 0)))
-                    } else {
-                        map.insert_along(&route, (key, 0))
-                    };
+                    route.steps.truncate(usize::from(key % 6));
+                    route.is_found &= key % 7 < 4;
+                    let replaced = map.insert_along(&route, (key, 0));
                     assert_eq!(value_of(replaced), model.insert(key, 0));
                 } else {
                     assert_eq!(value_of(map.remove(&key)), model.remove(&key));

@@ -34,6 +34,7 @@ const KIND_NOTIFICATION_PROGRESS: u8 = 13;
 const KIND_ROLLBACK: u8 = 15;
 const KIND_AUTH: u8 = 16;
 const KIND_TREE: u8 = 17;
+const KIND_SERVER_TXN: u8 = 18;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -68,7 +69,8 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
     match command {
         Command::Put(put) => encode_put(put, out),
         Command::DeleteRange(delete) => encode_delete_range(delete, out),
-        Command::Txn(txn) => encode_txn(txn, out),
+        Command::Txn(txn) => encode_txn(KIND_TXN, txn, out),
+        Command::ServerTxn(txn) => encode_txn(KIND_SERVER_TXN, txn, out),
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
             put_i64(out, compact.revision);
@@ -101,7 +103,11 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         Command::SetSchema(set) => {
             out.push(KIND_SET_SCHEMA);
             let rule = set.schema.as_ref();
-            out.push(flags([rule.is_some(), rule.is_some_and(|rule| rule.sealed)]));
+            out.push(flags([
+                rule.is_some(),
+                rule.is_some_and(|rule| rule.sealed),
+                set.extended,
+            ]));
             put_i64(out, set.checked_revision);
             put_bytes(out, &set.pattern);
             put_bytes(out, rule.map_or(b"", |rule| &rule.schema));
@@ -185,8 +191,8 @@ fn encode_range(range: &Range, out: &mut Vec<u8>) {
     put_bytes(out, &range.range_end);
 }
 
-fn encode_txn(txn: &Txn, out: &mut Vec<u8>) {
-    out.push(KIND_TXN);
+fn encode_txn(kind: u8, txn: &Txn, out: &mut Vec<u8>) {
+    out.push(kind);
     put_count(out, txn.compare.len());
     for compare in &txn.compare {
         encode_compare(compare, out);
@@ -198,7 +204,7 @@ fn encode_txn(txn: &Txn, out: &mut Vec<u8>) {
                 TxnOp::Range(range) => encode_range(range, out),
                 TxnOp::Put(put) => encode_put(put, out),
                 TxnOp::DeleteRange(delete) => encode_delete_range(delete, out),
-                TxnOp::Txn(nested) => encode_txn(nested, out),
+                TxnOp::Txn(nested) => encode_txn(KIND_TXN, nested, out),
             }
         }
     }
@@ -287,6 +293,7 @@ impl Decoder<'_> {
             KIND_PUT => Command::Put(self.put()?),
             KIND_DELETE_RANGE => Command::DeleteRange(self.delete_range()?),
             KIND_TXN => Command::Txn(self.txn(1)?),
+            KIND_SERVER_TXN => Command::ServerTxn(self.txn(1)?),
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),
@@ -340,9 +347,9 @@ impl Decoder<'_> {
     }
 
     fn set_schema(&mut self) -> Result<SetSchema, DecodeError> {
-        let [is_set, sealed] = self.input.flags()?;
+        let [is_set, sealed, extended] = self.input.flags()?;
         if sealed && !is_set {
-            let found = flags([is_set, sealed]);
+            let found = flags([is_set, sealed, extended]);
             return self
                 .input
                 .fail(self.input.offset() - 1, DecodeReason::UnknownFlags { found });
@@ -354,6 +361,7 @@ impl Decoder<'_> {
             pattern,
             schema: schema.map(|schema| SchemaRule { schema, sealed }),
             checked_revision,
+            extended,
         })
     }
 

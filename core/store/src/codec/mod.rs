@@ -11,7 +11,8 @@
 //!
 //! Bits 4 to 7 of a caller, command kinds 15 and 16, alarm kind 3 and rule kinds 5 to 11 need
 //! [`FeatureLevel::Users`](crate::FeatureLevel::Users). Command kind 17, rule kinds 12 to 14 and nodes need
-//! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree).
+//! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree). Command kind 18 needs
+//! [`FeatureLevel::ServerKeys`](crate::FeatureLevel::ServerKeys).
 //!
 //! # Command
 //!
@@ -19,7 +20,7 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
@@ -32,8 +33,8 @@
 //!
 //! Delete range: `u8` flags (bit 0 prev_kv), `bytes` key, `bytes` range_end.
 //!
-//! Transaction: three lists, each a `u32` count, then its elements: comparisons, success operations, failure
-//! operations.
+//! Transaction, also the server's: three lists, each a `u32` count, then its elements: comparisons, success
+//! operations, failure operations.
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!
@@ -43,8 +44,8 @@
 //! Validated: `i64` schema revision, a `u32` count of violations, each a `u32` put and `bytes` report; then
 //! the kind and body of the wrapped command, which must not be of kind 9.
 //!
-//! Set schema: `u8` flags (bit 0 bind, else unbind; bit 1 sealed), `i64` checked revision, `bytes` pattern,
-//! `bytes` schema (empty to unbind). Set retention: `u8` flags (bit 0 set, else remove), when set `u32` count
+//! Set schema: `u8` flags (bit 0 bind, else unbind; bit 1 sealed; bit 2 extended), `i64` checked revision,
+//! `bytes` pattern, `bytes` schema (empty to unbind). Set retention: `u8` flags (bit 0 set, else remove), when set `u32` count
 //! and `u64` longest age in seconds, `bytes` prefix. Set notification: `u8` flags (bit 0 set, else remove),
 //! `string` name, `bytes` rule (empty to remove). Notification progress: `string` name, `i64` done through
 //! revision, a `u32` count of dead letters and the letters, a `u32` count of ids to remove and as many `u64`.

@@ -81,7 +81,10 @@ impl TreeCommand {
             TreeCommand::Enable { .. } => true,
             TreeCommand::Write(write) => write.ops.iter().any(grows),
             TreeCommand::Import(import) => !import.nodes.is_empty(),
-            _ => false,
+            TreeCommand::SessionOpen { .. }
+            | TreeCommand::SessionMove { .. }
+            | TreeCommand::SessionClose { .. }
+            | TreeCommand::Reap { .. } => false,
         }
     }
 

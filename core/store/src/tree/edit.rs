@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use cfgstore_common::namespace::TREE_KEY;
 
-use super::path::{REVISION_KEY, shared};
+use super::path::shared;
 use super::table::{Source, Stamp};
 use super::{Node, Tree};
 use crate::key::Key;
@@ -46,7 +47,7 @@ impl State {
         };
         let (result, mut writes) = (change(&mut edit), edit.writes);
         if edit.needs_revision && writes.is_empty() {
-            writes.insert(Key::copy_from(REVISION_KEY), Some((Bytes::new(), 0)));
+            writes.insert(Key::copy_from(TREE_KEY), Some((Bytes::new(), 0)));
         }
         if result.is_ok() {
             Writer::new(self, by).write_all(writes);

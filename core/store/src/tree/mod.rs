@@ -48,5 +48,4 @@ pub use session::{MAX_SESSIONS, SESSION_GRACE_SECS, Session};
 pub use view::{NodeView, TreeView};
 
 pub(crate) use node::Node;
-pub(crate) use path::REVISION_KEY;
 pub(crate) use table::{Source, Tree};

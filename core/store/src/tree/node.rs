@@ -1,38 +1,13 @@
 //! The metadata of one node.
 
+pub use cfgstore_common::Stat;
+
 use super::Acl;
 use super::table::Stamp;
 use crate::record::Record;
 
 /// The longest time to live of a node, in milliseconds (ZooKeeper's limit).
 pub const MAX_TTL_MS: i64 = (1 << 40) - 1;
-
-/// ZooKeeper's description of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stat {
-    /// The zxid of its creation.
-    pub czxid: i64,
-    /// The zxid of the last change of its data.
-    pub mzxid: i64,
-    /// The time of its creation, in milliseconds since 1970.
-    pub ctime: i64,
-    /// The time of the last change of its data, in milliseconds since 1970.
-    pub mtime: i64,
-    /// Number of changes of its data.
-    pub version: i32,
-    /// Number of creations and deletions of its children.
-    pub cversion: i32,
-    /// Number of changes of its ACL.
-    pub aversion: i32,
-    /// The session or lease of an ephemeral node, or 0.
-    pub ephemeral_owner: i64,
-    /// The length of its data in bytes.
-    pub data_length: i32,
-    /// Number of its children.
-    pub num_children: i32,
-    /// The zxid of the last creation or deletion of a child.
-    pub pzxid: i64,
-}
 
 /// Determines when a node is deleted without a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -85,7 +85,7 @@ impl Nodes {
     }
 
     pub(super) fn put_back(&mut self, Draft { path, node, route }: Draft) {
-        self.0.replace_along(&route, Named { path, node });
+        self.0.insert_along(&route, Named { path, node });
     }
 
     /// Stores a node and returns the one that it replaces.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use cfgstore_common::namespace::is_reserved;
 
 use crate::key::{Key, prefix_range_end};
 
@@ -11,11 +12,6 @@ pub const MAX_PATH_BYTES: usize = 4_096;
 
 /// Maximum number of names in a path. It bounds the parents that one key implies. A deeper key has no node.
 pub const MAX_PATH_DEPTH: usize = 64;
-
-/// The keys that belong to cfgstore itself. They have no nodes.
-const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
-/// The key that is put to create a revision for a change that writes no other key.
-pub(crate) const REVISION_KEY: &[u8] = b"/_cfgstore/tree";
 
 pub(super) const ROOT: &[u8] = b"/";
 pub(super) const CONFIG: &[u8] = b"/zookeeper/config";
@@ -34,9 +30,7 @@ pub fn is_valid_path(path: &str) -> bool {
 
 /// Returns whether a tree can have this prefix: it is empty or ends with a slash, and it is not reserved.
 pub fn is_valid_prefix(prefix: &[u8]) -> bool {
-    matches!(prefix, [] | [.., b'/'])
-        && prefix.len() <= MAX_PATH_BYTES
-        && !prefix.starts_with(RESERVED_PREFIX)
+    matches!(prefix, [] | [.., b'/']) && prefix.len() <= MAX_PATH_BYTES && !is_reserved(prefix)
 }
 
 /// Returns the part before the last slash, or the root.
@@ -102,7 +96,7 @@ impl Prefix {
     /// Returns whether a node can have this path.
     pub fn allows(&self, path: &[u8]) -> bool {
         // No other valid prefix maps a valid path to a reserved key.
-        let is_reserved = self.as_bytes() == ROOT && path.starts_with(RESERVED_PREFIX);
+        let is_reserved = self.as_bytes() == ROOT && is_reserved(path);
         !is_reserved && std::str::from_utf8(path).is_ok_and(is_valid_path)
     }
 

@@ -73,8 +73,7 @@ impl Tree {
 
     /// Returns the shared path of a node and a copy to change.
     pub(super) fn copy(&self, path: &[u8]) -> Option<(Key, Node)> {
-        let (path, node) = self.nodes.get(path)?;
-        Some((path.clone(), node.clone()))
+        self.nodes.draft(path).map(|draft| (draft.path, draft.node))
     }
 
     /// Returns the paths of a node's descendants that are greater than `after`.

@@ -233,10 +233,46 @@ fn alarm() -> impl Strategy<Value = Command> {
     })
 }
 
+/// Moves the keys from `a` to `c` into and between two namespaces of the server. Their order stays the same.
+pub fn move_to_server_keys(command: &mut Command) {
+    match command {
+        Command::Put(put) => move_keys([&mut put.key]),
+        Command::DeleteRange(delete) => move_keys([&mut delete.key, &mut delete.range_end]),
+        Command::Txn(txn) => move_txn(txn),
+        _ => {}
+    }
+}
+
+fn move_txn(txn: &mut Txn) {
+    for compare in &mut txn.compare {
+        move_keys([&mut compare.key, &mut compare.range_end]);
+    }
+    for op in txn.success.iter_mut().chain(&mut txn.failure) {
+        match op {
+            TxnOp::Range(range) => move_keys([&mut range.key, &mut range.range_end]),
+            TxnOp::Put(put) => move_keys([&mut put.key]),
+            TxnOp::DeleteRange(delete) => move_keys([&mut delete.key, &mut delete.range_end]),
+            TxnOp::Txn(nested) => move_txn(nested),
+        }
+    }
+}
+
+fn move_keys<const N: usize>(keys: [&mut Bytes; N]) {
+    for key in keys {
+        let prefix = match key.first() {
+            Some(b'a') => "/_cfgstore/canary/",
+            Some(b'b') => "/_cfgstore/canary0",
+            Some(b'c') => "/_cfgstore/protect/c",
+            _ => continue,
+        };
+        *key = [prefix.as_bytes(), &key[1..]].concat().into();
+    }
+}
+
 /// Applies [`resolve`] to every revision in a command.
 pub fn resolve_command(command: &mut Command, current: i64) {
     match command {
-        Command::Txn(txn) => resolve_txn(txn, current),
+        Command::Txn(txn) | Command::ServerTxn(txn) => resolve_txn(txn, current),
         Command::Compact(compact) => compact.revision = resolve(compact.revision, current),
         _ => {}
     }

@@ -231,14 +231,14 @@ fn compare_events(state: &State, model: &Model, from: i64, watched: &(Bytes, Byt
     let within = state
         .events(from)
         .unwrap()
-        .within(KeyRange::new(key, end))
+        .filter(|event| KeyRange::new(key, end).contains(event.record.key()))
         .map(change)
         .collect::<Vec<_>>();
     assert_eq!(within, expected);
     let records: Vec<_> = state
         .changes(from)
         .unwrap()
-        .within(KeyRange::new(key, end))
+        .filter(|record| KeyRange::new(key, end).contains(record.key()))
         .collect();
     let positions = |position: fn(&Change) -> (i64, u32)| expected.iter().map(position).collect::<Vec<_>>();
     assert_eq!(
@@ -307,7 +307,7 @@ fn run(steps: Vec<Step>) {
             .map(|outcome| response(&outcome));
         assert_eq!(outcome, model.apply(&command), "{command:?}");
         assert_eq!(before.range(&range), seen_before);
-        if outcome.is_err() {
+        if outcome.is_err() && before.feature_level() == store.state().feature_level() {
             assert!(
                 store
                     .state()
@@ -375,5 +375,22 @@ proptest! {
         if let Err(error) = checked {
             prop_assert_eq!(Store::new().apply(0, &Caller::default(), &command), Err(error));
         }
+    }
+}
+
+proptest! {
+    #![proptest_config(config(60))]
+
+    #[test]
+    fn histories_with_server_keys_agree_with_the_model(steps in vec((step(), proptest::bool::weighted(0.3)), 1..60)) {
+        let moved = steps.into_iter().map(|(mut step, by_server)| {
+            generate::move_to_server_keys(&mut step.command);
+            step.command = match step.command {
+                Command::Txn(txn) if by_server => Command::ServerTxn(txn),
+                command => command,
+            };
+            step
+        });
+        run(moved.collect());
     }
 }

@@ -81,6 +81,8 @@ pub struct Model {
     pub compact_revision: i64,
     pub leases: BTreeMap<i64, i64>,
     pub alarms: BTreeSet<Alarm>,
+    /// The prefixes that only the server writes. There are none before its first transaction.
+    reserved: &'static [&'static str],
 }
 
 /// A transaction in progress, or a single write.
@@ -88,6 +90,16 @@ struct Work {
     map: Map,
     changes: Vec<Change>,
     revision: i64,
+    reserved: &'static [&'static str],
+}
+
+/// Returns the one of `prefixes` with which every key of a range starts.
+fn within(prefixes: &[&'static str], start: &[u8], end: &[u8]) -> Option<&'static [u8]> {
+    let mut prefixes = prefixes.iter().map(|prefix| prefix.as_bytes());
+    prefixes.find(|prefix| {
+        let after = [&prefix[..prefix.len() - 1], b"0"].concat();
+        start.starts_with(prefix) && end != b"\0" && end <= &after[..]
+    })
 }
 
 pub fn in_range(key: &[u8], start: &[u8], end: &[u8]) -> bool {
@@ -108,6 +120,7 @@ impl Model {
             compact_revision: -1,
             leases: BTreeMap::new(),
             alarms: BTreeSet::new(),
+            reserved: &[],
         }
     }
 
@@ -132,6 +145,7 @@ impl Model {
             map: self.now().clone(),
             changes: Vec::new(),
             revision: self.revision(),
+            reserved: self.reserved,
         }
     }
 
@@ -154,11 +168,22 @@ impl Model {
     }
 
     pub fn apply(&mut self, command: &Command) -> Result<Response, CommandError> {
+        let by_server = matches!(command, Command::ServerTxn(_));
+        if by_server && self.reserved.is_empty() {
+            self.reserved = &["/_cfgstore/canary/", "/_cfgstore/protect/"];
+            let mut work = self.begin();
+            for key in self.now().keys() {
+                if within(self.reserved, key, b"").is_some() {
+                    work.delete(key);
+                }
+            }
+            self.end(work);
+        }
         match command {
             Command::Put(put) => {
                 static_put(put)?;
                 self.alarm_forbids(true)?;
-                self.dynamic_put(put)?;
+                self.dynamic_put(put, false)?;
                 let mut work = self.begin();
                 let response = work.put(put);
                 self.end(work);
@@ -167,18 +192,19 @@ impl Model {
             Command::DeleteRange(delete) => {
                 not_empty(&delete.key)?;
                 self.alarm_forbids(false)?;
+                self.not_reserved(&delete.key, &delete.range_end)?;
                 let mut work = self.begin();
                 let response = work.delete_range(delete);
                 self.end(work);
                 Ok(response)
             }
-            Command::Txn(txn) => {
+            Command::Txn(txn) | Command::ServerTxn(txn) => {
                 static_txn(txn)?;
                 if may_write_twice(txn) {
                     return Err(CommandError::DuplicateKey);
                 }
                 self.alarm_forbids(txn_puts(txn))?;
-                self.dynamic_txn(txn)?;
+                self.dynamic_txn(txn, by_server)?;
                 let mut work = self.begin();
                 let response = self.run_txn(&mut work, txn);
                 self.end(work);
@@ -247,7 +273,14 @@ impl Model {
         }
     }
 
-    fn dynamic_put(&self, put: &Put) -> Result<(), CommandError> {
+    fn not_reserved(&self, start: &[u8], end: &[u8]) -> Result<(), CommandError> {
+        within(self.reserved, start, end).map_or(Ok(()), |prefix| Err(CommandError::ServerKeys { prefix }))
+    }
+
+    fn dynamic_put(&self, put: &Put, by_server: bool) -> Result<(), CommandError> {
+        if !(by_server && put.lease == 0) {
+            self.not_reserved(&put.key, b"")?;
+        }
         if put.lease != 0 && !self.leases.contains_key(&put.lease) {
             return Err(CommandError::LeaseNotFound { id: put.lease });
         }
@@ -265,13 +298,14 @@ impl Model {
         }
     }
 
-    fn dynamic_txn(&self, txn: &Txn) -> Result<(), CommandError> {
+    fn dynamic_txn(&self, txn: &Txn, by_server: bool) -> Result<(), CommandError> {
         for op in self.branch(txn).1 {
             match op {
                 TxnOp::Range(range) => self.readable(range.revision)?,
-                TxnOp::Put(put) => self.dynamic_put(put)?,
-                TxnOp::DeleteRange(_) => {}
-                TxnOp::Txn(nested) => self.dynamic_txn(nested)?,
+                TxnOp::Put(put) => self.dynamic_put(put, by_server)?,
+                TxnOp::DeleteRange(_) if by_server => {}
+                TxnOp::DeleteRange(delete) => self.not_reserved(&delete.key, &delete.range_end)?,
+                TxnOp::Txn(nested) => self.dynamic_txn(nested, by_server)?,
             }
         }
         Ok(())
@@ -523,7 +557,9 @@ impl Work {
 
     fn delete_range(&mut self, delete: &DeleteRange) -> Response {
         let in_it = |kv: &&Kv| in_range(&kv.key, &delete.key, &delete.range_end);
-        let doomed: Vec<Kv> = self.map.values().filter(in_it).cloned().collect();
+        let mut doomed: Vec<Kv> = self.map.values().filter(in_it).cloned().collect();
+        let aimed_at = within(self.reserved, &delete.key, &delete.range_end);
+        doomed.retain(|kv| within(self.reserved, &kv.key, b"") == aimed_at);
         for kv in &doomed {
             self.delete(&kv.key);
         }

@@ -2,14 +2,15 @@
 
 use std::cell::Cell;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
 use cfgstore_client::{Error, ErrorKind};
+use cfgstore_os::{Epoll, Event};
 
 /// An epoll set of two level-triggered descriptors.
 pub struct Readiness {
-    set: OwnedFd,
-    pending: OwnedFd,
+    set: Epoll,
+    pending: Event,
     watched: RawFd,
     process: u32,
     /// The current state of `pending`.
@@ -20,12 +21,9 @@ impl Readiness {
     /// Creates the set. `watched` must outlive it.
     pub fn new(watched: BorrowedFd<'_>) -> Result<Readiness, Error> {
         let build = || -> io::Result<Readiness> {
-            // SAFETY: plain system calls that return a new descriptor or -1.
-            let set = owned(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
-            // SAFETY: as above.
-            let pending = owned(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) })?;
-            add(&set, watched.as_raw_fd())?;
-            add(&set, pending.as_raw_fd())?;
+            let (set, pending) = (Epoll::new()?, Event::new()?);
+            set.add(watched)?;
+            set.add(pending.as_fd())?;
             Ok(Readiness {
                 set,
                 pending,
@@ -54,51 +52,20 @@ impl Readiness {
 
     /// Sets whether changes are queued.
     pub fn set_pending(&self, pending: bool) {
-        if self.is_pending.replace(pending) == pending {
-            return;
-        }
-        let mut count = 1_u64;
-        let buffer = (&raw mut count).cast::<libc::c_void>();
-        // A failure only means that the counter already has the wanted state.
-        if pending {
-            // SAFETY: writes eight bytes from a local.
-            unsafe { libc::write(self.pending.as_raw_fd(), buffer, 8) };
-        } else {
-            // SAFETY: reads eight bytes into a local.
-            unsafe { libc::read(self.pending.as_raw_fd(), buffer, 8) };
+        if self.is_pending.replace(pending) != pending {
+            self.pending.set(pending);
         }
     }
 }
 
 impl AsRawFd for Readiness {
     fn as_raw_fd(&self) -> RawFd {
-        self.set.as_raw_fd()
-    }
-}
-
-fn owned(fd: RawFd) -> io::Result<OwnedFd> {
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the descriptor is new and has no other owner.
-    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
-}
-
-fn add(set: &OwnedFd, fd: RawFd) -> io::Result<()> {
-    let mut event = libc::epoll_event {
-        events: libc::EPOLLIN as u32,
-        u64: 0,
-    };
-    // SAFETY: both descriptors are open, and the kernel copies the event.
-    match unsafe { libc::epoll_ctl(set.as_raw_fd(), libc::EPOLL_CTL_ADD, fd, &raw mut event) } {
-        0 => Ok(()),
-        _ => Err(io::Error::last_os_error()),
+        self.set.as_fd().as_raw_fd()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::AsFd;
     use std::os::unix::net::UnixStream;
 
     use super::*;

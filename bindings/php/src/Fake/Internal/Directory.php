@@ -7,14 +7,14 @@ namespace Cfgstore\Fake\Internal;
 use Cfgstore\Exception\InvalidArgumentException;
 
 /**
- * Reads a directory by the rules of `cfgctl apply`, which docs/documents.md states.
+ * Reads a directory by the rules of `cfgctl apply`, which docs/files.md states.
  *
  * @internal
  */
 final class Directory
 {
-    private const MAX_DOCUMENTS = 10_000;
-    private const OTHER_FORMATS = ['yaml', 'yml', 'ini', 'env'];
+    private const MAX_DOCUMENTS = 100_000;
+    private const OTHER_FORMATS = ['yaml', 'yml', 'ini', 'env', 'toml', 'properties'];
 
     /** @var array<string> */
     private array $documents = [];
@@ -51,13 +51,13 @@ final class Directory
                 continue;
             }
             ['filename' => $stem, 'extension' => $format] = pathinfo($name) + ['extension' => ''];
+            $format = strtolower($format);
             self::check(
                 !in_array($format, self::OTHER_FORMATS, true),
                 $path,
                 'the fake reads only JSON and PHP files; convert it, for example with `cfgctl export --format json`',
             );
-            if (in_array(strtolower($format), ['json', 'php'], true)) {
-                self::check($format === strtolower($format), $path, 'cfgctl skips it; use a lower-case extension');
+            if (in_array($format, ['json', 'php'], true)) {
                 $this->add($prefix . $stem, $path, $format);
             }
         }
@@ -66,13 +66,12 @@ final class Directory
     private function add(string $key, string $path, string $format): void
     {
         self::check(!isset($this->documents[$key]), $path, "another file also maps to the key \"$key\"; keep one");
-        self::check(count($this->documents) < self::MAX_DOCUMENTS, $path, 'a directory may have 10000 documents');
+        self::check(count($this->documents) < self::MAX_DOCUMENTS, $path, 'a directory may have 100000 documents');
         self::check(is_file($path) && filesize($path) <= 16 << 20, $path, 'this is not a file of at most 16 MiB');
         $text = @file_get_contents($path);
         self::check($text !== false, $path, 'the file cannot be read');
-        self::check(preg_match('//u', $text) === 1, $path, 'the file is not UTF-8; save it in that encoding');
-        // Editors and git on Windows add both, and the application must see the values that Linux hosts get.
-        $text = str_replace("\r\n", "\n", str_starts_with($text, "\u{feff}") ? substr($text, 3) : $text);
+        $text = Text::decode($text);
+        self::check($text !== null, $path, 'the file is not UTF-8 or UTF-16, or has a zero byte; save it as UTF-8');
         try {
             $this->documents[$key] = $format === 'json' ? (new JsonText($text))->compact() : PhpFile::toJson($text);
         } catch (\JsonException | InvalidArgumentException $error) {

@@ -8,124 +8,122 @@ use Cfgstore\Exception\EncodingException;
 use Cfgstore\Exception\InvalidArgumentException;
 
 /**
- * Reads `<?php return […];` without running it. `cfgctl apply` rejects code, so tests must not pass with it either.
+ * Reads the statements of a PHP file without running it. `cfgctl apply` rejects what needs execution, so tests must
+ * not pass with that either. core/documents/tests/as_php.rs compares the two.
  *
  * @internal
  */
 final class PhpFile
 {
-    private const SPACE = '(?:\s++|(?://|\#(?!\[))[^\n]*+|/\*.*?\*/)*+';
-    private const DIGITS = '\d+(?:_\d+)*';
-    private const FLOAT = '(?:' . self::DIGITS . '(?:\.(?:' . self::DIGITS . ')?)?|\.' . self::DIGITS . ')'
-        . '(?:e[-+]?\d+)?';
-    private const ESCAPE = '/\\\\(?:u\{([[:xdigit:]]{1,6})\}|x[[:xdigit:]]{1,2}|[0-7]{1,3}|[nrtvfe\\\\$"])'
-        . '|(\$[a-zA-Z_{\x80-\xff]|\{\$)/';
+    private const DEFINED = '\\\\?defined\s*\(\s*(?:\'\w+\'|"\w+")\s*\)';
 
-    private int $at = 0;
+    private readonly PhpExpression $expression;
 
-    private function __construct(private readonly string $text)
+    private function __construct(private readonly PhpSource $source, private readonly PhpScope $scope)
     {
+        $this->expression = new PhpExpression($source, $scope);
     }
 
     public static function toJson(string $text): string
     {
-        $file = new self($text);
-        if (!str_starts_with($text, '<?php')) {
-            $file->fail('expected <?php at the beginning of the file');
+        $source = new PhpSource($text);
+        if (!preg_match('/^\s*<\?php\s/i', $text)) {
+            $source->fail('expected <?php and a space at the beginning of the file');
         }
-        $file->expect('<\?php\s', 'a space after <?php');
-        $file->take('declare\s*\(\s*strict_types\s*=\s*1\s*\)\s*;');
-        $file->expect('return\b', 'one return statement');
-        $value = $file->value(0);
-        $file->expect(';', '; after the value');
-        $file->expect('(?:\?>\s*)?\z', 'the end of the file');
+        $source->take('<\?php');
+        set_error_handler(fn () => throw new \ValueError());
         try {
-            return Json::encode($value);
+            return Json::encode((new self($source, new PhpScope($source)))->value());
         } catch (EncodingException $error) {
             throw new InvalidArgumentException($error->getMessage());
+        } catch (\Error) {
+            // PHP's own message may quote a value.
+            $source->fail('PHP rejects this operation on these values, or warns of it');
+        } finally {
+            restore_error_handler();
         }
     }
 
-    private function value(int $depth): mixed
+    private function value(): mixed
     {
-        $isObject = $this->take('\(\s*object\s*\)') !== null;
-        $opening = $this->take('\[|array\s*\(');
-        if ($opening === null) {
-            return $isObject ? $this->fail('expected an array after (object)') : $this->scalar();
-        }
-        if ($depth >= Json::MAX_DEPTH) {
-            $this->fail('the value is nested deeper than 512 levels');
-        }
-        $closing = $opening === '[' ? '\]' : '\)';
-        $items = [];
-        while ($this->take($closing) === null) {
-            $first = $this->value($depth + 1);
-            if ($this->take('=>') === null) {
-                $items[] = $first;
-            } elseif (!is_string($first) && !is_int($first)) {
-                $this->fail('expected a string or an integer as a key');
-            } elseif (array_key_exists($first, $items)) {
-                $this->fail("the name \"$first\" is repeated");
-            } else {
-                $items[$first] = $this->value($depth + 1);
+        $end = '(?:\?>\s*)?\z';
+        while ($this->source->take($end) === null) {
+            if ($this->source->take('return\b') !== null) {
+                $value = $this->expression->read();
+                $this->source->expect(';|(?=\?>)', '; after the value');
+                $this->source->take('\}');
+                $this->source->expect($end, 'the end of the file');
+                return $value;
             }
-            $this->expect(",|(?=$closing)", 'a comma or the end of the array');
+            $this->statement();
         }
-        return $isObject ? (object) $items : $items;
+        return $this->scope->assigned();
     }
 
-    private function scalar(): string|int|float|bool|null
+    private function statement(): void
     {
-        if (($quoted = $this->take("'(?:[^'\\\\]++|\\\\.)*+'")) !== null) {
-            return strtr(substr($quoted, 1, -1), ["\\'" => "'", '\\\\' => '\\']);
+        $source = $this->source;
+        if ($source->take('[;}]|declare\s*\([\w\s=,]+\)') !== null) {
+            return;
+        } elseif ($source->take('namespace\b') !== null) {
+            $this->scope->enter($source->take(PhpScope::NAME) ?? '');
+            $source->expect('[;{]', '; after the namespace');
+            return;
+        } elseif ($source->take('if\s*\(\s*!\s*' . self::DEFINED . '\s*\)') !== null) {
+            $isBlock = $source->take('\{') !== null;
+            $this->exit();
+            $source->expect($isBlock ? ';\s*\}' : ';', 'the end of the guard');
+            return;
+        } elseif ($source->take(self::DEFINED . '\s*(?:or\b|\|\|)') !== null) {
+            $this->exit();
+        } elseif ($source->take('use\b') !== null) {
+            $this->imports('', null);
+        } elseif ($source->take('const\b') !== null) {
+            do {
+                $name = $source->expect(PhpScope::WORD, 'a name');
+                $source->expect('=', '= after the name');
+                $this->scope->declare($name, $this->expression->read());
+            } while ($source->take(',') !== null);
+        } else {
+            $this->assignment($source->expect('\$' . PhpScope::WORD, 'return, or an assignment to a variable'));
         }
-        if (($quoted = $this->take('"(?:[^"\\\\]++|\\\\.)*+"')) !== null) {
-            return preg_replace_callback(self::ESCAPE, $this->unescape(...), substr($quoted, 1, -1));
+        $source->expect(';|(?=\?>)', '; after the statement');
+    }
+
+    private function exit(): void
+    {
+        $this->source->expect('(?:die|exit)\b', 'die or exit');
+        if ($this->source->take('\(') !== null && $this->source->take('\)') === null) {
+            $this->expression->read();
+            $this->source->expect('\)', ')');
         }
-        if (($number = $this->take('[-+]?0(?:x[\da-f_]+|b[01_]+|o?[0-7_]+)(?![\w.])')) !== null) {
-            return intval(str_ireplace(['_', 'o'], '', $number), 0);
+    }
+
+    private function imports(string $group, ?string $groupKind): void
+    {
+        $kind = $groupKind;
+        do {
+            $kind = $this->source->take('(?:function|const)\s') ?? ($group === '' ? $kind : $groupKind);
+            $name = $group . $this->source->expect(PhpScope::NAME, 'a name');
+            if ($group === '' && $this->source->take('\\\\\s*\{') !== null) {
+                $this->imports("$name\\", $kind);
+                $this->source->expect('\}', '} after the group');
+                continue;
+            }
+            $alias = $this->source->take('as\b') === null ? null : $this->source->expect(PhpScope::WORD, 'a name');
+            $this->scope->import(strtolower(trim($kind ?? 'class')), ltrim($name, '\\'), $alias);
+        } while ($this->source->take(',') !== null && $this->source->take('(?=\})') === null);
+    }
+
+    private function assignment(string $variable): void
+    {
+        $keys = $this->expression->keys();
+        $operator = $this->source->expect('\+\+|--|[-+*.|&]?=', '= after the variable');
+        $value = str_ends_with($operator, '=') ? $this->expression->read(PhpExpression::CONDITIONAL) : 1;
+        $place = &$this->scope->place($variable, $keys);
+        if ($operator !== '=' && $place === null) {
+            $this->source->fail("the file has not assigned $variable, or this item of it");
         }
-        if (($number = $this->take('[-+]?(?!0\d+(?![\w.]))' . self::FLOAT)) !== null) {
-            return +str_replace('_', '', $number);
-        }
-        return json_decode(strtolower($this->expect('(?:true|false|null)\b', 'a literal value')));
-    }
-
-    /** @param list<string> $match */
-    private function unescape(array $match): string
-    {
-        return match (true) {
-            isset($match[2]) => $this->fail('a variable would have to be executed; use single quotes'),
-            isset($match[1]) => self::utf8((int) hexdec($match[1])),
-            $match[0] === '\e' => "\e",
-            default => stripcslashes($match[0]),
-        };
-    }
-
-    /** mb_chr() needs an extension. */
-    private static function utf8(int $code): string
-    {
-        $units = $code > 0xffff ? [0xd7c0 + ($code >> 10), 0xdc00 + ($code & 0x3ff)] : [$code];
-        return Json::parse(vsprintf('"' . str_repeat('\u%04x', count($units)) . '"', $units));
-    }
-
-    /** Skips white space and comments, then consumes and returns what matches. */
-    private function take(string $pattern): ?string
-    {
-        preg_match('~\G' . self::SPACE . "($pattern)?~is", $this->text, $match, PREG_UNMATCHED_AS_NULL, $this->at)
-            ?: $this->fail('a string or comment is too long');
-        $this->at += strlen($match[0]);
-        return $match[1];
-    }
-
-    private function expect(string $pattern, string $what): string
-    {
-        return $this->take($pattern) ?? $this->fail("expected $what; no code is run");
-    }
-
-    private function fail(string $message): never
-    {
-        $line = substr_count($this->text, "\n", 0, $this->at) + 1;
-        throw new InvalidArgumentException("line $line: $message");
+        $place = $operator === '=' ? $value : $this->expression->apply($operator[0], $place, $value);
     }
 }

@@ -6,6 +6,7 @@ use cfgstore_zookeeper::{Acl, Read, Reply, Response};
 
 use super::{BATCH_NODES, Copier, Outdated};
 use crate::failure::Failure;
+use crate::progress;
 use crate::zookeeper::Interruption;
 use crate::zookeeper::problems::Problem;
 use crate::zookeeper::source::Query;
@@ -119,11 +120,13 @@ impl Copier<'_> {
         }
         for &Acl { scheme, .. } in acl {
             if !SUPPORTED_SCHEMES.contains(&scheme) && self.unsupported_schemes.insert(scheme.to_owned()) {
-                eprintln!(
-                    "cfgctl: warning: ACL entries of the scheme {scheme:?}, first found at {}, are copied but \
+                progress::above(|| {
+                    eprintln!(
+                        "cfgctl: warning: ACL entries of the scheme {scheme:?}, first found at {}, are copied but \
                      match no client of the cluster",
-                    self.scope.source.absolute(path)
-                );
+                        self.scope.source.absolute(path)
+                    )
+                });
             }
         }
     }

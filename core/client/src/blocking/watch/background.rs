@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::Event;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -13,7 +14,6 @@ use tokio::task::AbortHandle;
 use crate::blocking::LONGEST_WAIT;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::Keyspace;
-use crate::sys::Event;
 use crate::watch::{Backlog, ChangeBatch, Watch};
 
 pub(super) struct BackgroundWatch {

@@ -1,5 +1,7 @@
 //! A member that responds to heartbeats but does not keep up with the log.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use cfgstore_store::{Caller, Command, Compact, Retention, SetRetention};
 
 use super::support::{Cluster, wait_for, write};
@@ -38,6 +40,6 @@ async fn the_log_is_purged_although_a_follower_is_stuck() {
     .await;
     disks[stuck].set_capacity(None);
     cluster.agree().await;
-    assert!(cluster.member(stuck).stats().snapshots_installed > 0);
+    assert!(cluster.member(stuck).stats().snapshots_installed.load(Relaxed) > 0);
     cluster.shutdown().await;
 }

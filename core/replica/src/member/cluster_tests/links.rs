@@ -1,5 +1,6 @@
 //! Clusters on high-latency and low-bandwidth links.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::proxy::LinkSpeed;
@@ -98,10 +99,15 @@ async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
     .await;
     // The member publishes the state before it counts the transfer.
     let attempts = wait_for("the transfer to be counted", || async {
-        let peers = cluster.member(away).stats().peers;
-        let received = || peers.iter().map(|peer| &peer.snapshots_received);
-        let succeeded: u64 = received().map(|transfers| transfers.succeeded).sum();
-        (succeeded > 0).then(|| succeeded + received().map(|transfers| transfers.failed).sum::<u64>())
+        let peers = cluster.member(away).stats().peers();
+        let received = || peers.values().map(|peer| &peer.snapshots_received);
+        let succeeded: u64 = received().map(|transfers| transfers.succeeded()).sum();
+        (succeeded > 0).then(|| {
+            succeeded
+                + received()
+                    .map(|transfers| transfers.failed.load(Relaxed))
+                    .sum::<u64>()
+        })
     })
     .await;
     assert_eq!(attempts, 1);

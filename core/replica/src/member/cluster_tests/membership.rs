@@ -287,7 +287,7 @@ async fn learners_are_limited_and_promoted_on_request() {
         cluster.member(0).promote_member(learner.id).await,
         Err(MembershipError::NotLearner { id: learner.id })
     );
-    assert_eq!(cluster.member(0).stats().learner_promotions, 1);
+    assert_eq!(cluster.member(0).stats().learner_promotions.load(Relaxed), 1);
     let moved = vec!["http://elsewhere.test:2380".to_owned()];
     cluster
         .member(1)
@@ -419,16 +419,21 @@ async fn a_lagging_member_catches_up_from_a_snapshot_under_load() {
     let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     wait_for("the snapshot to be installed", || async {
-        (cluster.member(away).stats().snapshots_installed > 0).then_some(())
+        (cluster.member(away).stats().snapshots_installed.load(Relaxed) > 0).then_some(())
     })
     .await;
     let acknowledged = load.end().await;
     everything_is_there(&cluster, acknowledged).await;
-    let received = cluster.member(away).stats().peers;
-    assert!(received.iter().any(|peer| peer.snapshots_received.succeeded > 0));
-    let sent = cluster.running().flat_map(|(_, member)| member.stats().peers);
-    let to_it = sent.filter(|peer| peer.id == id(&cluster, away));
-    assert!(to_it.map(|peer| peer.snapshots_sent.succeeded).sum::<u64>() > 0);
+    let received = cluster.member(away).stats().peers();
+    assert!(
+        received
+            .values()
+            .any(|peer| peer.snapshots_received.succeeded() > 0)
+    );
+    let to_it = cluster
+        .running()
+        .flat_map(|(_, member)| member.stats().peers().remove(&id(&cluster, away)));
+    assert!(to_it.map(|peer| peer.snapshots_sent.succeeded()).sum::<u64>() > 0);
     // The member can restart from the received snapshot.
     cluster.end(away).await;
     let config = short_log_config(&cluster, away);
@@ -458,20 +463,16 @@ async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
     let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     everything_is_there(&cluster, acknowledged).await;
-    assert_eq!(cluster.member(away).stats().snapshots_installed, 1);
+    assert_eq!(cluster.member(away).stats().snapshots_installed.load(Relaxed), 1);
     let leader = cluster.leader().await;
-    let to_it = || {
-        let mut peers = cluster.member(leader).stats().peers;
-        peers.retain(|peer| peer.id == id(&cluster, away));
-        peers.remove(0).snapshots_sent
-    };
+    let peer = &cluster.member(leader).stats().peers()[&id(&cluster, away)];
+    let to_it = &peer.snapshots_sent;
     wait_for("the snapshot transfer to finish", || async {
-        (to_it().in_progress == 0).then_some(())
+        (to_it.in_progress.load(Relaxed) == 0).then_some(())
     })
     .await;
-    let sent = to_it();
-    assert_eq!(sent.succeeded, 1);
-    assert!(sent.failed > 0);
+    assert_eq!(to_it.succeeded(), 1);
+    assert!(to_it.failed.load(Relaxed) > 0);
     // The damaged file is kept for inspection.
     let aside = |path: &std::path::Path| path.with_extension("snap.damaged");
     let mut newest = damaged.iter().filter(|(number, _)| *number == leader);
@@ -639,8 +640,8 @@ async fn a_cancelled_change_is_not_applied() {
     // If the request were still active, it would be applied as soon as the quorum returns.
     wait_for("the other members to respond", || async {
         let leader = cluster.running().find(|(_, member)| member.status().is_leader)?;
-        let peers = leader.1.stats().peers;
-        (peers.iter().filter(|peer| peer.active).count() == 2).then_some(())
+        let peers = leader.1.stats().peers();
+        (peers.values().filter(|peer| peer.active.load(Relaxed)).count() == 2).then_some(())
     })
     .await;
     for n in 0..50 {

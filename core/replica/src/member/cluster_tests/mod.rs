@@ -12,6 +12,7 @@ mod partition;
 mod proxy;
 mod refusal;
 mod restored;
+mod server_keys;
 mod support;
 mod traffic;
 mod users;

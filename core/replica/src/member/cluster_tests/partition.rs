@@ -1,5 +1,7 @@
 //! Network partitions.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use cfgstore_store::Caller;
 
 use super::proxy::Cut;
@@ -40,9 +42,13 @@ async fn an_isolated_member_does_not_raise_the_term() {
     let follower = (leader + 1) % 3;
     // A follower uses the Raft connection only to request votes.
     let unanswered = || {
-        let peers = cluster.member(follower).stats().peers;
+        let peers = cluster.member(follower).stats().peers();
         assert_eq!(peers.len(), 2);
-        peers.iter().map(|peer| peer.sent_failures).min().unwrap()
+        peers
+            .values()
+            .map(|peer| peer.sent_failures.load(Relaxed))
+            .min()
+            .unwrap()
     };
     let before = unanswered();
     cluster.isolate(follower, CUT);

@@ -1,5 +1,7 @@
 //! Members of different clusters.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::Bootstrap;
 
 use super::support::{Cluster, read, write};
@@ -26,7 +28,7 @@ async fn a_member_of_another_cluster_is_kept_out() {
     );
     assert!(!stranger.has_leader());
     assert!(read(stranger, "k0").is_none());
-    let peers = stranger.stats().peers;
-    assert!(peers.iter().all(|peer| !peer.active));
+    let peers = stranger.stats().peers();
+    assert!(peers.values().all(|peer| !peer.active.load(Relaxed)));
     cluster.shutdown().await;
 }

@@ -1,5 +1,7 @@
 //! Clusters in which members were restored from different backups, or not all members were restored.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use cfgstore_store::{Ancestor, Caller, Store};
 
 use super::support::{Cluster, put, read, wait_for, write};
@@ -66,9 +68,9 @@ async fn a_restored_member_keeps_its_data_when_the_cluster_is_empty() {
     cluster.agree().await;
     cluster.open(0).await;
     let refused = |member: usize| {
-        let peers = cluster.member(member).stats().peers;
+        let peers = cluster.member(member).stats().peers();
         let id = cluster.member(0).status().member_id;
-        peers.iter().any(|peer| peer.id == id && !peer.active)
+        peers.get(&id).is_some_and(|peer| !peer.active.load(Relaxed))
     };
     for n in 0..20 {
         write(cluster.member(leader), &format!("n{n}"), "v").await;

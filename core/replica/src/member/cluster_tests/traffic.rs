@@ -1,7 +1,8 @@
 //! Metrics of peer connections.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::support::{Cluster, wait_for, write};
-use crate::PeerStats;
 
 /// Both ends of a connection count both directions, whichever of them makes the calls.
 #[tokio::test]
@@ -15,12 +16,11 @@ async fn bytes_are_counted_at_both_ends_and_round_trips_too() {
     for (member, other) in [(leader, follower), (follower, leader)] {
         let id = cluster.member(other).status().member_id;
         let peer = wait_for("a round trip", || async {
-            let stats = cluster.member(member).stats();
-            let peer = stats.peers.into_iter().find(|peer| peer.id == id);
-            peer.filter(|peer: &PeerStats| peer.round_trip.counts.iter().sum::<u64>() > 0)
+            let peer = cluster.member(member).stats().peers().remove(&id);
+            peer.filter(|peer| peer.round_trip.read().count() > 0)
         })
         .await;
-        for bytes in [peer.sent_bytes, peer.received_bytes] {
+        for bytes in [peer.sent_bytes.load(Relaxed), peer.received_bytes.load(Relaxed)] {
             assert!(bytes > VALUE_BYTES as u64, "{member} of {other}: {peer:?}");
         }
     }
@@ -37,8 +37,11 @@ async fn heartbeats_to_a_member_that_is_down_are_not_late() {
     cluster.end(down).await;
     let (late, failed) = wait_for("calls to fail", || async {
         let stats = cluster.member(leader).stats();
-        let peer = stats.peers.iter().find(|peer| peer.id == id)?;
-        (peer.sent_failures >= 20).then_some((stats.heartbeat_send_failures, peer.sent_failures))
+        let peer = stats.peers().remove(&id)?;
+        (peer.sent_failures.load(Relaxed) >= 20).then_some((
+            stats.heartbeat_send_failures.load(Relaxed),
+            peer.sent_failures.load(Relaxed),
+        ))
     })
     .await;
     write(cluster.member(leader), "k", "v").await;

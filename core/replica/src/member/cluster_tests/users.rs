@@ -135,28 +135,37 @@ async fn a_rollback_raises_the_level_while_a_member_is_down() {
     cluster.shutdown().await;
 }
 
-/// Responds like a member that knows no feature levels.
-struct OlderMember(u64);
+/// Responds like a member that supports no higher level than this one.
+struct OlderMember(u64, FeatureLevel);
 
 #[tonic::async_trait]
 impl Join for OlderMember {
     async fn cluster(&self, _: Request<pb::ClusterRequest>) -> Result<Response<pb::ClusterResponse>, Status> {
         Ok(Response::new(pb::ClusterResponse {
             member_id: self.0,
+            feature_level: self.1 as u32,
             ..pb::ClusterResponse::default()
         }))
     }
+}
+
+/// Adds a learner that supports `level`, and returns its id.
+pub(super) async fn add_older_member(member: &Member, level: FeatureLevel) -> u64 {
+    member.ready().await;
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", incoming.local_addr().unwrap());
+    let member_id = member.add_member(vec![url], true).await.unwrap().id;
+    tokio::spawn(
+        Server::builder().serve_with_incoming(JoinServer::new(OlderMember(member_id, level)), incoming),
+    );
+    member_id
 }
 
 #[tokio::test]
 async fn the_log_stays_readable_while_an_older_member_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    member.ready().await;
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let url = format!("http://{}", incoming.local_addr().unwrap());
-    let member_id = member.add_member(vec![url], true).await.unwrap().id;
-    tokio::spawn(Server::builder().serve_with_incoming(JoinServer::new(OlderMember(member_id)), incoming));
+    let member_id = add_older_member(member, FeatureLevel::Keys).await;
 
     let alarm = Alarm {
         kind: AlarmKind::DiskFull,
@@ -179,20 +188,25 @@ async fn the_log_stays_readable_while_an_older_member_remains() {
     cluster.shutdown().await;
 }
 
-/// The archive is the data directory of a program that supported only level 0. That program restored a backup
-/// with the key `in-snapshot` and then wrote the key `in-log`.
-#[tokio::test]
-async fn a_data_directory_of_level_0_gains_users() {
+pub(super) fn unpack(name: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("archive"), include_bytes!("level-0.tar.gz")).unwrap();
+    let archive = format!("{}/src/member/cluster_tests/{name}", env!("CARGO_MANIFEST_DIR"));
     let mut tar = std::process::Command::new("tar");
     assert!(
-        tar.args(["-xzof", "archive"])
+        tar.args(["-xzof", &archive])
             .current_dir(&dir)
             .status()
             .unwrap()
             .success()
     );
+    dir
+}
+
+/// The archive is the data directory of a program that supported only level 0. That program restored a backup
+/// with the key `in-snapshot` and then wrote the key `in-log`.
+#[tokio::test]
+async fn a_data_directory_of_level_0_gains_users() {
+    let dir = unpack("level-0.tar.gz");
     let config = MemberConfig::new(dir.path().join("data"));
 
     let member = Member::open(config.clone()).await.unwrap();

@@ -1,5 +1,6 @@
 //! The signature algorithms of JWTs (RFC 7518 and RFC 8037), and their key files.
 
+use cfgstore_common::text;
 use cfgstore_tls::rustls::pki_types::pem::PemObject;
 use cfgstore_tls::rustls::pki_types::{CertificateDer, PrivateKeyDer, SubjectPublicKeyInfoDer};
 use ring::hmac;
@@ -105,7 +106,7 @@ impl Keys {
 impl PrivateKey {
     fn parse(signing: Signing, pem: &[u8]) -> Option<PrivateKey> {
         use PrivateKeyDer::{Pkcs1, Sec1};
-        let key = PrivateKeyDer::from_pem_slice(pem).ok()?;
+        let key = PrivateKeyDer::from_pem_slice(&text::decode_or_keep(pem)).ok()?;
         let (der, random) = (key.secret_der(), SystemRandom::new());
         Some(match (signing, &key) {
             (Signing::Rsa(padding), Pkcs1(_)) => PrivateKey::Rsa(RsaKeyPair::from_der(der).ok()?, padding),
@@ -151,6 +152,7 @@ impl PrivateKey {
 
 /// Extracts the key from a public key file or a certificate.
 fn public_key(pem: &[u8]) -> Option<Vec<u8>> {
+    let pem = &text::decode_or_keep(pem);
     if let Ok(der) = SubjectPublicKeyInfoDer::from_pem_slice(pem) {
         let info = SubjectPublicKeyInfoRef::from_der(&der).ok()?;
         return Some(info.subject_public_key.raw_bytes().to_vec());

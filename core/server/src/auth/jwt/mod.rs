@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::settings::DEFAULT_TOKEN_TTL;
 use super::tokens::Claims;
-use crate::config::duration;
+use crate::duration;
 use keys::Keys;
 
 /// The algorithm, keys and lifetime of JSON Web Tokens. [`TokenKind::parse`](crate::TokenKind::parse) creates

@@ -14,8 +14,8 @@ use tokio::time::{Interval, timeout};
 
 use super::{Collector, MetricsConfig, Registry, Samples, catalog};
 use crate::otlp::{Exporter, OtlpConfig, Signal};
+use crate::runtime::ticks;
 use crate::stop::Stop;
-use crate::tasks::ticks;
 
 /// Datadog's agent aggregates over this time.
 const DOGSTATSD_INTERVAL: Duration = Duration::from_secs(10);

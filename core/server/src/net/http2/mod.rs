@@ -22,19 +22,23 @@ use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::coop;
 use tokio::time::sleep;
-use tonic::codegen::http::Request;
+use tonic::body::Body;
+use tonic::codegen::http::{Request, Response, request};
 
+use crate::config::Config;
 use crate::net::LINGER;
 use crate::net::caller::Peer;
 use crate::net::connection::Connection;
-use crate::net::endpoint::Endpoint;
+use crate::stop::Stop;
 pub(super) use keepalive::LastRead;
 pub(super) use pace::Pace;
+pub(crate) use send::PIECE_BYTES;
 use streams::{Serving, Streams};
 use unsent::Unsent;
-pub(super) use unsent::UnsentBytes;
+pub(crate) use unsent::UnsentBytes;
 
 /// The flow control window of each stream.
 const WINDOW_BYTES: u32 = 1 << 20;
@@ -51,10 +55,26 @@ const MAX_HEADER_BYTES: u32 = 16 << 10;
 /// A response pauses when this much of it waits for the socket, however large the client's window is.
 const MAX_UNSENT_BYTES: usize = 400 << 10;
 
+/// What responds to the requests of a connection.
+pub(crate) trait Responder: Sync {
+    /// Returns the response to a request, and the permit that counts its stream for the client's address.
+    fn respond(
+        &self,
+        head: &mut request::Parts,
+        body: Body,
+        peer: &Arc<Peer>,
+    ) -> impl Future<Output = (Response<Body>, Option<OwnedSemaphorePermit>)> + Send;
+}
+
 /// Serves requests until the connection ends, which cancels those in progress. When the server stops, the client
 /// is asked to open no further streams, and the connection is closed once it has none.
-pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Result<(), h2::Error> {
-    let config = endpoint.role.config();
+pub(crate) async fn serve(
+    mut connection: Connection,
+    endpoint: &impl Responder,
+    unsent: Arc<UnsentBytes>,
+    config: &Config,
+    stop: &Stop,
+) -> Result<(), h2::Error> {
     let peer = &Arc::new(connection.peer());
     // Unix sockets are not pinged, because the kernel reports a dead peer. PHP workers have no thread to
     // acknowledge pings between calls, so they would lose their connections and locks.
@@ -82,10 +102,10 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
             None => std::future::pending().await,
         }
     });
-    let mut stopped = pin!(endpoint.role.stop().stopped().fuse());
-    let mut lingered = pin!(endpoint.role.stop().stopped().then(|()| sleep(LINGER)).fuse());
+    let mut stopped = pin!(stop.stopped().fuse());
+    let mut lingered = pin!(stop.stopped().then(|()| sleep(LINGER)).fuse());
     let mut closes_when_idle = false;
-    let unsent = &Unsent::new(endpoint.unsent.clone(), config);
+    let unsent = &Unsent::new(unsent, config);
     let mut streams = Streams::default();
     poll_fn(|cx| {
         loop {
@@ -126,7 +146,7 @@ pub(super) async fn serve(mut connection: Connection, endpoint: &Endpoint) -> Re
 
 /// Responds to one request. A reset of the stream cancels it.
 fn serve_stream<'a>(
-    endpoint: &'a Endpoint,
+    endpoint: &'a impl Responder,
     peer: &'a Arc<Peer>,
     unsent: &'a Unsent,
     request: Request<RecvStream>,

@@ -15,14 +15,14 @@ use tonic::codegen::http::{HeaderMap, Response};
 
 use super::MAX_UNSENT_BYTES;
 use super::unsent::{Leaving, Unsent};
-use crate::grpc;
+use crate::framing;
 use crate::net::SMALL_DATA_BYTES;
 
 /// A response checks whether the client is reading each time it has queued this much. Most responses end
 /// before their first check.
 const UNCHECKED_BYTES: usize = 1_024;
 /// The size of the pieces of data that exceeds [`MAX_UNSENT_BYTES`].
-const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
 
 /// The reason for resetting a stream that is not read. A client would take `CANCEL` for its own cancellation.
 const UNREAD: Reason = Reason::INTERNAL_ERROR;
@@ -33,7 +33,7 @@ pub(super) fn head(
     response: Response<Body>,
 ) -> Result<Option<(SendStream<Bytes>, Body)>, h2::Error> {
     let (mut head, body) = response.into_parts();
-    if !grpc::is_grpc(&head.headers) {
+    if !framing::is_grpc(&head.headers) {
         add_http_headers(&mut head.headers, &body);
     }
     let is_empty = body.is_end_stream();

@@ -35,7 +35,7 @@ async fn connect(url: &str, authority: &Authority, dir: &Path, name: &str) -> Se
 }
 
 #[tokio::test]
-async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
+async fn a_common_name_counts_only_without_a_token_and_never_for_a_browser() {
     let (temporary, authority) = (tempfile::tempdir().unwrap(), Authority::new("test").unwrap());
     let dir = temporary.path();
     authority.write_certificate(dir).unwrap();
@@ -50,6 +50,7 @@ async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
         "--key-file=member.key",
         "--trusted-ca-file=ca.crt",
         "--client-cert-auth",
+        "--cors=https://page.example",
     ]);
     let process = Process::of(command);
     let url = process.url();
@@ -77,7 +78,8 @@ async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
                 format!("-s --noproxy * --cacert ca.crt --cert client-{name}.crt --key client-{name}.key");
             let mut curl = Command::new("curl");
             curl.current_dir(dir).args(files.split(' '));
-            curl.args(["-H", header, "-d", body, &format!("{url}/v3/{path}")]);
+            curl.args(header.split('\n').flat_map(|header| ["-H", header]));
+            curl.args(["-d", body, &format!("{url}/v3/{path}")]);
             String::from_utf8(curl.output().unwrap().stdout).unwrap()
         };
         let login = post(
@@ -87,9 +89,22 @@ async fn a_common_name_counts_only_without_a_token_and_never_in_the_gateway() {
         );
         let login: serde_json::Value = serde_json::from_str(&login).expect(&login);
         let token = login["token"].as_str().unwrap();
+        let native = read.split_once(": ").map_or("revision", |(_, text)| text);
         // The keys are a/k and b/k.
         for (header, key, expected) in [
             ("Accept: */*", "YS9r", in_gateway),
+            ("TE: trailers", "YS9r", in_gateway),
+            ("Cfgstore-Native: true", "YS9r", native),
+            (
+                "Cfgstore-Native: true\nOrigin: https://page.example",
+                "YS9r",
+                in_gateway,
+            ),
+            (
+                &format!("Cfgstore-Native: true\nToken: {token}"),
+                "YS9r",
+                "permission denied",
+            ),
             ("Authorization;", "YS9r", "invalid auth token"),
             ("Authorization: wrong", "YS9r", "invalid auth token"),
             (&format!("Authorization: {token}"), "YS9r", "permission denied"),

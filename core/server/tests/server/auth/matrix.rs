@@ -1,15 +1,20 @@
-//! Calls every RPC and every JSON path with every kind of caller.
+//! Calls every RPC and every JSON path with every kind of caller, on a member and through an agent.
+
+use std::path::Path;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use cfgstore_proto::rpc;
 use cfgstore_server::TokenKind;
-use http_body_util::BodyExt;
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Frame};
 use ring::hmac;
 use serde_json::Value;
+use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::rpc;
 use super::session::*;
-use crate::common::{TestServer, soon};
+use crate::common::{TestServer, connect_socket, soon};
 use crate::http_client::HttpClient;
 
 /// The refusals for no token, an invalid token, user `b` and user `a`. `None` means that the call is admitted.
@@ -98,6 +103,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Hosts/Report", "'name':'web'", ANY_USER, OK),
     ("Hosts/List", "", ROOT, OK),
     ("Hosts/Check", "'key':<a/k>", OWNER, OK),
+    ("Keys/List", "", ANY_USER, OK),
+    ("Keys/Search", "'text':'k'", ANY_USER, OK),
     ("Notifications/Set", "'notification':{'name':'n','key':<a/n>,'webhook':{'url':'http://127.0.0.1:1/'}}", ROOT, OK),
     ("Notifications/List", "", ROOT, OK),
     ("Notifications/DeadLetters", "", ROOT, OK),
@@ -116,6 +123,7 @@ fn is_named(path: &str, name: &str) -> bool {
     path.rsplit('.').next() == Some(name)
 }
 
+/// A row covers all JSON paths of its RPC, and the gateway has no other paths.
 #[test]
 fn every_rpc_has_a_row() {
     for (path, _) in METHODS.iter() {
@@ -132,7 +140,15 @@ async fn with_simple_tokens() {
         .with("token", &ended)
         .ok("Auth/UserChangePassword", change)
         .await;
-    run(&server, &anonymous, "sHJkwmOqpLXbTcGa.7", &ended).await;
+    run(&server, None, &anonymous, "sHJkwmOqpLXbTcGa.7", &ended).await;
+}
+
+#[tokio::test]
+async fn through_an_agent() {
+    let (server, anonymous) = start(|_| {}).await;
+    let host = start_agent(&server, "b", &[]).await;
+    let socket = Some(host.agent().socket());
+    run(&server, socket, &anonymous, "sHJkwmOqpLXbTcGa.7", "not a token").await;
 }
 
 #[tokio::test]
@@ -148,7 +164,7 @@ async fn with_json_web_tokens() {
         root_jwt("other", "'revision':999"),
         root_jwt("key", "'revision':999,'exp':1"),
     );
-    run(&server, &anonymous, &forged, &expired).await;
+    run(&server, None, &anonymous, &forged, &expired).await;
 
     // Root got its password at revision 2. As in etcd, an outdated token still permits administration.
     for (revision, read, list) in [
@@ -175,14 +191,19 @@ fn root_jwt(key: &str, claims: &str) -> String {
     format!("{message}.{}", BASE64.encode(tag))
 }
 
-async fn run(server: &TestServer, anonymous: &Session, bad: &str, expired: &str) {
+/// Makes the calls at `server`, or at the socket of an `agent` whose user is `b`.
+async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad: &str, expired: &str) {
+    let grpc = match agent {
+        Some(socket) => Session::new(connect_socket(socket).await),
+        None => anonymous.clone(),
+    };
     grant_lease(anonymous).await;
     let mut wrong = Vec::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
         let rpc = rpc::RPCS.iter().find(|rpc| is_named(rpc.path, name)).expect(name);
-        for json_path in rpc.json_paths.iter().map(Some).chain([None]) {
+        for json_path in rpc.json_paths().iter().map(Some).chain([None]) {
             for (caller, refusal) in [
-                ("none", no_token),
+                ("none", if agent.is_some() { b } else { no_token }),
                 ("bad", invalid),
                 ("expired", invalid),
                 ("b", b),
@@ -196,22 +217,43 @@ async fn run(server: &TestServer, anonymous: &Session, bad: &str, expired: &str)
                     user => Some(anonymous.token(user).await),
                 };
                 let result = outcome(match (json_path, token) {
-                    (Some(path), token) => post(server, path, request, token).await,
-                    (None, Some(token)) => anonymous.with("token", &token).call(name, request).await,
-                    (None, None) => anonymous.call(name, request).await,
+                    (Some(path), token) => {
+                        let client = match agent {
+                            Some(socket) => HttpClient::connect_socket(socket).await,
+                            None => HttpClient::connect(server).await,
+                        };
+                        post(client, path, request, token).await
+                    }
+                    (None, Some(token)) => grpc.with("token", &token).call(name, request).await,
+                    (None, None) => grpc.call(name, request).await,
                 });
                 match (name, result.as_str()) {
                     ("Auth/AuthDisable", OK) => drop(anonymous.ok("Auth/AuthEnable", "").await),
                     ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
+                    ("Notifications/Remove", OK) => repeat(anonymous, "Notifications/Set").await,
+                    ("Schemas/Unbind", OK) => repeat(anonymous, "Schemas/Bind").await,
                     _ => {}
                 }
-                if result != refusal.unwrap_or(admitted) {
+                let expected = refusal.unwrap_or(admitted);
+                // An agent takes a lock itself, and adds advice to the refusal of the members.
+                let is_reworded = agent.is_some()
+                    && name == "Agent/Hold"
+                    && expected
+                        .split_once(": ")
+                        .is_some_and(|(code, text)| result.starts_with(code) && result.contains(text));
+                if result != expected && !is_reworded {
                     wrong.push(format!("{name} at {json_path:?} as {caller}: {result}"));
                 }
             }
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Makes the call of an earlier row again, as root.
+async fn repeat(anonymous: &Session, name: &str) {
+    let row = ROWS.iter().find(|row| row.0 == name).unwrap();
+    anonymous.log_in("root").await.ok(name, row.1).await;
 }
 
 async fn grant_lease(anonymous: &Session) {
@@ -221,13 +263,21 @@ async fn grant_lease(anonymous: &Session) {
 }
 
 /// Returns the first message or the error of a call through the gateway, and checks its HTTP status.
-async fn post(server: &TestServer, path: &str, fields: &str, token: Option<String>) -> Result<Value, Status> {
-    let mut request = hyper::Request::post(format!("/v3/{path}"));
+async fn post(
+    mut client: HttpClient,
+    path: &str,
+    fields: &str,
+    token: Option<String>,
+) -> Result<Value, Status> {
+    let mut request = hyper::Request::post(path);
     if let Some(token) = token {
         request = request.header("authorization", format!("Bearer {token}"));
     }
-    let mut client = HttpClient::connect(server).await;
-    let (mut response, mut bytes) = (client.send(request, &json(fields)).await, Vec::new());
+    // The end of this request would end the wait for the lock.
+    let rest = stream::pending().take((path == "/v3/agent/hold").into());
+    let body = stream::iter([Ok::<_, Status>(Frame::data(Bytes::from(json(fields))))]).chain(rest);
+    let mut response = client.send_body(request, Body::new(StreamBody::new(body))).await;
+    let mut bytes = Vec::new();
     let first: Value = loop {
         let frame = soon(response.frame()).await.unwrap().unwrap();
         bytes.extend(frame.into_data().unwrap());

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use cfgstore_client::{Credentials, Password, Secret};
 use cfgstore_server::Config;
 use futures_util::{StreamExt, stream};
 use prost::Message;
@@ -16,6 +17,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
 use crate::common::{TestServer, soon};
+use crate::http_client::authority;
+use crate::members::{Host, Proxy};
 
 pub const OK: &str = "ok";
 pub const NO_USER: &str = "InvalidArgument: etcdserver: user name is empty";
@@ -25,7 +28,8 @@ pub const OLD_REVISION: &str = "InvalidArgument: etcdserver: revision of auth st
 pub const NO_SUCH_USER: &str = "FailedPrecondition: etcdserver: user name not found";
 pub const NO_SUCH_ROLE: &str = "FailedPrecondition: etcdserver: role name not found";
 
-pub static METHODS: LazyLock<Vec<(String, MethodDescriptor)>> = LazyLock::new(super::rpc::client_methods);
+pub static METHODS: LazyLock<Vec<(String, MethodDescriptor)>> =
+    LazyLock::new(cfgstore_gateway::client_methods);
 
 /// Expands the short notation of requests to JSON: `'text'` is a string, `<text>` is bytes, and the outer
 /// braces are omitted.
@@ -71,6 +75,19 @@ pub async fn start(change: impl FnOnce(&mut Config)) -> (TestServer, Session) {
     let session = Session::new(server.channel.clone());
     session.enable_auth().await;
     (server, session)
+}
+
+/// Starts an agent that logs in to `server` as `user`.
+pub async fn start_agent(server: &TestServer, user: &str, local_access: &[&str]) -> Host {
+    let address = authority(&server.server.urls()[0]).parse().ok();
+    Host::start_with(&[&Proxy::to(address).await], |config| {
+        config.local_access = local_access.iter().map(ToString::to_string).collect();
+        config.credentials = Some(Credentials {
+            user: user.to_owned(),
+            password: Password::Text(Secret::new(format!("secret-{user}"))),
+        });
+    })
+    .await
 }
 
 #[derive(Clone)]

@@ -110,7 +110,7 @@ async fn an_agent_without_members_is_unhealthy_but_ready_and_its_mirror_ages() {
     let (member, proxy) = (Member::cfgstored(), Proxy::to(None).await);
     let listen = ListenAddress::parse("http://127.0.0.1:0").unwrap();
     let mut host = Host::start_with(&[&proxy], |config| config.listen_metrics = listen).await;
-    let mut http = HttpClient::connect_to(&host.agent().metrics_urls()[0]).await;
+    let mut http = HttpClient::connect_to(&host.agent().listening().of("metrics")[0]).await;
     assert_eq!(http.post("/v3/kv/range", "{}").await.status, 404);
     let mut probes = async |health, ready| {
         eventually("/health follows", async || {
@@ -181,6 +181,6 @@ async fn a_process_with_a_rule_gets_metrics_only_at_the_addresses_for_them() {
         "{output:?}"
     );
     assert_eq!(socket.metadata().unwrap().mode() & 0o777, 0o666);
-    let url = format!("{}/metrics", host.agent().metrics_urls()[0]);
+    let url = format!("{}/metrics", host.agent().listening().of("metrics")[0]);
     assert!(url.starts_with("https://") && curl(&["--insecure", &url]).await.contains(r#"role="agent""#));
 }

@@ -40,10 +40,8 @@ fn of_keys(count: u32) -> Index<Item> {
 }
 
 fn put(index: &mut Index<Item>, item: Item) -> Option<Item> {
-    match index.get_with_route(item.key()) {
-        (Some(_), route) => Some(index.replace_along(&route, item)),
-        (None, route) => index.insert_along(&route, item),
-    }
+    let route = index.get_with_route(item.key()).1;
+    index.insert_along(&route, item)
 }
 
 fn assert_holds(index: &Index<Item>, model: &Model) {
@@ -52,7 +50,7 @@ fn assert_holds(index: &Index<Item>, model: &Model) {
     for key in 0..KEYS {
         let (found, route) = index.get_with_route(&key.to_be_bytes());
         assert_eq!(found.map(|item| &*item.1), model.get(&key));
-        assert_eq!(route.0, index.tree.get_with_route(&key.to_be_bytes()).1.0);
+        assert_eq!(route.steps, index.tree.get_with_route(&key.to_be_bytes()).1.steps);
     }
 }
 
@@ -216,7 +214,7 @@ fn an_outdated_route_replaces_no_other_entry() {
     let mut index = of_keys(4);
     let (_, route) = index.get_with_route(item(1, 0).key());
     index.remove(item(0, 0).key());
-    index.replace_along(&route, item(1, 1));
+    index.insert_along(&route, item(1, 1));
 }
 
 #[test]

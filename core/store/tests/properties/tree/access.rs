@@ -126,6 +126,7 @@ pub fn bind(zk: &mut Fixture, pattern: &str) {
         pattern: bytes(pattern),
         schema: Some(SchemaRule::default()),
         checked_revision: zk.store.state().revision(),
+        extended: false,
     }));
 }
 

@@ -7,5 +7,6 @@ mod import;
 mod keys;
 mod limits;
 mod model;
+mod server_keys;
 mod sessions;
 mod transcript;

@@ -1,0 +1,56 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Fake\Internal;
+
+/**
+ * Turns the bytes of a file into text, as core/common/src/text.rs does for cfgctl.
+ *
+ * @internal
+ */
+final class Text
+{
+    /** The start of a file, and the format of its code units for unpack(). */
+    private const ENCODINGS = [
+        '/^\xff\xfe\0\0/' => 'V',
+        '/^\0\0\xfe\xff/' => 'N',
+        '/^(?:\xff\xfe|[\x01-\x7f]\0.\0)/s' => 'v',
+        '/^(?:\xfe\xff|\0[\x01-\x7f]\0.)/s' => 'n',
+    ];
+
+    /** Returns UTF-8 without a byte order mark and with LF for every line end, or null if the bytes are no text. */
+    public static function decode(string $bytes): ?string
+    {
+        $text = $bytes;
+        foreach (self::ENCODINGS as $start => $format) {
+            if (preg_match($start, $bytes)) {
+                $text = self::ofUnits($bytes, $format);
+                break;
+            }
+        }
+        return $text === null || str_contains($text, "\0")
+            ? null
+            : preg_replace(['/^\x{feff}+/u', '/\r\r?\n|\r/'], ['', "\n"], $text);
+    }
+
+    /** Returns a character as a JSON string holds it. With that, JSON does the work of an optional extension. */
+    public static function escape(int $code): string
+    {
+        return $code > 0xffff
+            ? sprintf('\u%04x\u%04x', 0xd7c0 + ($code >> 10), 0xdc00 + ($code & 0x3ff))
+            : sprintf('\u%04x', $code);
+    }
+
+    private static function ofUnits(string $bytes, string $format): ?string
+    {
+        if (strlen($bytes) % strlen(pack($format, 0)) !== 0) {
+            return null;
+        }
+        $json = '';
+        foreach (str_split($bytes, 4096) as $part) {
+            $json .= implode(array_map(self::escape(...), unpack("$format*", $part)));
+        }
+        return json_decode("\"$json\"");
+    }
+}

@@ -1,0 +1,72 @@
+//! Arguments of the commands that find keys.
+
+use std::ffi::OsString;
+
+use cfgstore_process::Shell;
+use clap::{Args, Subcommand};
+
+/// A deeper tree would not fit on a screen, and its indentation grows with the square of the depth.
+const MAX_TREE_DEPTH: i64 = 64;
+
+#[derive(Debug, Subcommand)]
+pub enum BrowseCommand {
+    /// List the keys and folders of one level
+    ///
+    /// A folder is a part of a key up to a slash. Only the keys that you may read are listed and counted.
+    Ls {
+        /// A folder, with or without its last slash, or a key [default: the top level]
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: OsString,
+        /// Also print the size and the revision of each key, and the number of keys in each folder
+        #[arg(short, long)]
+        long: bool,
+    },
+    /// Print the keys and folders of all levels as a tree
+    Tree {
+        /// A folder, with or without its last slash, or a key [default: all keys]
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: OsString,
+        /// Print this many levels, and the number of keys in the folders of the last one
+        #[arg(long, value_name = "LEVELS", default_value_t = MAX_TREE_DEPTH as u32)]
+        #[arg(value_parser = clap::value_parser!(u32).range(1..=MAX_TREE_DEPTH))]
+        depth: u32,
+    },
+    /// Find the keys whose name or value contains a text
+    ///
+    /// Prints each key, and for a value the path and the text of its first match. The search also finds text that
+    /// JSON stores escaped, such as a\/b. It never looks into sealed values. It exits with 1 if nothing is found.
+    Search(Search),
+    /// Print the script that completes commands, options and keys in a shell
+    ///
+    /// The packages install these scripts. Otherwise, add one of these lines to the shell's startup file:
+    ///
+    ///   bash: source <(cfgctl completion bash)
+    ///   zsh:  source <(cfgctl completion zsh)      (after compinit)
+    ///   fish: cfgctl completion fish | source
+    #[command(verbatim_doc_comment)]
+    Completion {
+        /// The shell
+        shell: Shell,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Search {
+    /// The text, taken literally; at most 256 bytes
+    pub text: String,
+    /// Search only the keys that start with this prefix [default: all]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub prefix: OsString,
+    /// Distinguish upper and lower case
+    #[arg(short = 's', long)]
+    pub case_sensitive: bool,
+    /// Search only the names of keys
+    #[arg(long)]
+    pub names_only: bool,
+    /// Search only the values
+    #[arg(long, conflicts_with = "names_only")]
+    pub values_only: bool,
+    /// Maximum number of keys to print; 0 prints all
+    #[arg(long, default_value_t = 1000, value_name = "KEYS")]
+    pub limit: u32,
+}

@@ -1,0 +1,137 @@
+//! Reads the entries for `ls` and `tree`, and formats them for `ls`.
+
+use bytes::Bytes;
+use cfgstore_client::Client;
+use cfgstore_client::browse::{KeyEntry, ListKeysRequest};
+use serde_json::{Value, json};
+
+use super::{count_of_keys, json_of_key, shown};
+use crate::failure::Failure;
+use crate::output::{Output, human_bytes};
+
+/// The content of a folder.
+pub struct Found {
+    /// With its last slash, or empty for the top level.
+    pub folder: Bytes,
+    /// Sorted by name. The first may be the key that has the folder's name without the slash.
+    pub entries: Vec<KeyEntry>,
+}
+
+impl Found {
+    pub fn print(&self, output: &mut Output, lines: impl Fn(&Found) -> Vec<String>) -> Result<(), Failure> {
+        if output.is_json() {
+            output.json(&json!({ "entries": Value::from_iter(self.entries.iter().map(json_of_entry)) }))?;
+        } else if !self.entries.is_empty() {
+            output.line(&lines(self).join("\n"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads `depth` levels below a name that the user gave. Fails if the name is neither a key nor a folder.
+pub async fn read(client: &Client, name: &[u8], depth: u32, with_sizes: bool) -> Result<Found, Failure> {
+    let (mut folder, mut entries) = (Bytes::copy_from_slice(name), Vec::new());
+    if !name.is_empty() && !name.ends_with(b"/") {
+        let first = first_entry(client, name, with_sizes).await?;
+        entries.extend(first.filter(|entry| entry.name == name));
+        folder = [name, b"/"].concat().into();
+    }
+    if name.is_empty() {
+        // A first slash is not a level of its own, or the top level of most stores would consist of `/`.
+        entries = all_pages(client, b"/", depth, with_sizes).await?;
+        let others = all_pages(client, b"", depth, with_sizes).await?;
+        entries.extend(others.into_iter().filter(|entry| !entry.name.starts_with(b"/")));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        return Ok(Found { folder, entries });
+    }
+    entries.extend(all_pages(client, &folder, depth, with_sizes).await?);
+    if entries.is_empty() {
+        return Err(absent(client, name).await);
+    }
+    Ok(Found { folder, entries })
+}
+
+async fn all_pages(
+    client: &Client,
+    prefix: &[u8],
+    depth: u32,
+    with_sizes: bool,
+) -> Result<Vec<KeyEntry>, Failure> {
+    let mut request = ListKeysRequest {
+        prefix: Bytes::copy_from_slice(prefix),
+        depth,
+        ..ListKeysRequest::default()
+    };
+    let mut entries = Vec::new();
+    loop {
+        let page = client.list_keys(&request, with_sizes).await?;
+        entries.extend(page.entries);
+        if page.cursor.is_empty() {
+            return Ok(entries);
+        }
+        // The caller reads the keys that begin with a slash separately.
+        let skips_root = prefix.is_empty() && page.cursor.starts_with(b"/");
+        request.cursor = if skips_root {
+            Bytes::from_static(b"0")
+        } else {
+            page.cursor
+        };
+    }
+}
+
+async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result<Option<KeyEntry>, Failure> {
+    let request = ListKeysRequest {
+        prefix: Bytes::copy_from_slice(prefix),
+        limit: 1,
+        ..ListKeysRequest::default()
+    };
+    Ok(client.list_keys(&request, with_sizes).await?.entries.pop())
+}
+
+/// Returns the failure for a name without keys. It suggests a longer name, or one with or without a first slash.
+async fn absent(client: &Client, name: &[u8]) -> Failure {
+    let mut message = format!("\"{}\" is not a key or a folder that you may read", shown(name));
+    let other = name
+        .strip_prefix(b"/")
+        .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
+    for prefix in [name, &other] {
+        if let Ok(Some(entry)) = first_entry(client, prefix, false).await {
+            let similar = if prefix.ends_with(b"/") {
+                prefix
+            } else {
+                &entry.name
+            };
+            message += &format!("; did you mean \"{}\"?", shown(similar));
+            break;
+        }
+    }
+    cfgstore_client::Error::new(cfgstore_client::ErrorKind::NotFound, message).into()
+}
+
+pub fn lines(entries: &[KeyEntry], long: bool) -> Vec<String> {
+    let line = |entry: &KeyEntry| {
+        let name = shown(&entry.name);
+        let (size, revision) = match entry.key_count {
+            _ if !long => return name,
+            0 => (
+                human_bytes(entry.size_bytes),
+                format!("rev {}", entry.mod_revision),
+            ),
+            count => (count_of_keys(count), String::new()),
+        };
+        format!("{size:>12}  {revision:<12}  {name}")
+    };
+    entries.iter().map(line).collect()
+}
+
+fn json_of_entry(entry: &KeyEntry) -> Value {
+    let mut json = json_of_key(&entry.name);
+    json["folder"] = (entry.key_count > 0).into();
+    if entry.key_count > 0 {
+        json["count"] = entry.key_count.into();
+    } else {
+        json["size_bytes"] = entry.size_bytes.into();
+        json["revision"] = entry.mod_revision.into();
+    }
+    json
+}

@@ -1,0 +1,70 @@
+//! Draws the entries of a folder as a tree.
+
+use cfgstore_client::browse::KeyEntry;
+
+use super::list::Found;
+use super::{count_of_keys, shown};
+
+pub fn lines(found: &Found) -> Vec<String> {
+    let Found { folder, entries } = found;
+    let (key, inside) = entries.split_at(entries.partition_point(|entry| entry.name < folder));
+    let mut lines = Vec::from_iter(key.iter().map(|key| shown(&key.name)));
+    if folder.is_empty() {
+        // The top level has no line from which branches could start.
+        for child in children(inside, 0) {
+            draw(child, 0, "", "", &mut lines);
+        }
+    } else if !inside.is_empty() {
+        lines.push(shown(folder));
+        draw_content(inside, folder.len(), "", &mut lines);
+    }
+    lines
+}
+
+/// Returns the name up to the end of the level that begins at `start`. A key's first slash ends no level.
+fn to_level(entry: &KeyEntry, start: usize) -> &[u8] {
+    let slash = (start.max(1)..entry.name.len()).find(|&at| entry.name[at] == b'/');
+    slash.map_or(&entry.name, |at| &entry.name[..=at])
+}
+
+/// Groups sorted entries by their name in the level that begins at `start`.
+fn children(entries: &[KeyEntry], start: usize) -> impl Iterator<Item = &[KeyEntry]> {
+    entries.chunk_by(move |a, b| to_level(a, start) == to_level(b, start))
+}
+
+fn draw_content(entries: &[KeyEntry], start: usize, indent: &str, lines: &mut Vec<String>) {
+    let mut children = children(entries, start).peekable();
+    while let Some(child) = children.next() {
+        let (branch, below) = match children.peek() {
+            Some(_) => ("├── ", "│   "),
+            None => ("└── ", "    "),
+        };
+        draw(
+            child,
+            start,
+            &format!("{indent}{branch}"),
+            &format!("{indent}{below}"),
+            lines,
+        );
+    }
+}
+
+/// Draws a key, or a folder with its content.
+fn draw(entries: &[KeyEntry], start: usize, branch: &str, indent: &str, lines: &mut Vec<String>) {
+    let name = to_level(&entries[0], start);
+    let label = match &name[start..] {
+        // The key is the name of its folder, with the slash.
+        b"" => ".".to_owned(),
+        label => shown(label),
+    };
+    match entries {
+        [only] if only.name == name && only.key_count > 0 => {
+            lines.push(format!("{branch}{label} ({})", count_of_keys(only.key_count)));
+        }
+        [only] if only.name == name => lines.push(format!("{branch}{label}")),
+        _ => {
+            lines.push(format!("{branch}{label}"));
+            draw_content(entries, name.len(), indent, lines);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! The files of an edit.
+//!
+//! They have a private directory, so that an editor's swap and backup files are private too, and are removed with
+//! them. Nothing removes the directory implicitly, so an edit survives even a crash.
+
+use std::ffi::OsString;
+use std::fs::{self, Permissions};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use clap::ValueEnum;
+
+use crate::arguments::EditFormat;
+use crate::failure::Failure;
+use crate::value::{quoted, to_line};
+
+const DIRECTORY_PREFIX: &str = "cfgctl-edit-";
+/// The file with the name of the key.
+const KEY: &str = ".key";
+/// The file with the value from which the edit began. It is missing for a new key.
+const BASE: &str = ".base";
+/// An empty file, which exists if the value has to be sealed.
+const SEALED: &str = ".sealed";
+/// Limits the search for unfinished edits in a crowded temporary directory.
+const MAX_SEARCHED_FILES: usize = 10_000;
+
+pub struct Draft {
+    pub directory: PathBuf,
+    /// The file that the user edits.
+    pub file: PathBuf,
+    pub format: EditFormat,
+    /// The stored value that the user has seen.
+    pub base: Option<Bytes>,
+    /// Whether the files hold the plaintext of a sealed value.
+    pub is_sealed: bool,
+}
+
+impl Draft {
+    pub fn create(
+        key: &str,
+        base: Option<Bytes>,
+        format: EditFormat,
+        is_sealed: bool,
+    ) -> Result<Draft, Failure> {
+        let failed = |error| Failure::new(&format!("cannot create a temporary file: {error}; check $TMPDIR"));
+        let mut builder = tempfile::Builder::new();
+        builder
+            .prefix(DIRECTORY_PREFIX)
+            .permissions(Permissions::from_mode(0o700));
+        let directory = builder.tempdir().map_err(failed)?;
+        let mut draft = Draft::at(directory.path(), key, format);
+        draft.write(&directory.path().join(KEY), key.as_bytes())?;
+        if is_sealed {
+            draft.write(&directory.path().join(SEALED), b"")?;
+            draft.is_sealed = true;
+        }
+        draft.replace(&format.print(base.as_deref()), base)?;
+        drop(directory.keep());
+        Ok(draft)
+    }
+
+    fn at(directory: &Path, key: &str, format: EditFormat) -> Draft {
+        let name = key.rsplit('/').next().unwrap_or_default().chars().take(60);
+        let name: String = name
+            .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' })
+            .collect();
+        let name = if name.is_empty() { "value" } else { &name };
+        Draft {
+            directory: directory.to_owned(),
+            file: directory.join(format!("{name}.{}", format.extension())),
+            format,
+            base: None,
+            is_sealed: directory.join(SEALED).exists(),
+        }
+    }
+
+    /// Returns the edit of `key` that a directory holds, if any.
+    fn kept_in(directory: &Path, key: &str) -> Option<Draft> {
+        let is_ours = directory
+            .file_name()?
+            .as_bytes()
+            .starts_with(DIRECTORY_PREFIX.as_bytes());
+        if !is_ours || fs::read(directory.join(KEY)).ok()? != key.as_bytes() {
+            return None;
+        }
+        let mut drafts = EditFormat::value_variants()
+            .iter()
+            .map(|&format| Draft::at(directory, key, format));
+        Some(Draft {
+            base: fs::read(directory.join(BASE)).ok().map(Bytes::from),
+            ..drafts.find(|draft| draft.file.exists())?
+        })
+    }
+
+    /// Opens a kept edit. Other files are refused, because a finished edit is removed.
+    pub fn resume(key: &str, file: &Path) -> Result<Draft, Failure> {
+        let draft = fs::canonicalize(file)
+            .ok()
+            .and_then(|file| Draft::kept_in(file.parent()?, key));
+        draft.ok_or_else(|| {
+            Failure::invalid(format!(
+                "{} is not a kept edit of key {key:?}; to store a file, use `cfgctl put KEY @FILE`",
+                to_line(file.as_os_str().as_bytes())
+            ))
+        })
+    }
+
+    /// Returns the files of this user's other edits of the key. After a hang-up, nobody has seen where they are.
+    pub fn others(&self, key: &str) -> Vec<PathBuf> {
+        let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
+        let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten();
+        let entries = entries.take(MAX_SEARCHED_FILES);
+        entries
+            .filter(|entry| {
+                entry
+                    .file_name()
+                    .as_bytes()
+                    .starts_with(DIRECTORY_PREFIX.as_bytes())
+            })
+            .map(|entry| entry.path())
+            .filter(|path| {
+                path.file_name() != self.directory.file_name() && owner(path) == owner(&self.directory)
+            })
+            .filter_map(|path| Some(Draft::kept_in(&path, key)?.file))
+            .collect()
+    }
+
+    pub fn read(&self) -> Result<Vec<u8>, Failure> {
+        fs::read(&self.file).map_err(|error| failure("read", &self.file, &error))
+    }
+
+    /// Replaces the text by one that is based on another value.
+    pub fn replace(&mut self, text: &str, base: Option<Bytes>) -> Result<(), Failure> {
+        self.write(&self.file, text.as_bytes())?;
+        let path = self.directory.join(BASE);
+        match &base {
+            Some(value) => self.write(&path, value)?,
+            None if self.base.is_some() => {
+                fs::remove_file(&path).map_err(|error| failure("remove", &path, &error))?
+            }
+            None => {}
+        }
+        self.base = base;
+        Ok(())
+    }
+
+    /// Writes a file with mode 0600. A full disk leaves the old content.
+    fn write(&self, path: &Path, content: &[u8]) -> Result<(), Failure> {
+        let written = tempfile::NamedTempFile::new_in(&self.directory).and_then(|mut file| {
+            file.write_all(content)?;
+            Ok(file.persist(path)?)
+        });
+        written.map(drop).map_err(|error| failure("write", path, &error))
+    }
+
+    /// Returns whether the file still has the text of the stored value.
+    pub fn is_unchanged(&self) -> bool {
+        self.read()
+            .is_ok_and(|text| text == self.format.print(self.base.as_deref()).as_bytes())
+    }
+
+    /// Returns whether the editor has left a file, from which it may recover what was not saved.
+    pub fn has_files_of_editor(&self) -> bool {
+        let own = [
+            self.file.clone(),
+            self.directory.join(KEY),
+            self.directory.join(BASE),
+            self.directory.join(SEALED),
+        ];
+        fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .any(|entry| !own.contains(&entry.path()))
+    }
+
+    pub fn remove(&self) -> Result<(), Failure> {
+        fs::remove_dir_all(&self.directory).map_err(|error| failure("remove", &self.directory, &error))
+    }
+}
+
+fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
+    Failure::new(&format!(
+        "cannot {verb} {}: {error}",
+        to_line(path.as_os_str().as_bytes())
+    ))
+}
+
+/// Returns this process's command line for a shell, with `--resume` and without a password.
+pub fn resuming_command(file: &Path) -> String {
+    let mut arguments = std::env::args_os();
+    let mut words: Vec<OsString> = Vec::new();
+    let mut after_options = Vec::new();
+    while let Some(argument) = arguments.next() {
+        let text = argument.to_string_lossy();
+        let (option, value) = match text.split_once('=') {
+            Some((option, value)) => (option, Some(value.into())),
+            None => (&*text, None),
+        };
+        match option {
+            "--" => after_options.extend(std::iter::once(argument).chain(&mut arguments)),
+            "--resume" | "--password" | "--user" => {
+                let value: OsString = value.or_else(|| arguments.next()).unwrap_or_default();
+                if option == "--user" {
+                    words.push(option.into());
+                    words.extend(value.to_string_lossy().split(':').next().map(OsString::from));
+                }
+            }
+            _ => words.push(argument),
+        }
+    }
+    words.extend(["--resume".into(), file.into()]);
+    let words: Vec<String> = words.iter().chain(&after_options).map(quoted).collect();
+    words.join(" ")
+}

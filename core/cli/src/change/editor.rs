@@ -1,0 +1,107 @@
+//! The user's side of an edit: the editor, and questions on the terminal.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal, Write};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use cfgstore_process::Child;
+
+use crate::failure::Failure;
+use crate::signals::Signals;
+use crate::sys;
+
+/// The time in which an editor may save its recovery file after a signal.
+const GRACE: Duration = Duration::from_secs(5);
+
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// A command line for the shell, to which the file is appended.
+pub struct Editor(OsString);
+
+impl Editor {
+    pub fn of_environment() -> Result<Editor, Failure> {
+        let mut named = ["VISUAL", "EDITOR"].into_iter().filter_map(std::env::var_os);
+        match named.find(|editor| !editor.is_empty()) {
+            Some(editor) => Ok(Editor(editor)),
+            None if io::stdin().is_terminal() => Ok(Editor("vi".into())),
+            None => Err(Failure::invalid(
+                "there is no terminal for vi; set $EDITOR, or use `cfgctl set` or `cfgctl put`".to_owned(),
+            )),
+        }
+    }
+
+    /// Waits until the user has edited the file. Returns the signal that has ended the edit instead, if any.
+    pub async fn run(&self, file: &Path, signals: &mut Signals) -> Result<Option<libc::c_int>, Failure> {
+        let failed = |why: String| Failure::new(&format!("the editor {:?} failed: {why}", self.0));
+        // As in git, the variable is a part of a shell command. A shell that stayed between the two processes would
+        // die of a Ctrl-C that the editor handles, and would not pass signals on. So a simple command replaces it.
+        let text = self.0.to_string_lossy();
+        let is_simple = !text.contains([';', '&', '|', '(', '\n'])
+            && text
+                .split_whitespace()
+                .next()
+                .is_some_and(|first| !first.contains('='));
+        let mut script = OsString::from(if is_simple { "exec " } else { "trap : INT; " });
+        script.push(&self.0);
+        script.push(r#" "$@""#);
+        let mut command = Command::new("/bin/sh");
+        command.arg("-c").arg(script).arg("sh").arg(file);
+        let mut child = Child::spawn(&mut command).map_err(|error| failed(error.to_string()))?;
+        loop {
+            tokio::select! {
+                biased;
+                // The terminal sends SIGINT to the editor too, which decides what it means.
+                number = signals.next() => if number != libc::SIGINT {
+                    if let Some(process) = child.id() {
+                        sys::send_signal(process, number);
+                    }
+                    let _ = tokio::time::timeout(GRACE, child.wait()).await;
+                    return Ok(Some(number));
+                },
+                ended = child.wait() => return match ended {
+                    Ok(status) if status.success() => Ok(None),
+                    Ok(status) => Err(failed(status.to_string())),
+                    Err(error) => Err(failed(error.to_string())),
+                },
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    Write,
+    Edit,
+    Keep,
+    Discard,
+    /// The terminal is gone. A read may notice that before the signal arrives.
+    HungUp,
+}
+
+/// Asks until the user types one of `answers` or its first letter. The end of the input keeps the edit.
+pub async fn ask(question: &str, answers: &[(&str, Answer)]) -> Answer {
+    loop {
+        // The terminal may have hung up.
+        let _ = write!(io::stderr(), "{question} ");
+        let (sender, line) = tokio::sync::oneshot::channel();
+        // A read of stdin cannot be canceled, so it runs on a detached thread.
+        std::thread::spawn(move || sender.send(io::stdin().lines().next()));
+        let Ok(Some(Ok(line))) = line.await else {
+            let _ = writeln!(io::stderr());
+            return if is_interactive() {
+                Answer::Keep
+            } else {
+                Answer::HungUp
+            };
+        };
+        let line = line.trim().to_lowercase();
+        let is_typed = |word: &str| word == line || word.get(..1) == Some(&line);
+        if let Some((_, answer)) = answers.iter().find(|(word, _)| is_typed(word)) {
+            return *answer;
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Converts between a value and the text in the editor.
+
+use bytes::Bytes;
+use cfgstore_client::documents::{Format, Value};
+use cfgstore_common::text::decode;
+
+use super::merge::{MINE, THEIRS};
+use crate::arguments::EditFormat;
+use crate::failure::Failure;
+
+impl EditFormat {
+    /// Returns the format in which a value is edited by default.
+    pub fn of_value(value: Option<&[u8]>) -> EditFormat {
+        match value.is_none_or(is_json) {
+            true => EditFormat::Json,
+            false => EditFormat::Text,
+        }
+    }
+
+    pub fn extension(self) -> &'static str {
+        self.of_documents().map_or("txt", Format::extension)
+    }
+
+    fn of_documents(self) -> Option<Format> {
+        match self {
+            EditFormat::Json => Some(Format::Json),
+            EditFormat::Yaml => Some(Format::Yaml),
+            EditFormat::Text => None,
+        }
+    }
+
+    /// Returns a value as a document, unless it is to be edited as it is stored.
+    pub fn document(self, value: Option<&[u8]>) -> Option<Value> {
+        Value::of_stored(value.filter(|value| self != EditFormat::Text && is_json(value))?).ok()
+    }
+
+    /// Returns the text for a value. A missing key has the empty text.
+    pub fn print(self, value: Option<&[u8]>) -> String {
+        let Some(stored) = value else {
+            return String::new();
+        };
+        let printed = self.of_documents().zip(self.document(value));
+        let printed = printed.and_then(|(format, document)| format.print(&document).ok());
+        let mut text = printed.unwrap_or_else(|| String::from_utf8_lossy(stored).into_owned());
+        if !text.ends_with('\n') {
+            text.push('\n');
+        }
+        text
+    }
+
+    /// Returns whether the user has removed everything, which cancels the edit.
+    pub fn is_emptied(self, file: &[u8]) -> bool {
+        let is_blank = |line: &str| line.is_empty() || (self == EditFormat::Yaml && line.starts_with('#'));
+        decode(file).is_ok_and(|text| text.lines().map(str::trim).all(is_blank))
+    }
+
+    /// Returns the value of a file that began as the text of `base`.
+    pub fn parse(self, file: &[u8], base: Option<&[u8]>) -> Result<Bytes, Failure> {
+        let text = decode(file)
+            .map_err(|error| Failure::invalid(format!("line {}: {}", error.line, error.cause)))?;
+        if let Some(index) = text.lines().position(|line| [MINE, THEIRS].contains(&line)) {
+            return Err(Failure::invalid(format!(
+                "line {}: choose between the two versions, and remove the lines that mark them",
+                index + 1
+            )));
+        }
+        if let Some(format) = self.of_documents() {
+            let document = format
+                .parse(file)
+                .map_err(|error| Failure::invalid(error.describe(file)))?;
+            return Ok(document.to_json().into());
+        }
+        // A text keeps its own line ends and byte order mark, but gets none from the editor.
+        let base = base.unwrap_or_default();
+        let is_clean = decode(base).is_ok_and(|clean| clean.as_bytes() == base);
+        let mut text = str::from_utf8(file).ok().filter(|_| !is_clean).unwrap_or(&text);
+        if !base.ends_with(b"\n") {
+            text = text.strip_suffix('\n').unwrap_or(text);
+        }
+        Ok(text.to_owned().into())
+    }
+}
+
+fn is_json(value: &[u8]) -> bool {
+    serde_json::from_slice::<&serde_json::value::RawValue>(value).is_ok()
+}

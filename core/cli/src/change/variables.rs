@@ -1,0 +1,217 @@
+//! Turns keys into environment variables.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::documents::Value;
+use cfgstore_client::seal::is_envelope;
+
+use crate::failure::Failure;
+use crate::value::to_line;
+
+/// The key that `apply` makes of a file `.env`. Its members are variables already.
+pub const DOTENV_KEY: &[u8] = b"env";
+
+/// Linux's limit for a name, `=`, a value and a zero byte.
+const MAX_VARIABLE_BYTES: usize = 128 << 10;
+/// Linux takes no more, whatever the size of the stack. This also bounds the work for long names with many leaves.
+const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
+const MAX_LISTED_PROBLEMS: usize = 20;
+
+/// The variables by which the loader, a shell, an interpreter or a common tool finds code to run, or decides
+/// whom to trust. A `*` stands for any ending.
+const RUNS_CODE: &str = "\
+    LD_* GCONV_PATH GLIBC_TUNABLES LOCPATH NLSPATH HOSTALIASES PATH HOME SHELL XDG_CONFIG_* XDG_DATA_* \
+    ENV BASH_ENV BASH_FUNC_* BASH_LOADABLES_PATH BASHOPTS SHELLOPTS CDPATH FPATH IFS PROMPT_COMMAND PS0 PS1 PS2 PS4 \
+    ZDOTDIR EDITOR VISUAL PAGER MANPAGER BROWSER LESSOPEN LESSCLOSE VIMINIT SSH_ASKPASS SUDO_ASKPASS \
+    PHPRC PHP_INI_SCAN_DIR PHP_BINARY PHP_PATH COMPOSER COMPOSER_HOME XDEBUG_CONFIG XDEBUG_MODE \
+    APP_RUNTIME APP_RUNTIME_OPTIONS APP_BASE_PATH APP_CONFIG_CACHE APP_EVENTS_CACHE APP_PACKAGES_CACHE \
+    APP_ROUTES_CACHE APP_SERVICES_CACHE \
+    PYTHONPATH PYTHONHOME PYTHONSTARTUP PYTHONINSPECT PYTHONWARNINGS PYTHONBREAKPOINT PYTHONUSERBASE \
+    PYTHONEXECUTABLE PYTHONPLATLIBDIR PYTHONPYCACHEPREFIX PIP_* GUNICORN_CMD_ARGS \
+    NODE_OPTIONS NODE_PATH NODE_REPL_EXTERNAL_MODULE NPM_CONFIG_* YARN_* BUN_OPTIONS \
+    PERL5* PERLLIB RUBYOPT RUBYLIB GEM_HOME GEM_PATH BUNDLE_GEMFILE LUA_INIT* LUA_PATH* LUA_CPATH* \
+    CLASSPATH JAVA_HOME JAVA_OPTS JAVA_TOOL_OPTIONS _JAVA_OPTIONS JDK_JAVA_OPTIONS MAVEN_OPTS GRADLE_OPTS \
+    DOTNET_STARTUP_HOOKS CORECLR_* ERL_FLAGS ERL_AFLAGS ERL_ZFLAGS GOFLAGS RUSTC_WRAPPER MAKEFLAGS MAKEFILES \
+    GIT_SSH* GIT_CONFIG* GIT_ASKPASS GIT_DIR GIT_EDITOR GIT_EXEC_PATH GIT_EXTERNAL_DIFF GIT_PAGER \
+    GIT_PROXY_COMMAND GIT_SEQUENCE_EDITOR GIT_TEMPLATE_DIR TAR_OPTIONS RSYNC_RSH \
+    OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES CFGSTORE_*";
+
+pub struct Variable {
+    pub value: Vec<u8>,
+    /// The key, and the path in its document, in printable form.
+    pub origin: String,
+    rank: Rank,
+}
+
+/// The lowest one wins: the first layer, and in it a member of `env`, because Laravel's `app.name` is meant to
+/// repeat `APP_NAME`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    layer: usize,
+    is_derived: bool,
+}
+
+#[derive(Default)]
+pub struct Variables {
+    /// The candidates for each name.
+    by_name: BTreeMap<String, Vec<Variable>>,
+    problems: Vec<String>,
+    size_bytes: usize,
+}
+
+impl Variables {
+    /// Adds the leaves of `key`, whose part after the prefix is `name`.
+    pub fn add(&mut self, layer: usize, key: &[u8], name: &[u8], value: &[u8]) -> Result<(), Failure> {
+        let key = to_line(key);
+        let is_derived = name != DOTENV_KEY;
+        let rank = Rank { layer, is_derived };
+        let Ok(text) = str::from_utf8(name) else {
+            self.problems.push(format!("the name of {key} is not UTF-8"));
+            return Ok(());
+        };
+        match Value::of_stored(value) {
+            Ok(Value::Object(members)) if name == DOTENV_KEY => {
+                members.iter().try_for_each(|(name, member)| {
+                    let mut origin = format!("{key}.{}", to_line(name.as_bytes()));
+                    self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)
+                })
+            }
+            Ok(document) => self.add_leaves(rank, &mut { key }, &mut upper_case(text), &document),
+            Err(_) if str::from_utf8(value).is_err() => {
+                self.insert(rank, &key, &upper_case(text), value.into())
+            }
+            Err(error) => {
+                self.problems
+                    .push(format!("{key} is not a valid document: {error}"));
+                Ok(())
+            }
+        }
+    }
+
+    fn add_leaves(
+        &mut self,
+        rank: Rank,
+        origin: &mut String,
+        name: &mut String,
+        value: &Value,
+    ) -> Result<(), Failure> {
+        let children: Vec<(String, &Value)> = match value {
+            _ if value.is_sealed() && is_envelope(value.to_json().as_bytes()) => {
+                self.problems
+                    .push(format!("{origin} is sealed, but only a whole key can be opened"));
+                return self.spend(origin, name.len());
+            }
+            Value::Object(members) if !members.is_empty() => members
+                .iter()
+                .map(|(name, member)| (name.clone(), member))
+                .collect(),
+            Value::Array(items) if !items.is_empty() => {
+                (0..).map(|index: usize| index.to_string()).zip(items).collect()
+            }
+            Value::String(text) => return self.insert(rank, origin, name, text.clone().into()),
+            Value::Null => return self.insert(rank, origin, name, Vec::new()),
+            _ => return self.insert(rank, origin, name, value.to_json().into()),
+        };
+        let lengths = (origin.len(), name.len());
+        for (part, child) in children {
+            origin.extend([".", &to_line(part.as_bytes())]);
+            name.extend([if name.is_empty() { "" } else { "_" }, &upper_case(&part)]);
+            self.add_leaves(rank, origin, name, child)?;
+            origin.truncate(lengths.0);
+            name.truncate(lengths.1);
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, rank: Rank, origin: &str, name: &str, value: Vec<u8>) -> Result<(), Failure> {
+        // The origin is kept too, and may be the longer of the two.
+        self.spend(
+            origin,
+            name.len().max(origin.len()) + value.len().min(MAX_VARIABLE_BYTES),
+        )?;
+        let origin = origin.to_owned();
+        self.by_name
+            .entry(name.to_owned())
+            .or_default()
+            .push(Variable { value, origin, rank });
+        Ok(())
+    }
+
+    fn spend(&mut self, origin: &str, bytes: usize) -> Result<(), Failure> {
+        self.size_bytes += bytes + 2;
+        if self.size_bytes > MAX_ENVIRONMENT_BYTES {
+            return Err(Failure::invalid(format!(
+                "at {origin:.200}, the variables exceed the kernel's limit of {MAX_ENVIRONMENT_BYTES} bytes; use a \
+                 longer prefix"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns each name with the value of its first layer, or all reasons why that is no environment.
+    pub fn checked(self, allowed: &[String]) -> Result<BTreeMap<String, Variable>, Failure> {
+        let (mut chosen, mut problems) = (BTreeMap::new(), self.problems);
+        for (name, mut candidates) in self.by_name {
+            candidates.sort_by_key(|variable| variable.rank);
+            let variable = candidates.remove(0);
+            let origin = &variable.origin;
+            if let Some(other) = candidates.first().filter(|other| other.rank == variable.rank) {
+                problems.push(format!(
+                    "{origin} and {} both give {name}; rename one",
+                    other.origin
+                ));
+            }
+            if name.is_empty() {
+                problems.push(format!("{origin} gives a variable without a name"));
+            }
+            if variable.value.contains(&0) {
+                problems.push(format!(
+                    "{origin} contains a zero byte, which a variable cannot hold"
+                ));
+            }
+            if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
+                problems.push(format!(
+                    "{origin} has {} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}",
+                    variable.value.len()
+                ));
+            }
+            if runs_code(&name) && !allowed.contains(&name) {
+                problems.push(format!(
+                    "{origin} gives {name}, which lets whoever writes the key run code here; accept that with \
+                     --allow {name}"
+                ));
+            }
+            chosen.insert(name, variable);
+        }
+        if problems.is_empty() {
+            return Ok(chosen);
+        }
+        if let Some(more @ 1..) = problems.len().checked_sub(MAX_LISTED_PROBLEMS) {
+            problems.truncate(MAX_LISTED_PROBLEMS);
+            problems.push(format!("and {more} more"));
+        }
+        Err(Failure::invalid(format!(
+            "nothing is run: {}",
+            problems.join("\n  ")
+        )))
+    }
+}
+
+fn with_underscores(name: &str) -> String {
+    name.replace(|character: char| !character.is_alphanumeric(), "_")
+}
+
+fn upper_case(name: &str) -> String {
+    with_underscores(name).to_uppercase()
+}
+
+/// Case is ignored, because some tools, such as npm, ignore it too.
+fn runs_code(name: &str) -> bool {
+    let name = name.to_uppercase();
+    RUNS_CODE
+        .split(' ')
+        .any(|pattern| match pattern.strip_suffix('*') {
+            Some(start) => name.starts_with(start),
+            None => name == pattern,
+        })
+}

@@ -1,0 +1,109 @@
+//! Completion of commands, options and keys in bash, zsh and fish.
+//!
+//! A shell's script runs `cfgctl --complete SHELL BEFORE AFTER [REPLACED]` with the command line before and after
+//! the cursor, and reads one candidate per line. clap_complete finds the candidates. Its own scripts are not used,
+//! because they insert a candidate in bash without quoting, and split a word at `:` and `=`.
+
+mod keys;
+mod words;
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use cfgstore_common::is_unprintable;
+use cfgstore_process::Shell;
+use clap::{Arg, Command, CommandFactory, ValueEnum, ValueHint};
+use clap_complete::engine::{self, ArgValueCompleter, CompletionCandidate, PathCompleter, ValueCompleter};
+
+use crate::arguments::Arguments;
+use words::Line;
+
+pub fn script(shell: Shell) -> &'static str {
+    match shell {
+        Shell::Bash => include_str!("completion/bash.sh"),
+        Shell::Zsh => include_str!("completion/script.zsh"),
+        Shell::Fish => include_str!("completion/script.fish"),
+    }
+}
+
+/// If a completion script has started this process, prints the candidates and returns the exit code.
+pub fn complete_if_asked() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.next().filter(|first| first == "--complete")?;
+    let arguments: Result<Vec<_>, _> = arguments.map(OsString::into_string).collect();
+    if let Ok([shell, before, after, replaced @ ..]) = arguments.as_deref()
+        && let Ok(shell) = Shell::from_str(shell, false)
+    {
+        let lines = candidates(shell, before, after, replaced.first().map_or("", String::as_str));
+        // A shell that no longer reads needs no message.
+        let _ = io::stdout().write_all(lines.concat().as_bytes());
+    }
+    Some(ExitCode::SUCCESS)
+}
+
+/// `replaced` is the end of the line that bash replaces with a candidate.
+fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<String> {
+    let line = Line::split(before);
+    if line.has_expansion {
+        return Vec::new();
+    }
+    let typed = line.words.last().map_or("", String::as_str);
+    let all_words = Line::split(&format!("{before}{after}")).words;
+    let keys = ArgValueCompleter::new(move |typed: &OsStr| keys::complete(&all_words, typed));
+    let found = engine::complete(
+        &mut with_completers(Arguments::command(), &keys),
+        line.words.iter().map(OsString::from).collect(),
+        line.words.len() - 1,
+        std::env::current_dir().ok().as_deref(),
+    );
+    let format = |candidate: &CompletionCandidate| {
+        let value = candidate.get_value().to_str()?;
+        let rest = value.strip_prefix(typed)?;
+        // Options would crowd out the keys, and a key that begins with a hyphen would become an option.
+        if (typed.is_empty() && value.starts_with('-')) || value.contains(is_unprintable) {
+            return None;
+        }
+        Some(match shell {
+            Shell::Bash => format!("{}\n", line.continued(replaced, rest)?),
+            Shell::Zsh | Shell::Fish => {
+                let help = candidate.get_help().map(ToString::to_string).unwrap_or_default();
+                format!("{value}\t{}\n", help.lines().next().unwrap_or_default())
+            }
+        })
+    };
+    found.unwrap_or_default().iter().filter_map(format).collect()
+}
+
+/// Attaches the completion of keys and files to the arguments of a command and its subcommands, by value name.
+fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
+    let attach = |argument: Arg| {
+        let name = match argument.get_value_names() {
+            Some([name, ..]) if argument.get_action().takes_values() => name.to_string(),
+            _ => return argument,
+        };
+        match name.as_str() {
+            "KEY" | "PREFIX" | "PREFIX,…" | "PATTERN" => argument.add(keys.clone()),
+            // As options, these name things outside the store.
+            "PATH" | "SOURCE" | "TARGET" | "DESTINATION" if argument.is_positional() => {
+                argument.add(keys.clone())
+            }
+            "VALUE" => argument.add(ArgValueCompleter::new(file_after_at_sign)),
+            "FILE" | "SOURCE" | "COMMAND" => argument.value_hint(ValueHint::AnyPath),
+            _ => argument,
+        }
+    };
+    command
+        .mut_args(attach)
+        .mut_subcommands(|command| with_completers(command, keys))
+}
+
+fn file_after_at_sign(typed: &OsStr) -> Vec<CompletionCandidate> {
+    let path = typed.to_str().and_then(|typed| typed.strip_prefix('@'));
+    let files = path.map(|path| PathCompleter::any().complete(path.as_ref()));
+    files
+        .into_iter()
+        .flatten()
+        .map(|file| file.add_prefix("@"))
+        .collect()
+}

@@ -1,0 +1,80 @@
+//! Splits an unfinished command line as a shell does, and quotes text that continues it. Nothing is executed.
+
+use std::iter::Peekable;
+use std::str::Chars;
+
+#[derive(Debug, Default)]
+pub struct Line {
+    /// The words without their quoting. The last one is unfinished, and may be empty.
+    pub words: Vec<String>,
+    /// The last word has a substitution whose result is unknown.
+    pub has_expansion: bool,
+    open_quote: Option<char>,
+    ends_with_backslash: bool,
+}
+
+impl Line {
+    pub fn split(text: &str) -> Line {
+        let (mut line, mut word) = (Line::default(), None::<String>);
+        let mut characters = text.chars().peekable();
+        while let Some(character) = characters.next() {
+            if line.open_quote.is_none() && character.is_ascii_whitespace() {
+                line.words.extend(word.take());
+                line.has_expansion = false;
+                continue;
+            }
+            let word = word.get_or_insert_default();
+            match (character, line.open_quote) {
+                (_, Some(quote)) if character == quote => line.open_quote = None,
+                (_, Some('\'')) => word.push(character),
+                ('\'' | '"', None) => line.open_quote = Some(character),
+                ('\\', quote) => match characters.next() {
+                    None => line.ends_with_backslash = true,
+                    Some('\n') => {}
+                    Some(next) if quote.is_none() || "\"\\$`".contains(next) => word.push(next),
+                    Some(next) => word.extend(['\\', next]),
+                },
+                ('$' | '`', _) => {
+                    line.has_expansion = true;
+                    word.push_str(&variable(&mut characters).unwrap_or_else(|| character.into()));
+                }
+                _ => word.push(character),
+            }
+        }
+        line.words.push(word.unwrap_or_default());
+        line
+    }
+
+    /// Returns `end`, which is the end of this line, followed by `text` in the quoting of bash. Returns `None` if the
+    /// open quotation cannot hold the text.
+    pub fn continued(&self, end: &str, text: &str) -> Option<String> {
+        let mut result = match self.ends_with_backslash {
+            true => end.strip_suffix('\\')?,
+            false => end,
+        }
+        .to_owned();
+        for character in text.chars() {
+            let is_plain =
+                !character.is_ascii() || character.is_alphanumeric() || "/._-+,%@".contains(character);
+            match self.open_quote {
+                Some('\'') if character == '\'' => return None,
+                Some('"') if "\"\\$`!".contains(character) => return None,
+                None if !is_plain => result.push('\\'),
+                _ => {}
+            }
+            result.push(character);
+        }
+        Some(result)
+    }
+}
+
+/// Reads `NAME` or `{NAME}`, and returns the value of that environment variable, as for `--data-dir $HOME/store`.
+fn variable(characters: &mut Peekable<Chars<'_>>) -> Option<String> {
+    let has_braces = characters.next_if_eq(&'{').is_some();
+    let name = std::iter::from_fn(|| characters.next_if(|&it| it.is_ascii_alphanumeric() || it == '_'));
+    let name: String = name.collect();
+    if has_braces {
+        characters.next_if_eq(&'}')?;
+    }
+    std::env::var(name).ok()
+}

@@ -1,0 +1,187 @@
+//! The members of a store: their leader, alarms, warnings and versions.
+
+use cfgstore_client::{Address, Client, Error, ErrorKind, Member, Options, Status};
+use tokio::task::JoinSet;
+
+use super::files::RENEW;
+use super::finding::{Check, Level, Report};
+
+const START_MEMBERS: &str =
+    "start the members that are down, and check the network between this host and them";
+
+/// Returns the id of the cluster if it answers.
+pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
+    options.autostart = false;
+    if let Address::Agent(members) = options.address {
+        options.address = Address::Members(members);
+    }
+    let login = match (&options.credentials, &options.address) {
+        (Some(_), _) => "check its user and password, and the roles of that user",
+        (None, Address::Members(_)) => "give it a user and a password file, or a client certificate",
+        (None, _) => "give it a rule with --local-access, whose roles must exist",
+    };
+    let answer = async {
+        let client = Client::new(options)?;
+        Ok::<_, Error>((client.status().await?, client))
+    };
+    let (status, client) = match answer.await {
+        Ok(answer) => answer,
+        Err(error) => {
+            let (check, remedy) = match error.kind {
+                ErrorKind::Tls if error.message.contains("has expired") => (Check::Certificates, RENEW),
+                ErrorKind::Tls => (
+                    Check::Certificates,
+                    "check the authority, and the certificates of both sides",
+                ),
+                ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login),
+                _ => (Check::Cluster, START_MEMBERS),
+            };
+            report.problem(
+                check,
+                format!("{program} cannot use {store}: {}", error.message),
+                remedy,
+            );
+            return None;
+        }
+    };
+    if status.leader_id == 0 {
+        report.problem(
+            Check::Cluster,
+            format!("{store} has no leader, so writes fail"),
+            START_MEMBERS,
+        );
+    } else {
+        report.ok(
+            Check::Cluster,
+            format!("{store} has a leader (revision {})", status.revision),
+        );
+        examine_alarms(&client, store, report).await;
+    }
+    match client.members().await {
+        Ok(list) if list.members.len() > 1 || status.agent.is_none() => {
+            examine_members(&client, list.members, report).await;
+        }
+        Ok(_) => report_warnings(store, &status, report),
+        Err(error) => {
+            report_warnings(store, &status, report);
+            let message = format!("the members of {store} are unknown ({})", error.message);
+            report.unexamined(
+                Check::Cluster,
+                message,
+                "run `cfgctl endpoint status` with their addresses",
+            );
+        }
+    }
+    Some(client.cluster_id()).filter(|id| *id != 0)
+}
+
+async fn examine_alarms(client: &Client, store: &str, report: &mut Report) {
+    let alarms = client.alarms().await.unwrap_or_else(|error| {
+        let message = format!("the alarms of {store} are unknown ({})", error.message);
+        report.unexamined(
+            Check::Cluster,
+            message,
+            "run `cfgctl alarm list` as an administrator",
+        );
+        Vec::new()
+    });
+    for alarm in alarms {
+        let remedy = match alarm.kind {
+            "NOSPACE" => {
+                "delete keys and run `cfgctl compact`, or raise --quota-backend-bytes; then run `cfgctl alarm disarm`"
+            }
+            _ => "replace that member, and then run `cfgctl alarm disarm`",
+        };
+        let message = format!(
+            "{store} has the alarm {} on member {:x}",
+            alarm.kind, alarm.member_id
+        );
+        report.problem(Check::Cluster, message, remedy);
+    }
+}
+
+async fn examine_members(client: &Client, members: Vec<Member>, report: &mut Report) {
+    let mut calls = JoinSet::new();
+    for member in members {
+        let mut options = client.options().clone();
+        calls.spawn(async move {
+            let answer = async {
+                options.address = Address::parse_with(member.client_url(&options)?, &options.tls)?;
+                let client = Client::new(options)?;
+                Ok::<_, Error>((client.status().await?, client.metrics().await.ok()))
+            };
+            let answer = answer.await;
+            (member, answer)
+        });
+    }
+    let mut answers = calls.join_all().await;
+    answers.sort_by_key(|(member, _)| member.name.clone());
+    for (member, answer) in answers {
+        let name = match member.name.as_str() {
+            "" => format!("member {:x}", member.id),
+            name => format!("member {name}"),
+        };
+        match answer {
+            Ok((status, metrics)) => {
+                report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
+                report_warnings(&name, &status, report);
+                // The status has only the version of etcd's API.
+                match metrics.as_deref().and_then(version_in) {
+                    Some(version) => report.version(&name, version),
+                    None => report.unexamined(
+                        Check::Versions,
+                        format!("{name} does not show a version of cfgstore"),
+                        "run `cfgstored --version` on its host, unless it is an etcd",
+                    ),
+                }
+            }
+            // A program that uses the host's socket needs no certificate and no password.
+            Err(error)
+                if matches!(
+                    error.kind,
+                    ErrorKind::Tls | ErrorKind::Unauthenticated | ErrorKind::Denied
+                ) && !matches!(client.options().address, Address::Members(_)) =>
+            {
+                let remedy = "run `cfgctl doctor` with --endpoints and the options for TLS and the login";
+                report.unexamined(
+                    Check::Cluster,
+                    format!("{name} refuses this client ({})", error.message),
+                    remedy,
+                );
+            }
+            Err(error) => report.warning(
+                Check::Cluster,
+                format!("{name} does not answer ({})", error.message),
+                &format!(
+                    "start or repair it, or remove it with `cfgctl member remove {:x}`",
+                    member.id
+                ),
+            ),
+        }
+    }
+}
+
+fn version_in(metrics: &str) -> Option<&str> {
+    let line = metrics
+        .lines()
+        .find(|line| line.starts_with("cfgstore_build_info{"))?;
+    line.split_once("cfgstore_version=\"")?.1.split('"').next()
+}
+
+/// A server's warnings are about its certificates, or about addresses without protection.
+fn report_warnings(server: &str, status: &Status, report: &mut Report) {
+    for warning in &status.warnings {
+        let (level, check, remedy) = if warning.contains(") expired ") {
+            (Level::Problem, Check::Certificates, RENEW)
+        } else if warning.contains(") expires in ") {
+            (Level::Warning, Check::Certificates, RENEW)
+        } else {
+            (
+                Level::Warning,
+                Check::Cluster,
+                "change the settings of that server",
+            )
+        };
+        report.add(level, check, format!("{server}: {warning}"), remedy);
+    }
+}

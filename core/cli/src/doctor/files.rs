@@ -1,0 +1,129 @@
+//! A program's keyring, password file and certificates.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::SystemTime;
+
+use cfgstore_client::seal::Source;
+use cfgstore_client::{Options, Password, TlsOptions};
+use cfgstore_os::effective_user_id;
+use cfgstore_tls::Connector;
+
+use super::finding::{Check, Level, Report};
+use crate::sys::host::Account;
+use crate::value::quoted;
+
+pub const RENEW: &str =
+    "install a valid one, for example from `cfgctl tls init --renew`; no restart is needed";
+
+pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
+    let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {
+        return;
+    };
+    let loaded = match Source::parse(setting) {
+        Ok(Source::File(file)) if !check_readable(program, "keyring", &file, report) => return,
+        Ok(source @ Source::File(_)) => source.load(),
+        Ok(_) => {
+            let message = format!("the keyring of {program} comes from a command or a variable");
+            return report.unexamined(
+                Check::Permissions,
+                message,
+                "read a sealed value with that program",
+            );
+        }
+        Err(error) => Err(error),
+    };
+    match loaded {
+        Ok(_) => report.ok(Check::Permissions, format!("{program} can use its keyring")),
+        Err(error) => report.problem(
+            Check::Permissions,
+            format!("{program}: {error}"),
+            "correct the keyring",
+        ),
+    }
+}
+
+/// Returns whether the files for TLS and the login are usable.
+pub fn examine_credentials(program: &str, options: &Options, report: &mut Report) -> bool {
+    let password_file = options
+        .credentials
+        .as_ref()
+        .and_then(|login| match &login.password {
+            Password::File(file) => Some(file),
+            Password::Text(_) => None,
+        });
+    let tls = &options.tls;
+    let files = [
+        ("password file", password_file),
+        ("certificate authority", tls.ca_file.as_ref()),
+        ("certificate", tls.cert_file.as_ref()),
+        ("private key", tls.key_file.as_ref()),
+    ];
+    let mut are_readable = true;
+    for (what, file) in files {
+        are_readable &= file.is_none_or(|file| check_readable(program, what, file, report));
+    }
+    are_readable && (tls.ca_file.is_none() && tls.cert_file.is_none() || examine_certificates(tls, report))
+}
+
+fn check_readable(program: &str, what: &str, file: &Path, report: &mut Report) -> bool {
+    let name = file.display();
+    let opened = match file.metadata() {
+        // Reading a pipe would block, or take its content away.
+        Ok(found) if !found.is_file() && !found.is_dir() => {
+            let message = format!("the {what} {name} of {program} is not a regular file");
+            report.unexamined(Check::Permissions, message, "name a regular file");
+            return false;
+        }
+        _ => File::open(file),
+    };
+    let Err(error) = opened else { return true };
+    let remedy = match error.kind() {
+        ErrorKind::PermissionDenied => format!(
+            "run `chgrp {} {file} && chmod g+r {file}` as root, and let that group enter the directories above",
+            Account::with_id(effective_user_id()).gid,
+            file = quoted(file)
+        ),
+        _ => "create the file, or correct the setting".to_owned(),
+    };
+    report.problem(
+        Check::Permissions,
+        format!("{program} cannot read its {what} {name}: {error}"),
+        &remedy,
+    );
+    false
+}
+
+fn examine_certificates(tls: &TlsOptions, report: &mut Report) -> bool {
+    let expiries = match Connector::new(tls) {
+        Ok(connector) => connector.expiries(),
+        Err(error) => {
+            report.problem(Check::Certificates, error.to_string(), RENEW);
+            return false;
+        }
+    };
+    let now = SystemTime::now();
+    for (file, expiry) in [
+        (&tls.cert_file, expiries.identity),
+        (&tls.ca_file, expiries.authority),
+    ] {
+        let (Some(file), Some(expiry)) = (file, expiry) else {
+            continue;
+        };
+        let level = if expiry.not_after < now {
+            Level::Problem
+        } else {
+            Level::Warning
+        };
+        match expiry.warning(&file.display().to_string(), now) {
+            Some(warning) => report.add(level, Check::Certificates, warning, RENEW),
+            None => report.ok(
+                Check::Certificates,
+                format!("{} does not expire soon", file.display()),
+            ),
+        }
+    }
+    true
+}

@@ -1,0 +1,72 @@
+//! Reads the output of `consul kv export`: a list of objects with a key, flags and a value in base64.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use cfgstore_documents::Value;
+
+const MEMBERS: [&str; 5] = ["key", "flags", "value", "namespace", "partition"];
+
+pub struct Export {
+    /// The values, byte for byte, by their keys.
+    pub values: BTreeMap<String, Bytes>,
+    pub warning: Option<String>,
+}
+
+pub fn is_export(value: &Value) -> bool {
+    matches!(value, Value::Array(entries) if are_entries(entries))
+}
+
+pub fn are_entries(entries: &[Value]) -> bool {
+    !entries.is_empty() && entries.iter().all(|entry| parts(entry).is_some())
+}
+
+/// Returns the key, the flags and the encoded value of an entry.
+fn parts(entry: &Value) -> Option<(&str, &str, &str)> {
+    let Value::Object(members) = entry else {
+        return None;
+    };
+    let member = |name: &str| {
+        members
+            .iter()
+            .find(|member| member.0 == name)
+            .map(|member| &member.1)
+    };
+    let is_known = members.iter().all(|(name, _)| MEMBERS.contains(&name.as_str()));
+    match (member("key")?, member("flags")?, member("value")?) {
+        (Value::String(key), Value::Number(flags), Value::String(value)) if is_known => {
+            Some((key, flags.as_str(), value))
+        }
+        _ => None,
+    }
+}
+
+pub fn read(entries: Vec<Value>) -> Result<Export, String> {
+    let (mut values, mut flagged) = (BTreeMap::new(), Vec::new());
+    for (key, flags, value) in entries.iter().filter_map(parts) {
+        // Consul's interface stores a folder as an empty key that ends in a slash.
+        if key.ends_with('/') && value.is_empty() {
+            continue;
+        }
+        let value = STANDARD
+            .decode(value)
+            .map_err(|_| format!("the value of {key:?} is not base64, as `consul kv export` writes it"))?;
+        if values.insert(key.to_owned(), value.into()).is_some() {
+            return Err(format!(
+                "the key {key:?} occurs twice; export one namespace at a time"
+            ));
+        }
+        if flags != "0" {
+            flagged.push(key);
+        }
+    }
+    let warning = flagged.first().map(|first| {
+        format!(
+            "Consul's flags are not stored; {} keys have some, such as {first:?}",
+            flagged.len()
+        )
+    });
+    Ok(Export { values, warning })
+}

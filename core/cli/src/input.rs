@@ -1,0 +1,168 @@
+//! Reads values from arguments, files and standard input.
+
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use cfgstore_common::printable;
+use cfgstore_common::text::{self, Encoding};
+use cfgstore_documents::Format;
+use serde_json::value::RawValue;
+
+use crate::arguments::ValueFormat;
+use crate::documents::single_document;
+use crate::failure::Failure;
+
+/// This is far above any server's limit. It keeps `put k @/dev/zero` from exhausting memory.
+const MAX_INPUT_BYTES: usize = 64 << 20;
+
+/// The value of an argument.
+pub struct Input {
+    pub bytes: Vec<u8>,
+    /// The file's name or "standard input". A literal has none.
+    origin: Option<String>,
+    /// The format that the file's name implies.
+    format: Option<Format>,
+}
+
+impl Input {
+    /// Reads a value argument: `-` is standard input, `@file` is a file, and anything else is literal.
+    pub fn of_argument(argument: &OsStr) -> Result<Input, Failure> {
+        match argument.as_bytes() {
+            b"-" => Input::of_file(Path::new("-")),
+            [b'@', b'-'] => Input::of_file(Path::new("./-")),
+            [b'@', path @ ..] => Input::of_file(Path::new(OsStr::from_bytes(path))),
+            literal => Ok(Input {
+                bytes: literal.to_vec(),
+                origin: None,
+                format: None,
+            }),
+        }
+    }
+
+    /// Reads a file, or standard input for `-`.
+    pub fn of_file(path: &Path) -> Result<Input, Failure> {
+        let name = match &*path.to_string_lossy() {
+            "-" => "standard input".to_owned(),
+            name => printable(name).into_owned(),
+        };
+        let bytes = read_file(path, MAX_INPUT_BYTES).map_err(|error| {
+            let hint = if name.starts_with('@') {
+                "; here, write the file's name without @"
+            } else {
+                ""
+            };
+            Failure::invalid(format!("cannot read {name}: {error}{hint}"))
+        })?;
+        Ok(Input {
+            bytes,
+            format: path
+                .file_name()
+                .and_then(|name| Some(single_document(name.to_str()?)?.1)),
+            origin: Some(name),
+        })
+    }
+
+    /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect.
+    pub fn into_stored(self, format: Option<ValueFormat>) -> Result<(Vec<u8>, Option<String>), Failure> {
+        let stored = match format {
+            Some(ValueFormat::Raw) => self.bytes,
+            Some(ValueFormat::Text) => self.text()?.into_bytes(),
+            Some(ValueFormat::Document(format)) => self.document(format)?.into_bytes(),
+            None if is_json(&self.bytes) => self.bytes,
+            None => match self.text() {
+                Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
+                text => {
+                    let warning = self.warning(text.ok());
+                    return Ok((self.bytes, warning));
+                }
+            },
+        };
+        Ok((stored, None))
+    }
+
+    /// Explains why a value that is not JSON is stored byte for byte. `text` is `None` if it is binary.
+    fn warning(&self, text: Option<String>) -> Option<String> {
+        let start = text
+            .as_ref()
+            .map_or(&self.bytes[..], String::as_bytes)
+            .trim_ascii_start();
+        let looks_like_json = matches!(start, [b'{' | b'[', ..]);
+        if let Some(origin) = self.origin.as_ref().filter(|_| self.bytes.is_empty()) {
+            return Some(format!(
+                "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback` \
+                 undoes it"
+            ));
+        }
+        match self.format.or(looks_like_json.then_some(Format::Json)) {
+            Some(Format::Json) => {
+                let error = Format::Json.parse(&self.bytes).err()?;
+                Some(format!(
+                    "the value was stored, but it is not valid JSON: {}",
+                    error.describe(&self.bytes)
+                ))
+            }
+            Some(format) => Some(format!(
+                "the value was stored as text, because it is not JSON; add --format {} to store a document, or \
+                 --format raw if you mean the text",
+                format.extension()
+            )),
+            None if self.origin.is_none() || text?.as_bytes() == self.bytes => None,
+            None => Some(format!(
+                "the value was stored byte for byte, {}; add --format text for plain UTF-8 with LF, or --format raw \
+                 if you mean these bytes",
+                match Encoding::of(&self.bytes) {
+                    Encoding::Plain => "with CR in its line ends".to_owned(),
+                    encoding => format!("in {encoding}"),
+                }
+            )),
+        }
+    }
+
+    /// Returns the text of a file however it was saved. A literal stays as it is.
+    pub fn text(&self) -> Result<String, Failure> {
+        match (&self.origin, std::str::from_utf8(&self.bytes)) {
+            (None, Ok(literal)) => Ok(literal.to_owned()),
+            _ => Ok(text::decode(&self.bytes)
+                .map_err(|error| self.invalid(&error.to_string()))?
+                .into_owned()),
+        }
+    }
+
+    /// Parses a document, and returns it as JSON.
+    pub fn document(&self, format: Format) -> Result<String, Failure> {
+        let value = format.parse(&self.bytes);
+        Ok(value
+            .map_err(|error| self.invalid(&error.describe(&self.bytes)))?
+            .to_json())
+    }
+
+    fn invalid(&self, why: &str) -> Failure {
+        Failure::invalid(format!(
+            "{}: {why}",
+            self.origin.as_deref().unwrap_or("the value")
+        ))
+    }
+}
+
+pub fn is_json(bytes: &[u8]) -> bool {
+    serde_json::from_slice::<&RawValue>(bytes).is_ok()
+}
+
+/// Reads a file, or standard input for `-`, unless it has more than `max_bytes`.
+pub fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
+    let from: Box<dyn Read> = match path.to_str() {
+        Some("-") => Box::new(io::stdin().lock()),
+        _ => Box::new(File::open(path)?),
+    };
+    let mut bytes = Vec::new();
+    from.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > max_bytes {
+        return Err(io::Error::other(format!(
+            "it has more than {max_bytes} bytes, the limit; split it"
+        )));
+    }
+    Ok(bytes)
+}

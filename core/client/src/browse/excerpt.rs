@@ -1,0 +1,104 @@
+//! Describes where a text was found in a value.
+
+use std::ops::Range;
+
+use super::ValueMatch;
+
+/// Bytes that an excerpt shows on each side of the match.
+const CONTEXT_BYTES: usize = 40;
+
+/// A longer or deeper path is omitted.
+const MAX_PATH_BYTES: usize = 256;
+
+/// The excerpt stays within the line, or in a JSON document within the name or the scalar, because their neighbours
+/// may be secrets.
+pub(super) fn of(value: &[u8], found: Range<usize>) -> ValueMatch {
+    let (path, token) = locate(value, found.start).unwrap_or_else(|| (String::new(), line(value, &found)));
+    let (start, end) = (token.start.min(found.start), token.end.max(found.end));
+    let mut from = found.start.saturating_sub(CONTEXT_BYTES).max(start);
+    let mut to = (found.end + CONTEXT_BYTES).min(end);
+    let is_inside_character = |at: usize| value.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
+    while from < found.start && is_inside_character(from) {
+        from += 1;
+    }
+    while to > found.end && is_inside_character(to) {
+        to -= 1;
+    }
+    let shown = &value[from..to];
+    let cut = |is_cut| if is_cut { "…" } else { "" };
+    ValueMatch {
+        path,
+        excerpt: format!("{}{}{}", cut(from > start), decoded(shown), cut(to < end)),
+    }
+}
+
+fn line(text: &[u8], found: &Range<usize>) -> Range<usize> {
+    let is_end = |byte: &u8| matches!(byte, b'\n' | b'\r');
+    let start = text[..found.start]
+        .iter()
+        .rposition(is_end)
+        .map_or(0, |at| at + 1);
+    let end = text[found.end..]
+        .iter()
+        .position(is_end)
+        .map_or(text.len(), |at| found.end + at);
+    start..end
+}
+
+/// Returns the content of a whole JSON string, and any other text as it is.
+fn decoded(text: &[u8]) -> String {
+    serde_json::from_slice(text).unwrap_or_else(|_| String::from_utf8_lossy(text).into_owned())
+}
+
+enum Level {
+    /// The name of the current member, once it has been read.
+    Object(Option<Range<usize>>),
+    Array(usize),
+}
+
+/// Returns the path and the extent of the token at an offset of a JSON object or array. The text is not validated.
+fn locate(json: &[u8], offset: usize) -> Option<(String, Range<usize>)> {
+    let mut levels = Vec::new();
+    let (mut token, mut hidden_levels) = (0..0, 0_usize);
+    while token.end <= offset {
+        let start = token.end;
+        token = start..start + token_bytes(&json[start..]);
+        let is_deepest = levels.len() == MAX_PATH_BYTES;
+        match (json[start], levels.last_mut()) {
+            (b'{' | b'[', _) if hidden_levels > 0 => hidden_levels += 1,
+            (b'}' | b']', _) if hidden_levels > 0 => hidden_levels -= 1,
+            _ if hidden_levels > 0 => {}
+            (b'{' | b'[', _) if is_deepest => hidden_levels = 1,
+            (b'{', _) => levels.push(Level::Object(None)),
+            (b'[', _) => levels.push(Level::Array(0)),
+            (byte, _) if byte.is_ascii_whitespace() => {}
+            (_, None) => return None,
+            (b'}' | b']', _) => drop(levels.pop()),
+            (b',', Some(Level::Object(name))) => *name = None,
+            (b',', Some(Level::Array(index))) => *index += 1,
+            (b'"', Some(Level::Object(name @ None))) => *name = Some(token.clone()),
+            _ => {}
+        }
+    }
+    let steps = levels.into_iter().filter_map(|level| match level {
+        // A read takes the path in this form.
+        Level::Object(name) => name.map(|name| decoded(&json[name]).replace('\\', r"\\").replace('.', r"\.")),
+        Level::Array(index) => Some(index.to_string()),
+    });
+    let path = Some(steps.collect::<Vec<_>>().join("."));
+    let path = path.filter(|path| path.len() <= MAX_PATH_BYTES && hidden_levels == 0);
+    Some((path.unwrap_or_default(), token))
+}
+
+/// Returns the length of the string, scalar or single character with which a text begins.
+fn token_bytes(text: &[u8]) -> usize {
+    if text[0] == b'"' {
+        let mut at = 1;
+        while at < text.len() && text[at] != b'"' {
+            at += if text[at] == b'\\' { 2 } else { 1 };
+        }
+        return text.len().min(at + 1);
+    }
+    let ends_scalar = |byte: &u8| b"{}[],:\"".contains(byte) || byte.is_ascii_whitespace();
+    text.iter().position(ends_scalar).unwrap_or(text.len()).max(1)
+}

@@ -1,0 +1,76 @@
+//! Builds one page of keys and folders.
+
+use bytes::Bytes;
+
+use super::{KeyEntry, ListKeysRequest, ListKeysResponse, MAX_PAGE_BYTES, Span, page_items};
+
+/// A page that is being filled with keys in their order.
+#[derive(Debug)]
+pub struct Listing {
+    prefix_bytes: usize,
+    depth: usize,
+    max_entries: usize,
+    name_bytes: usize,
+    /// The result so far, without a header.
+    pub page: ListKeysResponse,
+}
+
+/// What the reader of the keys has to do after [`Listing::add`].
+#[derive(Debug)]
+pub enum Next {
+    /// Add the next key.
+    Key,
+    /// Pass the number of keys in the first span to [`Listing::count`], and continue with the second span.
+    Folder(Span, Option<Span>),
+    /// Stop, because the page is full.
+    Full,
+}
+
+impl Listing {
+    /// Starts an empty page.
+    pub fn new(request: &ListKeysRequest) -> Listing {
+        Listing {
+            prefix_bytes: request.prefix.len(),
+            depth: request.depth.max(1) as usize,
+            max_entries: page_items(request.limit),
+            name_bytes: 0,
+            page: ListKeysResponse::default(),
+        }
+    }
+
+    /// Adds a key of `span`, or the folder that contains it.
+    pub fn add(&mut self, span: &Span, key: &[u8], size_bytes: usize, mod_revision: i64) -> Next {
+        let mut slashes = (self.prefix_bytes..key.len()).filter(|&at| key[at] == b'/');
+        let slash = slashes.nth(self.depth - 1);
+        let name = Bytes::copy_from_slice(slash.map_or(key, |at| &key[..=at]));
+        let entries = &mut self.page.entries;
+        // A folder continues in the next span if the caller may read only parts of it.
+        if entries.last().is_none_or(|last| last.name != name) {
+            if entries.len() >= self.max_entries || self.name_bytes >= MAX_PAGE_BYTES {
+                self.page.cursor = name;
+                return Next::Full;
+            }
+            self.name_bytes += name.len();
+            let mut entry = KeyEntry {
+                name: name.clone(),
+                ..KeyEntry::default()
+            };
+            if slash.is_none() {
+                (entry.size_bytes, entry.mod_revision) = (size_bytes as u64, mod_revision);
+            }
+            entries.push(entry);
+        }
+        if slash.is_none() {
+            return Next::Key;
+        }
+        let (inside, rest) = span.split_at_folder(&name);
+        Next::Folder(inside, rest)
+    }
+
+    /// Adds a number of keys to the folder that was added last.
+    pub fn count(&mut self, keys: u64) {
+        if let Some(folder) = self.page.entries.last_mut() {
+            folder.key_count += keys;
+        }
+    }
+}

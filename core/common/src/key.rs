@@ -1,0 +1,28 @@
+//! Keys in ranges and in messages.
+
+use bytes::Bytes;
+
+/// Returns the `range_end` that, with `prefix` as the key, selects all keys that start with `prefix`.
+///
+/// If the prefix is empty or consists of `0xff` bytes, the result is `\0`, which means no upper bound.
+pub fn prefix_range_end(prefix: &[u8]) -> Bytes {
+    match prefix.iter().rposition(|&byte| byte != 0xff) {
+        Some(last) => {
+            let mut end = prefix[..=last].to_vec();
+            end[last] += 1;
+            Bytes::from(end)
+        }
+        None => Bytes::from_static(b"\0"),
+    }
+}
+
+/// Quotes, escapes and truncates a key for use in a message.
+pub fn quoted_key(key: &[u8]) -> String {
+    const SHOWN: usize = 120;
+    let shown = &key[..key.len().min(SHOWN)];
+    let cut = if key.len() > SHOWN { "…" } else { "" };
+    match std::str::from_utf8(shown) {
+        Ok(text) => format!("{text:?}{cut}"),
+        Err(_) => format!("\"{}\"{cut}", shown.escape_ascii()),
+    }
+}

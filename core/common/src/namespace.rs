@@ -1,0 +1,131 @@
+//! The keys that belong to cfgstore itself, and the policy of each kind.
+//!
+//! Reserved keys are neither in the mirror nor in ZooKeeper's tree, and they have no schema and no seal. Those outside
+//! every namespace are otherwise ordinary keys. The state machine reads this table, and members of different versions
+//! must agree on it, so a change needs a new feature level.
+
+use History::{Except, Kept, NotKept};
+use Rights::{OfKey, OfName};
+use Writers::{Clients, Server};
+
+/// Prefix of cfgstore's internal keys. Ranges and watches on shorter prefixes omit them.
+pub const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
+/// Followed by the name of a lock or of another recipe.
+pub const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
+/// Follows the name of a work queue in the keys of its jobs.
+pub const JOBS: &[u8] = b"##queue/jobs/";
+/// The key that is put to create a revision for a change of the tree that writes no other key.
+pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
+
+/// All namespaces, in key order.
+pub const NAMESPACES: [Namespace; 6] = [
+    row(b"/_cfgstore/canary/", Server, OfKey, NotKept),
+    row(b"/_cfgstore/change/", Server, OfKey, Except(b"/entries")),
+    row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
+    row(b"/_cfgstore/protect/", Server, OfKey, Kept),
+    row(b"/_cfgstore/release/", Server, OfKey, NotKept),
+    row(TREE_KEY, Clients, OfKey, NotKept),
+];
+
+/// One kind of reserved keys.
+pub struct Namespace {
+    /// The beginning of its keys. If it does not end with a slash, it is the only key.
+    pub prefix: &'static [u8],
+    /// Who writes the keys.
+    pub writers: Writers,
+    /// Which permissions cover the keys.
+    pub rights: Rights,
+    history: History,
+}
+
+/// Who writes the keys of a namespace.
+#[derive(PartialEq, Eq)]
+pub enum Writers {
+    /// Every caller that has the permission.
+    Clients,
+    /// Only the server. Not even root may write them.
+    Server,
+}
+
+/// Which permissions cover the keys of a namespace.
+#[derive(PartialEq, Eq)]
+pub enum Rights {
+    /// Those on the key itself.
+    OfKey,
+    /// Also those on a range that contains the name after the prefix.
+    OfName,
+}
+
+enum History {
+    Kept,
+    /// Kept unless the name contains these bytes.
+    Except(&'static [u8]),
+    NotKept,
+}
+
+const fn row(prefix: &'static [u8], writers: Writers, rights: Rights, history: History) -> Namespace {
+    Namespace {
+        prefix,
+        writers,
+        rights,
+        history,
+    }
+}
+
+impl Namespace {
+    /// Returns the namespace of a key. An ordinary key costs one comparison.
+    #[inline]
+    pub fn of(key: &[u8]) -> Option<&'static Namespace> {
+        let rows: &[Namespace] = if is_reserved(key) { &NAMESPACES } else { &[] };
+        rows.iter()
+            .find(|row| key == row.prefix || row.prefix.ends_with(b"/") && key.starts_with(row.prefix))
+    }
+
+    /// Returns whether the change log keeps the changes of a key of this namespace.
+    pub fn has_history(&self, key: &[u8]) -> bool {
+        match self.history {
+            Kept => true,
+            Except(mark) => !key[self.prefix.len()..]
+                .windows(mark.len())
+                .any(|part| part == mark),
+            NotKept => false,
+        }
+    }
+}
+
+/// Returns whether a key belongs to cfgstore itself.
+#[inline]
+pub fn is_reserved(key: &[u8]) -> bool {
+    key.starts_with(RESERVED_PREFIX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rows_are_reserved_sorted_and_disjoint() {
+        assert!(NAMESPACES.iter().all(|row| is_reserved(row.prefix)));
+        assert!(NAMESPACES.is_sorted_by(|a, b| a.prefix < b.prefix && !b.prefix.starts_with(a.prefix)));
+    }
+
+    #[test]
+    fn a_key_has_the_history_of_its_row() {
+        for (key, expected) in [
+            ("/shop/lock/a", None),
+            ("/_cfgstore/other", None),
+            ("/_cfgstore/lock", None),
+            ("/_cfgstore/lock/", Some(true)),
+            ("/_cfgstore/lock/q##queue/waiting/1", Some(true)),
+            ("/_cfgstore/lock/q##queue/jobs/1", Some(false)),
+            ("/_cfgstore/tree", Some(false)),
+            ("/_cfgstore/trees", None),
+            ("/_cfgstore/change/7/state", Some(true)),
+            ("/_cfgstore/change/7/entries", Some(false)),
+            ("/_cfgstore/protect//shop/entries", Some(true)),
+        ] {
+            let found = Namespace::of(key.as_bytes()).map(|row| row.has_history(key.as_bytes()));
+            assert_eq!(found, expected, "{key}");
+        }
+    }
+}

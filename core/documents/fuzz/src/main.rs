@@ -1,0 +1,53 @@
+//! Parses each input in the format that `$FORMAT` names, and checks what must hold for any bytes.
+
+#![no_main]
+
+use std::sync::LazyLock;
+
+use cfgstore_common::printable_lines;
+use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
+
+static FORMAT: LazyLock<Format> = LazyLock::new(|| {
+    let name = std::env::var("FORMAT").expect("$FORMAT is set");
+    Format::of_extension(&name).expect("$FORMAT names a format")
+});
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    match FORMAT.parse(bytes) {
+        Ok(value) => check_exports(&value),
+        Err(error) => {
+            let described = error.describe(bytes);
+            assert_eq!(
+                printable_lines(&described),
+                described,
+                "a control character in a message"
+            );
+            assert!(described.len() < 2000, "a long message: {described}");
+        }
+    }
+});
+
+/// A value must be stored unchanged, and each export must be refused or read back unchanged.
+fn check_exports(value: &Value) {
+    let json = value.to_json();
+    // Aliases can expand to megabytes, which would only slow the search.
+    if json.len() > 1 << 16 {
+        return;
+    }
+    assert_eq!(
+        Value::of_stored(json.as_bytes()).as_ref(),
+        Ok(value),
+        "stored as {json}"
+    );
+    for format in Format::ALL {
+        if let Ok(text) = format.print(value)
+            && text.len() <= MAX_DOCUMENT_BYTES
+        {
+            assert_eq!(
+                format.parse(text.as_bytes()).as_ref(),
+                Ok(value),
+                "{format:?}: {text:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The bound on what a few bytes of input can expand to.
+
+use crate::error::ParseError;
+
+/// Memory that aliases, references to variables and computed values may add to all documents of one run.
+pub const MAX_EXPANSION_BYTES: usize = 64 << 20;
+
+/// What is left of [`MAX_EXPANSION_BYTES`]. All files of a run share one budget.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Budget {
+    left_bytes: usize,
+}
+
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget {
+            left_bytes: MAX_EXPANSION_BYTES,
+        }
+    }
+}
+
+impl Budget {
+    /// Takes the memory of a copy, before the copy is made.
+    pub(crate) fn spend(&mut self, line: usize, bytes: usize) -> Result<(), ParseError> {
+        self.left_bytes = self.left_bytes.checked_sub(bytes).ok_or_else(|| {
+            let message = format!(
+                "aliases and variables, in all files together, expand to more than {} MiB in memory; repeat less",
+                MAX_EXPANSION_BYTES >> 20
+            );
+            ParseError::new(line, message)
+        })?;
+        Ok(())
+    }
+}

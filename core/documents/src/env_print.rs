@@ -1,0 +1,106 @@
+//! Writes `.env` files that phpdotenv, Symfony Dotenv and `sh` read alike.
+
+use crate::budget::Budget;
+use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
+use crate::error::PrintError;
+use crate::value::{Value, join_path};
+
+pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
+    let Value::Object(members) = value else {
+        return Err(PrintError::new(
+            "",
+            "a .env file holds names and strings, and this value is not an object; use another format",
+        ));
+    };
+    let refuse = |name, cause| PrintError::new(join_path("", name), format!("{cause}; use another format"));
+    members
+        .iter()
+        .map(|(name, value)| line(name, value).map_err(|cause| refuse(name, cause)))
+        .collect()
+}
+
+/// Returns the line of a variable, or the reason why there is none.
+fn line(name: &str, value: &Value) -> Result<String, String> {
+    // Only phpdotenv reads a name with a dot. The other readers report it, so nothing is misread.
+    let is_allowed = |at, c: char| is_name_char(c) && (at > 0 || c == '_' || c.is_ascii_alphabetic());
+    let rule = "a name in a .env file has letters, digits, _ and . only, a letter or _ first";
+    if let Some((_, c)) = name.char_indices().find(|&(at, c)| !is_allowed(at, c)) {
+        return Err(format!("{rule}, and this one has {c:?}"));
+    }
+    if name.is_empty() {
+        return Err(rule.into());
+    }
+    let Value::String(text) = value else {
+        return Err("a .env file holds strings only".into());
+    };
+    match text.chars().find(|c| c.is_control() && !matches!(c, '\n' | '\t')) {
+        Some('\r') => {
+            return Err(
+                "a .env file can't hold a carriage return (CR) that both PHP and sh read back".into(),
+            );
+        }
+        Some(c) => {
+            return Err(format!(
+                "a .env file can't hold a control character (U+{:04X})",
+                u32::from(c)
+            ));
+        }
+        None => {}
+    }
+    // phpdotenv allows no line break in single quotes, and does not join quoted parts.
+    let needs_double = "an apostrophe (') or a line break needs double quotes in a .env file, and there";
+    let mut line = if !text.contains(['\'', '\n']) {
+        format!("{name}='{text}'")
+    } else if text.contains('`') {
+        return Err(format!(
+            "{needs_double} sh runs a backtick (`), which PHP's readers can't escape"
+        ));
+    } else {
+        let escaped = text
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"")
+            .replace('$', "\\$");
+        format!("{name}=\"{escaped}\"")
+    };
+    if unclosed_for_phpdotenv(&line, 0, None).is_some() {
+        line.push_str(" # phpdotenv needs this \"");
+    }
+    // The parser knows the escapes on which the readers disagree.
+    if let Err(error) = env::parse(&line, &mut Budget::default()) {
+        let cause = error.message.split("; ").next().unwrap_or_default();
+        return Err(format!("{needs_double} {cause}"));
+    }
+    Ok(line + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_member_and_the_character() {
+        for (json, path, cause) in [
+            ("[]", "", "not an object"),
+            (r#"{"a b":""}"#, "a b", "' '"),
+            (r#"{"1":""}"#, "1", "'1'"),
+            (r#"{"":""}"#, "", "a name"),
+            (r#"{"A":1}"#, "A", "strings only"),
+            (r#"{"A":"\u0000"}"#, "A", "U+0000"),
+            (r#"{"A":"a\r\n"}"#, "A", "carriage return"),
+            (r#"{"A":"don't `make`"}"#, "A", "backtick"),
+            (r#"{"A":"it's C:\\new"}"#, "A", r"\\n"),
+        ] {
+            let error = print(&crate::json::parse(json).unwrap()).unwrap_err();
+            assert!(
+                error.path == path && error.message.contains(cause),
+                "{json}: {error}"
+            );
+        }
+    }
+
+    #[test]
+    fn single_quotes_are_preferred() {
+        let value = crate::json::parse(r#"{"a.b":"\t`$x`","B":"it's\n$x"}"#).unwrap();
+        assert_eq!(print(&value).unwrap(), "a.b='\t`$x`'\nB=\"it's\n\\$x\"\n");
+    }
+}

@@ -1,0 +1,292 @@
+//! Reads one value of a `.env` file, and refuses each form on which phpdotenv and Symfony Dotenv disagree.
+//!
+//! A message has the form "cause; remedy". The printer quotes the cause.
+
+use indexmap::IndexMap;
+
+use crate::budget::Budget;
+use crate::env::is_name_char;
+use crate::error::ParseError;
+use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
+use crate::scanner::{Scanner, is_blank};
+
+pub(crate) const MARK: char = '\u{feff}';
+pub(crate) const MARK_INSIDE: &str =
+    "a byte order mark (U+FEFF) inside the file, as if two files were joined; remove it";
+
+const HASH: &str = "this # begins a comment for phpdotenv, but is text for Symfony; \
+                    put the whole value in single quotes, or a space before a comment";
+const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdotenv does not; \
+                           put the whole value in quotes of the other kind, or write \\\" in double quotes";
+
+pub(crate) struct ValueReader<'r, 'a> {
+    scanner: &'r mut Scanner<'a>,
+    variables: &'r IndexMap<&'a str, String>,
+    budget: &'r mut Budget,
+    value: String,
+}
+
+impl<'r, 'a> ValueReader<'r, 'a> {
+    /// Reads from after the `=` to the comment or the end of the line.
+    pub fn read(
+        scanner: &'r mut Scanner<'a>,
+        variables: &'r IndexMap<&'a str, String>,
+        budget: &'r mut Budget,
+    ) -> Result<String, ParseError> {
+        let mut reader = ValueReader {
+            scanner,
+            variables,
+            budget,
+            value: String::new(),
+        };
+        reader.scanner.take_while(is_blank);
+        match reader.scanner.peek() {
+            Some('#') => {}
+            Some('\'' | '"') => reader.quoted()?,
+            _ => reader.unquoted(false)?,
+        }
+        Ok(reader.value)
+    }
+
+    /// Reads a quoted part, and what Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
+    fn quoted(&mut self) -> Result<(), ParseError> {
+        let mut previous = None;
+        loop {
+            let open = self.scanner.offset();
+            if self.scanner.eat("\\'") {
+                self.value.push('\'');
+                previous = None;
+                continue;
+            }
+            match self.scanner.peek() {
+                quote @ Some('\'' | '"') if quote == previous => return Err(self.scanner.error(INNER_QUOTE)),
+                Some('\'') => {
+                    self.scanner.next();
+                    let Some(text) = self.scanner.take_until("'") else {
+                        return Err(self
+                            .scanner
+                            .error_at(open, "this ' is not closed; add the second '"));
+                    };
+                    self.value.push_str(text);
+                    previous = Some('\'');
+                }
+                Some('"') => {
+                    self.double_quoted()?;
+                    previous = Some('"');
+                }
+                Some(c) if !is_blank(c) => return self.unquoted(true),
+                _ => break,
+            }
+        }
+        self.scanner.take_while(is_blank);
+        match self.scanner.peek() {
+            None | Some('\n' | '#' | MARK) => Ok(()),
+            _ => Err(self
+                .scanner
+                .error("text after the closing quote; move it inside, or begin a comment with #")),
+        }
+    }
+
+    fn unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
+        let rest = self.scanner.rest();
+        let line = &rest[..rest.find('\n').unwrap_or(rest.len())];
+        let comment = line
+            .match_indices('#')
+            .find(|&(at, _)| line[..at].ends_with(is_blank));
+        let text = line[..comment.map_or(line.len(), |(at, _)| at)].trim_end_matches(is_blank);
+        let start = self.scanner.offset();
+        let end = start + text.len();
+        while self.scanner.offset() < end {
+            let at = self.scanner.offset();
+            let Some(c) = self.scanner.next() else { break };
+            let after = &text[self.scanner.offset() - start..];
+            let is_edge = at == start || after.is_empty();
+            let problem = match c {
+                '$' => {
+                    self.dollar(after)?;
+                    continue;
+                }
+                '#' => HASH,
+                MARK => MARK_INSIDE,
+                // Symfony pairs the quote with the next one, on any line. Without one it refuses the file.
+                '\'' | '"' if after_quote || self.scanner.rest().contains(c) => INNER_QUOTE,
+                '\\' if after.starts_with(['\\', '$', '\'', '"', ' ', '\t']) => {
+                    "phpdotenv and Symfony do not read this \\ alike outside quotes; \
+                     put the value in single quotes, where \\ is always text"
+                }
+                _ if at == start && is_curly_quote(c) => CURLY_QUOTE,
+                _ if matches!(c, '\x0b' | '\x0c') || is_edge && is_invisible(c) => {
+                    return Err(self.scanner.error_at(at, invisible_in_value(c)));
+                }
+                _ => {
+                    self.value.push(c);
+                    continue;
+                }
+            };
+            return Err(self.scanner.error_at(at, problem));
+        }
+        Ok(())
+    }
+
+    fn double_quoted(&mut self) -> Result<(), ParseError> {
+        let open = self.scanner.offset();
+        self.scanner.next();
+        let rest = self.scanner.rest();
+        let mut is_escaped = false;
+        let close = rest.bytes().position(|byte| {
+            let closes = byte == b'"' && !is_escaped;
+            is_escaped = byte == b'\\' && !is_escaped;
+            closes
+        });
+        let Some(length) = close else {
+            return Err(self
+                .scanner
+                .error_at(open, "this \" is not closed; add the second \""));
+        };
+        let (mut line_break, mut has_plain_backslash) = (None, false);
+        while self.scanner.offset() <= open + length {
+            let at = self.scanner.offset();
+            let text = &rest[at - open - 1..length];
+            match self.scanner.next() {
+                Some('$') => self.dollar(&text[1..])?,
+                Some('\\') => {
+                    if let Some(cause) = disputed_escape(&text[1..]) {
+                        let message = format!(
+                            "{cause}; put the value in single quotes, with the characters themselves"
+                        );
+                        return Err(self.scanner.error_at(at, message));
+                    }
+                    match self.scanner.next() {
+                        Some(c @ ('"' | '\\' | '$')) => self.value.push(c),
+                        Some(c @ ('n' | 'r')) => {
+                            line_break.get_or_insert(at);
+                            self.value.push(if c == 'n' { '\n' } else { '\r' });
+                        }
+                        // Only Symfony accepts an unknown escape, and keeps it.
+                        other => {
+                            has_plain_backslash = true;
+                            self.value.push('\\');
+                            self.value.extend(other);
+                        }
+                    }
+                }
+                other => self.value.extend(other),
+            }
+        }
+        self.scanner.next();
+        match line_break {
+            Some(at) if has_plain_backslash => Err(self.scanner.error_at(
+                at,
+                "this \\n or \\r would be a line break, although another \\ in the value is text; \
+                 put the value in single quotes, or write \\\\ for each backslash",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Handles a `$` that was just read. `after` is the rest of the quoted or unquoted part.
+    fn dollar(&mut self, after: &str) -> Result<(), ParseError> {
+        let at = self.scanner.offset() - 1;
+        let braced = after.strip_prefix('{');
+        let inner = braced.unwrap_or(after);
+        let (name, tail) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
+        let has_default = tail.starts_with(":-") || tail.starts_with(":=");
+        let problem = match braced {
+            Some(_) if !name.is_empty() && tail.starts_with('}') => {
+                return self.reference(at, name, &tail[1..]);
+            }
+            Some(_) if has_default => {
+                "Symfony reads a default in ${NAME:-default}, but phpdotenv keeps all of it as text; \
+                 write the value itself, or ${NAME} for a name of an earlier line"
+            }
+            Some(_) if !name.is_empty() || tail.starts_with(['}', '$']) => {
+                "this ${ has no } directly after a name; write ${NAME}, or put the value in single quotes"
+            }
+            None if after.starts_with('(') => {
+                "$(command) is not run, because its result would depend on the machine; \
+                 write the result, or put the value in single quotes to keep the text"
+            }
+            None if !symfony_name(after).is_empty()
+                || name.is_empty() && (has_default || tail.starts_with('}')) =>
+            {
+                "a $ without braces begins a variable for Symfony, but is text for phpdotenv; \
+                 write ${NAME} for a variable, or put the value in single quotes to keep the $"
+            }
+            _ => {
+                self.value.push('$');
+                return Ok(());
+            }
+        };
+        Err(self.scanner.error_at(at, problem))
+    }
+
+    fn reference(&mut self, at: usize, name: &str, after: &str) -> Result<(), ParseError> {
+        let Some(value) = self.variables.get(name) else {
+            let message = format!(
+                "no earlier line defines the variable {:?}, so its value would depend on the machine; \
+                 define it above, or put the value in single quotes to keep the text",
+                &name[..name.len().min(60)]
+            );
+            return Err(self.scanner.error_at(at, message));
+        };
+        self.budget.spend(self.scanner.line(), value.len())?;
+        // After substituting, Symfony halves pairs of backslashes, and phpdotenv looks at a preceding $ again.
+        if value.contains("\\\\")
+            || value.ends_with('\\') && after.starts_with(['\\', '$'])
+            || self.value.ends_with('$') && (value.is_empty() || value.starts_with('{'))
+        {
+            return Err(self.scanner.error_at(
+                at,
+                "phpdotenv and Symfony do not treat a \\ or $ in or beside this variable's value alike; \
+                 write the value itself, in single quotes",
+            ));
+        }
+        self.value.push_str(value);
+        self.scanner.take_until("}");
+        Ok(())
+    }
+}
+
+/// Returns why the readers disagree on a backslash in double quotes, given the text that follows it.
+fn disputed_escape(after: &str) -> Option<&'static str> {
+    match after.as_bytes() {
+        [b't' | b'f' | b'v', ..] => {
+            Some("\\t, \\f and \\v are control characters for phpdotenv, but text for Symfony")
+        }
+        [b'`', ..] => {
+            Some("\\` is a backtick for sh, but phpdotenv refuses it and Symfony keeps the backslash")
+        }
+        [b'\\', b'n' | b'r', ..] => {
+            Some("\\\\n and \\\\r are text for phpdotenv, but hold a line break for Symfony")
+        }
+        [b'\\', b'\\', b'"', ..] => Some("\\\\\\\" ends the value for Symfony, but not for phpdotenv"),
+        [b'$', b'(', command @ ..] => {
+            let next = command.iter().position(|byte| matches!(byte, b'(' | b')'));
+            let is_simple = next.is_some_and(|at| at > 0 && command[at] == b')');
+            (!is_simple)
+                .then_some("Symfony may keep the backslash of \\$( before empty, open or nested parentheses")
+        }
+        [b'$', ..] => {
+            let inner = after[1..].strip_prefix('{').unwrap_or(&after[1..]);
+            let tail = &inner[symfony_name(inner).len()..];
+            let hides_dollar = (tail.starts_with(":-") || tail.starts_with(":="))
+                && tail.bytes().find(|byte| matches!(byte, b'$' | b'}')) == Some(b'$');
+            hides_dollar.then_some(
+                "Symfony overlooks a second $ after \\$NAME:- or \\$NAME:=, but phpdotenv does not",
+            )
+        }
+        _ => None,
+    }
+}
+
+/// Returns the start of the text that Symfony takes for the name of a variable.
+fn symfony_name(text: &str) -> &str {
+    if !text
+        .strip_prefix('_')
+        .unwrap_or(text)
+        .starts_with(|c: char| c.is_ascii_alphabetic())
+    {
+        return "";
+    }
+    &text[..text.find(|c| c == '.' || !is_name_char(c)).unwrap_or(text.len())]
+}

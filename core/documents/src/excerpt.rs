@@ -1,0 +1,175 @@
+//! Shows where in a file an error is, without showing a value.
+
+use std::fmt::Write;
+use std::ops::Range;
+
+use cfgstore_common::{is_unprintable, text};
+
+use crate::error::ParseError;
+
+const MASK: &str = "***";
+const MAX_NAME: usize = 60;
+/// The most characters of indentation, and of punctuation at either end of a value, that are shown.
+const MAX_INDENT: usize = 16;
+const MAX_EDGE: usize = 4;
+
+impl ParseError {
+    /// Returns the message, followed by the line of `file` and a mark at the column. Any value may be a secret,
+    /// so the line has only its name, its outer punctuation and the marked character, unless that is a letter
+    /// or digit.
+    pub fn describe(&self, file: &[u8]) -> String {
+        let mut described = self.to_string();
+        // An error in the encoding has a line too.
+        let lossy = String::from_utf8_lossy(file);
+        let Ok(text) = text::decode(file).or_else(|_| text::decode(lossy.as_bytes())) else {
+            return described;
+        };
+        let Some(line) = self.line.checked_sub(1).and_then(|index| text.lines().nth(index)) else {
+            return described;
+        };
+        if line.trim_ascii().is_empty() {
+            return described;
+        }
+        let odd = line
+            .char_indices()
+            .find_map(|(at, c)| Some((at, c, odd_name(c)?)));
+        if let Some((_, character, name)) = odd {
+            let code = format!("U+{:04X}", u32::from(character));
+            if !self.message.contains(&code) {
+                let _ = write!(described, "; the line has {name} ({code})");
+            }
+        }
+        let marked = match self.column.checked_sub(1) {
+            Some(index) => line.char_indices().nth(index).map_or(line.len(), |(at, _)| at),
+            None => (odd.map(|(at, ..)| at))
+                .or_else(|| line.find(char::REPLACEMENT_CHARACTER))
+                .unwrap_or(line.len() - line.trim_ascii_start().len()),
+        };
+        let (shown, column) = masked(line, marked);
+        let number = self.line.to_string();
+        let (gutter, indent) = (" ".repeat(number.len()), " ".repeat(column));
+        format!("{described}\n    {number} | {shown}\n    {gutter} | {indent}^")
+    }
+}
+
+/// Names a character that is invisible or looks like another one, as word processors and web pages leave them.
+fn odd_name(character: char) -> Option<&'static str> {
+    Some(match character {
+        '\u{a0}' | '\u{202f}' | '\u{2007}' => "a no-break space",
+        '\u{2000}'..='\u{200a}' | '\u{3000}' => "a space of another width",
+        '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{ad}' => "an invisible character",
+        '\u{feff}' => "a byte order mark",
+        '\u{2018}'..='\u{201f}' => "a curly quote",
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => "a dash that is not a hyphen",
+        '\u{ff0c}' | '\u{ff1a}' | '\u{ff1d}' => "a full-width punctuation mark",
+        '\t' => return None,
+        _ if is_unprintable(character) => "a control character",
+        _ => return None,
+    })
+}
+
+/// Returns the line with its value masked, and the column in it of the byte `marked`.
+fn masked(line: &str, marked: usize) -> (String, usize) {
+    let is_edge = |c: &char| "\"'{}[](),;- ".contains(*c);
+    let indent = line.len() - line.trim_ascii_start().len();
+    let value = indent + name_bytes(&line[indent..]);
+    let opening = line[value..].chars().take(MAX_EDGE).take_while(is_edge).count();
+    let closing = line.chars().rev().take(MAX_EDGE).take_while(is_edge).count();
+    let hidden: Range<usize> = value + opening..line.len() - closing;
+
+    let (mut shown, mut column) = (String::new(), None);
+    for (at, character) in line.char_indices().skip(indent.saturating_sub(MAX_INDENT)) {
+        let is_hidden = hidden.contains(&at) && (at != marked || character.is_alphanumeric());
+        let joins_mask = is_hidden && at != marked && shown.ends_with(MASK);
+        if at >= marked {
+            column.get_or_insert(shown.len());
+        }
+        match character {
+            _ if joins_mask => {}
+            _ if is_hidden => shown.push_str(MASK),
+            '\t' => shown.push(' '),
+            ' '..='~' => shown.push(character),
+            _ => shown.push('?'),
+        }
+    }
+    let column = column.unwrap_or(shown.len());
+    (shown, column)
+}
+
+/// Returns the length of a leading `name =`, `"name":` or `'name' =>`, or 0. A line within a secret of several
+/// lines, such as `user:password` or base64 that ends in `=`, does not count as one.
+fn name_bytes(line: &str) -> usize {
+    let rest = line.trim_start_matches(['-', '{', ' ']);
+    let rest = rest.strip_prefix("export ").unwrap_or(rest);
+    let name = rest.strip_prefix(['"', '\'', '$']).unwrap_or(rest);
+    let after = name.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_.-".contains(c));
+    let unquoted = after.strip_prefix(['"', '\'']);
+    let rest = unquoted.unwrap_or(after).trim_start_matches(' ');
+    let value = if let Some(value) = rest.strip_prefix(':') {
+        Some(value).filter(|value| unquoted.is_some() || value.chars().next().is_none_or(char::is_whitespace))
+    } else {
+        let value = rest.strip_prefix("=>").or_else(|| rest.strip_prefix('='));
+        value.filter(|value| !value.starts_with('=') && value.contains(char::is_alphanumeric))
+    };
+    let length = value.map_or(0, |value| line.len() - value.len());
+    if after.len() < name.len() && length <= MAX_NAME {
+        length
+    } else {
+        0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn described(line: usize, column: usize, file: &[u8]) -> String {
+        ParseError::new(line, "bad").at_column(column).describe(file)
+    }
+
+    #[test]
+    fn an_excerpt_shows_the_name_and_the_place() {
+        assert_eq!(
+            described(2, 12, b"A=1\r\nPHRASE=blue#42\r\n"),
+            "line 2: bad\n    2 | PHRASE=***#***\n      |           ^"
+        );
+        assert_eq!(
+            described(1, 0, "host:\u{a0}db1".as_bytes()),
+            "line 1: bad; the line has a no-break space (U+00A0)\n    1 | host:?***\n      |      ^"
+        );
+        assert_eq!(
+            described(1, 16, b"  \"host\": \"db1\","),
+            "line 1: bad\n    1 |   \"host\": \"***\",\n      |                ^"
+        );
+        assert_eq!(
+            described(1, 0, b"a = caf\xe9"),
+            "line 1: bad\n    1 | a = ***?\n      |        ^"
+        );
+        assert_eq!(described(0, 0, b"a"), "bad");
+        assert_eq!(described(7, 1, b"a"), "line 7: bad");
+    }
+
+    #[test]
+    fn no_column_shows_a_secret_or_a_control_character() {
+        let long = format!("{}k: {}", " ".repeat(300), "zq".repeat(300));
+        for line in [
+            "token: zq7\u{1b}zq",
+            "'pass' => 'zq zq', // zq",
+            "  zq7zq=",
+            "zq7zq==\"",
+            "zq7zq=\",",
+            "zq:zq7",
+            "- zq7",
+            "{\"a\":\"zq\",\"b\":7}",
+            "x = é7zq",
+            &long,
+        ] {
+            for column in 0..line.len() + 2 {
+                let shown = described(1, column, line.as_bytes());
+                let excerpt = shown.split_once('\n').unwrap().1;
+                assert!(!excerpt.contains(['z', 'q', '7', 'é', '\u{1b}']), "{shown}");
+                assert!(excerpt.len() < 100, "{shown}");
+            }
+        }
+    }
+}

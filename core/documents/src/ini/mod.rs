@@ -1,0 +1,129 @@
+//! INI files, as PHP's `parse_ini_file($file, true, INI_SCANNER_TYPED)` reads them.
+//!
+//! Where PHP would silently drop or change what was written, or where its versions disagree, the file is refused.
+
+mod print;
+#[cfg(test)]
+mod tests;
+mod value;
+
+use cfgstore_common::is_unprintable;
+
+pub(crate) use self::print::print;
+use crate::error::ParseError;
+use crate::php::array::{Array, repeated};
+use crate::scanner::{Scanner, is_blank, shortened};
+use crate::value::{Value, as_index};
+
+enum Member {
+    Value(Value),
+    /// The lines `name[] = …` and `name[index] = …`.
+    Items(Box<Array<Value>>),
+}
+
+pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
+    let scanner = &mut Scanner::new(text);
+    let mut top = entries(scanner)?;
+    while scanner.eat("[") {
+        let start = scanner.offset();
+        let name = value::bracketed(scanner, false)?;
+        if top.get(&name).is_some() {
+            return Err(scanner.error_at(start, repeated(&name)));
+        }
+        let section = into_value(entries(scanner)?);
+        top.entry(name, || Member::Value(section));
+    }
+    Ok(into_value(top))
+}
+
+fn into_value(members: Array<Member>) -> Value {
+    let is_empty = members.items().is_empty();
+    members.into_value(is_empty, |member| match member {
+        Member::Value(value) => value,
+        Member::Items(items) => items.into_value(false, |item| item),
+    })
+}
+
+/// Parses the lines up to the next section.
+fn entries(scanner: &mut Scanner) -> Result<Array<Member>, ParseError> {
+    let mut members = Array::default();
+    loop {
+        scanner.take_while(|c| is_blank(c) || c == '\n');
+        let start = scanner.offset();
+        match scanner.peek() {
+            None | Some('[') => return Ok(members),
+            Some(mark @ (';' | '#')) => {
+                // PHP has no # comments: it skips such a line as a name without a value.
+                let line = scanner
+                    .take_while(|c| c != '\n')
+                    .split(';')
+                    .next()
+                    .unwrap_or_default();
+                if mark == '#' && (line.contains('=') || line.contains("\t[")) {
+                    let message = "PHP does not take a # line with = or [ for a comment; begin it with ;";
+                    return Err(scanner.error_at(start, message));
+                }
+            }
+            Some(_) => entry(scanner, &mut members)?,
+        }
+    }
+}
+
+fn entry(scanner: &mut Scanner, members: &mut Array<Member>) -> Result<(), ParseError> {
+    let start = scanner.offset();
+    let name = scanner.take_while(is_name_character).trim_end_matches(' ');
+    let index = if scanner.eat("[") {
+        Some(value::bracketed(scanner, true)?)
+    } else {
+        None
+    };
+    scanner.take_while(is_blank);
+    if name.is_empty() || !scanner.eat("=") {
+        return Err(scanner.error(match scanner.peek() {
+            None | Some('\n' | ';') => "expected name = value; PHP would drop a name without =",
+            Some('[') => "expected = after the index: PHP allows only one pair of brackets",
+            _ => "expected name = value, and none of & | ^ $ ~ ( ) { } ! \" or a tab in the name",
+        }));
+    }
+    if let Some(reason) = misread_name(name, index.is_some()) {
+        return Err(scanner.error_at(start, format!("the name {:?} {reason}", shortened(name))));
+    }
+    let value = value::value(scanner)?;
+    let Some(index) = index else {
+        if members.get(name).is_some() {
+            let message = format!("{}, or write {}[] for a list", repeated(name), shortened(name));
+            return Err(scanner.error_at(start, message));
+        }
+        members.entry(name.to_owned(), || Member::Value(value));
+        return Ok(());
+    };
+    let Member::Items(items) = members.entry(name.to_owned(), || Member::Items(Box::default())) else {
+        return Err(scanner.error_at(start, repeated(name)));
+    };
+    let index = match &index[..] {
+        "" => items
+            .next_key()
+            .map_err(|refusal| scanner.error_at(start, refusal))?,
+        _ if items.get(&index).is_some() => {
+            return Err(scanner.error_at(start, repeated(&format!("{name}[{index}]"))));
+        }
+        _ => index,
+    };
+    items.entry(index, || value);
+    Ok(())
+}
+
+/// PHP also allows invisible characters, which are never meant to be a part of a name.
+fn is_name_character(c: char) -> bool {
+    c == ' ' || !("=;&|^$~(){}!\"[\u{feff}\u{200b}".contains(c) || c.is_whitespace() || is_unprintable(c))
+}
+
+/// Returns why PHP does not read a name as it is written.
+fn misread_name(name: &str, has_index: bool) -> Option<&'static str> {
+    if has_index {
+        let changes = name.parse::<i64>().is_ok() && !name.starts_with('0') && as_index(name).is_none();
+        changes.then_some("would become a number in PHP; rename it")
+    } else {
+        value::keyword(name).map(|_| "is a reserved word in PHP's INI files; rename it")
+    }
+}

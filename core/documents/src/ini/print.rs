@@ -1,0 +1,148 @@
+//! Prints a value as an INI file, or says why INI cannot hold it.
+
+use super::value::{is_constant_keyword, is_number};
+use super::{is_name_character, misread_name};
+use crate::error::PrintError;
+use crate::php::array::is_list;
+use crate::php::constants::constant;
+use crate::value::{Value, join_path};
+
+fn refusal(path: &str, reason: &str) -> PrintError {
+    PrintError::new(path, format!("{reason}; use another format"))
+}
+
+pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
+    let Value::Object(members) = value else {
+        return Err(refusal(
+            "",
+            "an INI file holds names and values, and this value is not an object",
+        ));
+    };
+    check_not_list("", members)?;
+    let is_section = |(_, value): &&(String, Value)| matches!(value, Value::Object(_));
+    let (plain, sections) =
+        members.split_at(members.len() - members.iter().rev().take_while(is_section).count());
+    let mut out = String::new();
+    print_members("", plain, &mut out)?;
+    for (name, value) in sections {
+        let Value::Object(members) = value else { continue };
+        if !out.is_empty() {
+            out.push('\n');
+        }
+        let path = join_path("", name);
+        out.extend(["[", &bracketed(&path, name)?, "]\n"]);
+        check_not_list(&path, members)?;
+        print_members(&path, members, &mut out)?;
+    }
+    Ok(out)
+}
+
+fn check_not_list(path: &str, members: &[(String, Value)]) -> Result<(), PrintError> {
+    if !members.is_empty() && is_list(members) {
+        return Err(refusal(
+            path,
+            "an object with the names 0, 1, 2, … would be read back as a list",
+        ));
+    }
+    Ok(())
+}
+
+fn print_members(path: &str, members: &[(String, Value)], out: &mut String) -> Result<(), PrintError> {
+    for (name, value) in members {
+        // A path is built only to fail, because a long section name would be copied for each member.
+        print_member(name, value, out).map_err(|error| {
+            let separator = if error.path.is_empty() { "" } else { "." };
+            PrintError::new(
+                format!("{}{separator}{}", join_path(path, name), error.path),
+                error.message,
+            )
+        })?;
+    }
+    Ok(())
+}
+
+/// The path of an error starts below the member.
+fn print_member(name: &str, value: &Value, out: &mut String) -> Result<(), PrintError> {
+    let is_name = !name.is_empty()
+        && name.trim() == name
+        && !name.starts_with('#')
+        && name.chars().all(is_name_character);
+    if !is_name || misread_name(name, value.is_nested()).is_some() {
+        return Err(refusal("", "this name is not allowed in INI"));
+    }
+    match value {
+        Value::Array(items) if !items.is_empty() => {
+            for (i, item) in items.iter().enumerate() {
+                out.extend([name, "[] = ", &scalar(&i.to_string(), item)?, "\n"]);
+            }
+        }
+        Value::Object(members) if !members.is_empty() => {
+            check_not_list("", members)?;
+            for (index, item) in members {
+                let path = join_path("", index);
+                out.extend([
+                    name,
+                    "[",
+                    &bracketed(&path, index)?,
+                    "] = ",
+                    &scalar(&path, item)?,
+                    "\n",
+                ]);
+            }
+        }
+        value => out.extend([name, " = ", &scalar("", value)?, "\n"]),
+    }
+    Ok(())
+}
+
+fn bracketed(path: &str, name: &str) -> Result<String, PrintError> {
+    if name.is_empty() {
+        return Err(refusal(path, "an empty name is not allowed in INI"));
+    }
+    let is_plain = name.trim() == name && name.chars().all(|c| c.is_alphanumeric() || "-_.:/ ".contains(c));
+    if is_plain && constant(name).is_none() && !is_constant_keyword(name) {
+        Ok(name.to_owned())
+    } else {
+        quoted(path, name)
+    }
+}
+
+fn scalar(path: &str, value: &Value) -> Result<String, PrintError> {
+    match value {
+        Value::Null => Ok("null".to_owned()),
+        Value::Bool(value) => Ok(value.to_string()),
+        Value::Number(number) if is_number(number.as_str()) && number.as_str() != "-0" => {
+            Ok(number.as_str().to_owned())
+        }
+        Value::Number(_) => Err(refusal(
+            path,
+            "INI cannot represent the number: PHP reads no negative float, no exponent and no integer beyond ±(2^63 - 1)",
+        )),
+        Value::String(text) => quoted(path, text),
+        Value::Array(_) | Value::Object(_) => Err(refusal(
+            path,
+            "INI cannot represent empty arrays or this depth of nesting",
+        )),
+    }
+}
+
+fn quoted(path: &str, text: &str) -> Result<String, PrintError> {
+    if text.contains('\0') {
+        return Err(refusal(path, "an INI file can't hold a zero byte"));
+    }
+    if text.contains('\r') {
+        return Err(refusal(
+            path,
+            "INI has no escape for a carriage return, which would be read back as a line feed",
+        ));
+    }
+    if !text.contains('\'') {
+        return Ok(format!("'{text}'"));
+    }
+    let escaped = text
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('$', "\\$");
+    // At the end of a line, \" would close the text, so a new part begins between the two.
+    Ok(format!("\"{}\"", escaped.replace("\"\n", "\"\"\"\n")))
+}

@@ -1,0 +1,331 @@
+//! What stands after `=` and between brackets: parts that are joined, constants and bit operators.
+
+use crate::error::ParseError;
+use crate::number::Number;
+use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
+use crate::php::constants::{Constant, constant};
+use crate::php::datum::Datum;
+use crate::scanner::{Scanner, is_blank, shortened};
+use crate::value::{MAX_DEPTH, Value, too_deep};
+
+const QUOTE_IT: &str = "put the value in quotes";
+
+pub(super) fn keyword(word: &str) -> Option<Value> {
+    let is_any = |words: &[&str]| words.iter().any(|other| other.eq_ignore_ascii_case(word));
+    match () {
+        () if is_any(&["true", "on", "yes"]) => Some(Value::Bool(true)),
+        () if is_any(&["false", "off", "no", "none"]) => Some(Value::Bool(false)),
+        () => is_any(&["null"]).then_some(Value::Null),
+    }
+}
+
+/// Returns whether PHP reads the text as a number. PHP accepts a sign only on integers, no exponent, integers of
+/// 64 bits, and fewer than 20 digits before a decimal point.
+pub(super) fn is_number(text: &str) -> bool {
+    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.split_once('.') {
+        Some((whole, fraction)) => {
+            digits(whole) && digits(fraction) && whole.trim_start_matches('0').len() < 20 && text.len() > 1
+        }
+        None => !text.starts_with('+') && text.parse::<i64>().is_ok_and(|integer| integer > i64::MIN),
+    }
+}
+
+fn is_word_character(c: char) -> bool {
+    !"$= \t\n;&|^~()!\"'".contains(c)
+}
+
+fn ends_value(rest: &str) -> bool {
+    rest.is_empty() || rest.starts_with(['\n', ';'])
+}
+
+/// Parses a value up to the end of its line or a comment.
+pub(super) fn value(scanner: &mut Scanner) -> Result<Value, ParseError> {
+    scanner.take_while(is_blank);
+    let rest = scanner.rest();
+    let after = rest
+        .strip_prefix("''")
+        .unwrap_or_else(|| rest.trim_start_matches(is_word_character));
+    let first = &rest[..rest.len() - after.len()];
+    let whole = if matches!(first, "" | "''") {
+        Some(Value::String(String::new()))
+    } else {
+        keyword(first)
+    };
+    if let Some(value) = whole.filter(|_| ends_value(after.trim_start_matches(is_blank))) {
+        scanner.advance(first.len());
+        return Ok(value);
+    }
+    let value = expression(scanner, 0)?;
+    if ends_value(scanner.rest()) {
+        Ok(value)
+    } else {
+        Err(unexpected(scanner))
+    }
+}
+
+fn unexpected(scanner: &Scanner) -> ParseError {
+    scanner.error(format!(
+        "PHP gives = & | ^ ~ ! ( ) and quotes a meaning, which does not fit here; {QUOTE_IT}"
+    ))
+}
+
+/// Parses operands with `|`, `&` and `^` between them, which all have the same precedence.
+fn expression(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+    let mut left = operand(scanner, depth)?;
+    while let Some(operator @ ('|' | '&' | '^')) = scanner.peek() {
+        let start = scanner.offset();
+        scanner.next();
+        let right = operand(scanner, depth)?;
+        let (a, b) = (integer(scanner, start, &left)?, integer(scanner, start, &right)?);
+        let result = match operator {
+            '|' => a | b,
+            '&' => a & b,
+            _ => a ^ b,
+        };
+        left = Value::String(result.to_string());
+    }
+    Ok(left)
+}
+
+fn operand(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+    scanner.take_while(is_blank);
+    let start = scanner.offset();
+    let Some(mark @ ('(' | '~' | '!')) = scanner.peek() else {
+        return joined(scanner);
+    };
+    if depth >= MAX_DEPTH {
+        return Err(too_deep(scanner.line()));
+    }
+    scanner.next();
+    if mark == '(' {
+        let value = expression(scanner, depth + 1)?;
+        if !scanner.eat(")") {
+            return Err(unexpected(scanner));
+        }
+        scanner.take_while(is_blank);
+        return Ok(value);
+    }
+    let value = operand(scanner, depth + 1)?;
+    let value = integer(scanner, start, &value)?;
+    Ok(Value::String(
+        if mark == '~' {
+            !value
+        } else {
+            i32::from(value == 0)
+        }
+        .to_string(),
+    ))
+}
+
+/// Returns an operand. PHP would take any text for 0, and so turn the password `a&b` into `"0"`.
+fn integer(scanner: &Scanner, operator: usize, operand: &Value) -> Result<i32, ParseError> {
+    let text = match operand {
+        Value::Number(number) => number.as_str(),
+        Value::String(text) => text.trim_end_matches(is_blank),
+        _ => "",
+    };
+    text.parse().map_err(|_| {
+        let message = format!(
+            "& | ^ ~ and ! are operators, which need integers of 32 bits or PHP's own constants; for text, {QUOTE_IT}"
+        );
+        scanner.error_at(operator, message)
+    })
+}
+
+/// Parses adjacent words, blanks and quoted parts. Only a number that stands alone is a number.
+fn joined(scanner: &mut Scanner) -> Result<Value, ParseError> {
+    let start = scanner.offset();
+    let mut text = String::new();
+    let mut number = None;
+    let mut changed_number = None;
+    let mut parts = 0;
+    loop {
+        let blanks = scanner.take_while(is_blank);
+        // PHP keeps the blanks at the end of a file without a last line end.
+        if !blanks.is_empty() && !scanner.rest().starts_with(['"', '\n', ';']) {
+            text.push_str(blanks);
+            parts += 1;
+        }
+        let at = scanner.offset();
+        if !quoted(scanner, &mut text)? {
+            let word = word(scanner)?;
+            if word.is_empty() {
+                break;
+            }
+            refuse_pasted(scanner, at, word, parts == 0)?;
+            if keyword(word).is_some() {
+                let message = format!("PHP allows words such as yes, no, on and null only alone; {QUOTE_IT}");
+                return Err(scanner.error_at(at, message));
+            } else if word.parse() == Ok(i64::MIN) {
+                let message =
+                    format!("PHP reads the smallest integer as a number only at a file's end; {QUOTE_IT}");
+                return Err(scanner.error_at(at, message));
+            } else if is_number(word) {
+                number = Some(word);
+                let printed = Datum::of_numeric(word).and_then(|number| number.into_text().ok());
+                changed_number = changed_number.or((printed.as_deref() != Some(word)).then_some(at));
+            }
+            push_resolved(scanner, at, word, &mut text)?;
+        } else if scanner.rest().trim_start_matches(is_blank).starts_with('#') {
+            return Err(scanner.error(
+                "PHP has no # comments, and would append this one to the value; begin a comment with ;",
+            ));
+        }
+        parts += 1;
+    }
+    match (parts, number, changed_number) {
+        (0, ..) => Err(unexpected(scanner)),
+        (1, Some("-0"), _) => Ok(Datum::Int(0).into_value()),
+        (1, Some(number), _) => Number::of_decimal(number).map(Value::Number).ok_or_else(|| {
+            let message = format!("a number with a leading zero, such as 010, loses it in PHP; {QUOTE_IT}, or leave out the zero");
+            scanner.error_at(start, message)
+        }),
+        (_, _, Some(at)) => {
+            Err(scanner.error_at(at, format!("PHP rewrites a number inside a text, such as 1.50 or 007; {QUOTE_IT}")))
+        }
+        _ => Ok(Value::String(text)),
+    }
+}
+
+/// Refuses a character at either end of an unquoted value that its author did not see, or took for a quote.
+fn refuse_pasted(scanner: &Scanner, at: usize, word: &str, is_first: bool) -> Result<(), ParseError> {
+    if is_first && word.starts_with(is_curly_quote) {
+        return Err(scanner.error_at(at, CURLY_QUOTE));
+    }
+    let is_last = ends_value(scanner.rest().trim_start_matches(is_blank));
+    let first = word.char_indices().next().filter(|_| is_first);
+    let last = word.char_indices().next_back().filter(|_| is_last);
+    match first.into_iter().chain(last).find(|&(_, c)| is_invisible(c)) {
+        Some((offset, c)) => Err(scanner.error_at(at + offset, invisible_in_value(c))),
+        None => Ok(()),
+    }
+}
+
+fn word<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
+    let (start, rest) = (scanner.offset(), scanner.rest());
+    loop {
+        scanner.take_while(is_word_character);
+        refuse_variable(scanner)?;
+        let Some(after) = scanner.rest().strip_prefix('$') else {
+            return Ok(&rest[..scanner.offset() - start]);
+        };
+        if !after.starts_with(|c| c == '$' || c != '\\' && is_word_character(c)) {
+            return Err(scanner.error(format!(
+                "PHP joins a $ with whatever follows it, even a line end; {QUOTE_IT}"
+            )));
+        }
+        scanner.next();
+        scanner.next();
+    }
+}
+
+/// Appends a word, or its value if it is a constant.
+fn push_resolved(scanner: &Scanner, start: usize, word: &str, text: &mut String) -> Result<(), ParseError> {
+    let is_identifier = word
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    match constant(word).filter(|_| is_identifier) {
+        None => text.push_str(word),
+        Some(Constant::Fixed(value)) => text.extend(value.into_text()),
+        Some(Constant::Unresolved) => {
+            let message = format!(
+                "the constant {} may depend on PHP's version or build; write its value, or put it in quotes if it is text",
+                shortened(word)
+            );
+            return Err(scanner.error_at(start, message));
+        }
+    }
+    Ok(())
+}
+
+fn refuse_variable(scanner: &Scanner) -> Result<(), ParseError> {
+    let Some(rest) = scanner.rest().strip_prefix("${") else {
+        return Ok(());
+    };
+    let after = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_' || c == '.');
+    let name = if after.starts_with(['}', ':']) {
+        shortened(&rest[..rest.len() - after.len()])
+    } else {
+        "…"
+    };
+    Err(scanner.error(format!(
+        "the variable ${{{name}}} comes from the environment of the PHP that reads the file; write its value, or \
+         use single quotes if it is text"
+    )))
+}
+
+/// Appends a quoted part, if one comes next.
+fn quoted(scanner: &mut Scanner, text: &mut String) -> Result<bool, ParseError> {
+    let start = scanner.offset();
+    if scanner.eat("'") {
+        return match scanner.take_until("'") {
+            Some("") => Err(scanner.error_at(start, "PHP ends a value at ''; use double quotes")),
+            Some(part) => {
+                text.push_str(part);
+                Ok(true)
+            }
+            None => Err(scanner.error_at(start, "the ' is not closed; put an apostrophe in double quotes")),
+        };
+    }
+    if !scanner.eat("\"") {
+        return Ok(false);
+    }
+    loop {
+        refuse_variable(scanner)?;
+        match scanner.next() {
+            None => return Err(scanner.error_at(start, "the \" is not closed")),
+            Some('"') => break,
+            // At the end of a line, \" is a backslash and the closing quote, as in "C:\temp\".
+            Some('\\') if scanner.rest() == "\"" || scanner.rest().starts_with("\"\n") => text.push('\\'),
+            Some('\\') if scanner.rest().starts_with(['"', '\\', '$']) => text.extend(scanner.next()),
+            Some(c) => text.push(c),
+        }
+    }
+    scanner.take_while(is_blank);
+    Ok(true)
+}
+
+/// Parses the name of a section or an index, after its `[`. Only an index resolves constants.
+pub(super) fn bracketed(scanner: &mut Scanner, is_index: bool) -> Result<String, ParseError> {
+    let mut text = String::new();
+    if is_index {
+        scanner.take_while(is_blank);
+    }
+    while !scanner.eat("]") {
+        if quoted(scanner, &mut text)? {
+            continue;
+        }
+        refuse_variable(scanner)?;
+        let (start, rest) = (scanner.offset(), scanner.rest());
+        loop {
+            scanner.take_while(|c| !"$\n;\"']\\".contains(c));
+            if !scanner.eat("\\") || scanner.peek() == Some('\n') {
+                break;
+            }
+            scanner.next();
+        }
+        let plain = &rest[..scanner.offset() - start];
+        let is_padding = plain.chars().all(is_blank)
+            && (scanner.peek() == Some('"') || is_index && scanner.peek() == Some(']'));
+        if plain.is_empty() {
+            return Err(scanner.error("expected ]; a name with $ or ; in brackets needs quotes"));
+        } else if is_index && is_constant_keyword(plain) {
+            return Err(scanner.error_at(
+                start,
+                "true, false and null are constants in an index; put it in quotes",
+            ));
+        } else if is_index && !is_padding {
+            push_resolved(scanner, start, plain, &mut text)?;
+        } else if !is_padding {
+            text.push_str(plain);
+        }
+    }
+    Ok(text)
+}
+
+pub(super) fn is_constant_keyword(word: &str) -> bool {
+    ["true", "false", "null"]
+        .iter()
+        .any(|other| other.eq_ignore_ascii_case(word))
+}

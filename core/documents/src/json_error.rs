@@ -1,0 +1,240 @@
+//! Finds the cause when a text is not JSON. No message quotes a value.
+
+use crate::error::ParseError;
+use crate::json::is_json;
+use crate::scanner::Scanner;
+
+/// An array or object that is not closed yet.
+#[derive(Clone, Copy)]
+pub(crate) struct Bracket {
+    pub closer: char,
+    line: usize,
+    offset: usize,
+}
+
+impl Bracket {
+    /// Consumes the opening bracket.
+    pub fn open(scanner: &mut Scanner, closer: char) -> Bracket {
+        let (line, offset) = (scanner.line(), scanner.offset());
+        scanner.next();
+        Bracket { closer, line, offset }
+    }
+}
+
+fn at(scanner: &Scanner, offset: usize, cause: &str) -> ParseError {
+    scanner.error_at(offset, format!("not JSON: {cause}"))
+}
+
+/// Returns an error at the next character. Some characters tell the cause wherever they are.
+fn unexpected(scanner: &Scanner, otherwise: &str) -> ParseError {
+    let rest = scanner.rest();
+    let cause = match scanner.peek() {
+        _ if ["//", "/*", "#"].iter().any(|start| rest.starts_with(start)) => {
+            "a comment; remove it, or use YAML, which has comments"
+        }
+        Some('\'') => "single quotes; use double quotes",
+        Some('\u{2018}'..='\u{201f}') => "curly quotes; use straight double quotes",
+        Some('\u{a0}') => "a no-break space (U+00A0); use an ordinary space",
+        Some(c) if c.is_control() || c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}') => {
+            &format!("the invisible character U+{:04X}; remove it", u32::from(c))
+        }
+        _ => otherwise,
+    };
+    at(scanner, scanner.offset(), cause)
+}
+
+fn begins_value(rest: &str) -> bool {
+    rest.starts_with(|c: char| matches!(c, '"' | '[' | '{' | '-' | '0'..='9'))
+        || ["true", "false", "null"]
+            .iter()
+            .any(|word| rest.starts_with(word))
+}
+
+pub(crate) fn after_document(scanner: &Scanner) -> ParseError {
+    let cause = match scanner.peek() {
+        Some(',') => "a comma after the end of the document; remove it, or put several values in [ ]",
+        Some(']' | '}') => "a closing bracket that closes nothing; remove it",
+        Some(':') => "a name outside an object; put the members in { }",
+        _ if begins_value(scanner.rest()) => {
+            "several values, as in JSON Lines; a file holds one, so put them in [ ] with commas between them"
+        }
+        _ => "unexpected text after the value",
+    };
+    unexpected(scanner, cause)
+}
+
+/// Neither a comma nor the closing bracket follows the item that ends at the offset `end`.
+pub(crate) fn after_item(scanner: &Scanner, open: Bracket, end: usize) -> ParseError {
+    match scanner.peek() {
+        None | Some(']' | '}') => not_closed(scanner, open),
+        Some(':') if open.closer == ']' => {
+            let cause = format!(
+                "a name in the list that begins on line {}; close it with ], or use {{ }}",
+                open.line
+            );
+            unexpected(scanner, &cause)
+        }
+        _ if begins_value(scanner.rest()) => at(scanner, end, "a comma is missing after this value"),
+        _ => {
+            let cause = format!(
+                "expected a comma or {}; a quote within a string is written \\\"",
+                open.closer
+            );
+            unexpected(scanner, &cause)
+        }
+    }
+}
+
+pub(crate) fn trailing_comma(scanner: &Scanner, comma: usize) -> ParseError {
+    at(scanner, comma, "a trailing comma after the last item; remove it")
+}
+
+pub(crate) fn not_closed(scanner: &Scanner, open: Bracket) -> ParseError {
+    let Bracket { closer, line, offset } = open;
+    let opener = if closer == ']' { '[' } else { '{' };
+    let cause = format!("the bracket {opener} on line {line} is not closed");
+    match scanner.peek() {
+        None => at(
+            scanner,
+            offset,
+            &format!("{cause} when the file ends; add {closer}"),
+        ),
+        Some(other) => unexpected(scanner, &format!("{cause}; expected {closer} before {other}")),
+    }
+}
+
+pub(crate) fn no_name(scanner: &Scanner) -> ParseError {
+    let cause = match scanner.peek() {
+        Some(',') => "an extra comma; remove it",
+        Some(c) if c.is_alphanumeric() || matches!(c, '_' | '$') => {
+            "an unquoted name; put it in double quotes"
+        }
+        _ => "expected a name in double quotes",
+    };
+    unexpected(scanner, cause)
+}
+
+pub(crate) fn no_colon(scanner: &Scanner) -> ParseError {
+    unexpected(scanner, "a colon is missing after the name")
+}
+
+/// The scanner has just read `word`, which may be empty.
+pub(crate) fn no_value(scanner: &Scanner, word: &str) -> ParseError {
+    let unsigned = word.trim_start_matches(['+', '-']).to_ascii_lowercase();
+    let cause = match unsigned.as_str() {
+        _ if word.is_empty() && scanner.peek() == Some(',') => {
+            "an extra comma, or a value is missing before it"
+        }
+        _ if word.is_empty() => return unexpected(scanner, "expected a value"),
+        "true" | "false" | "null" | "none" | "nil" | "undefined" => {
+            "a word such as True, NULL or None; write true, false or null, in lower case"
+        }
+        "nan" | "inf" | "infinity" => "NaN and Infinity are not numbers here; write null or a string",
+        _ if is_json(word) => "a number beyond the range of a 64-bit float; write it as a string",
+        _ if matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..]) => {
+            "a number with a leading zero, such as 010; leave out the zero, or put it in double quotes"
+        }
+        digits if digits.starts_with(|c: char| c.is_ascii_digit() || c == '.') => {
+            "a number in a form such as +1, .5, 5., 1_000 or 0x1F; write it like 1 or 0.5, or put it in double quotes"
+        }
+        _ => "unquoted text; put it in double quotes",
+    };
+    at(scanner, scanner.offset() - word.len(), cause)
+}
+
+/// `quoted` comes next. It ends with its closing quote, or with the text.
+pub(crate) fn bad_string(scanner: &Scanner, quoted: &str) -> ParseError {
+    let bytes = quoted.as_bytes();
+    let unit = |i: usize| {
+        let digits = quoted.get(i..i + 6)?.strip_prefix("\\u")?;
+        digits
+            .chars()
+            .try_fold(0, |unit, c| Some(unit * 16 + c.to_digit(16)?))
+    };
+    let mut i = 1;
+    let cause = loop {
+        i += match (&bytes[i..], unit(i)) {
+            ([] | [b'\\'], _) => return at(scanner, scanner.offset(), "the string is not closed"),
+            ([b'\n' | b'\r', ..], _) if quoted[..i].trim_end_matches([',', ' ']).ends_with("\\\"") => {
+                break "the string is not closed, because a backslash escapes its quote; write \\\\ for a backslash";
+            }
+            ([b'\n' | b'\r', ..], _) => break "a line break in a string; close the string, or write \\n",
+            ([b'\t', ..], _) => break "a tab in a string; write \\t",
+            ([byte @ ..0x20, ..], _) => {
+                let cause = format!("the control character U+{byte:04X} in a string; write \\u{byte:04x}");
+                return at(scanner, scanner.offset() + i, &cause);
+            }
+            (_, Some(0xd800..0xdc00)) if matches!(unit(i + 6), Some(0xdc00..0xe000)) => 12,
+            (_, Some(0xd800..0xe000)) => {
+                break "a lone surrogate, which is half of a character; write both \\u escapes, or the character";
+            }
+            (_, Some(_)) => 6,
+            ([b'\\', next, ..], _) if b"\"\\/bfnrt".contains(next) => 2,
+            ([b'\\', ..], _) => {
+                break "a backslash that begins no escape, as in a Windows path; write \\\\ for each";
+            }
+            _ => 1,
+        };
+    };
+    at(scanner, scanner.offset() + i, cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::json::parse;
+
+    #[test]
+    fn an_error_names_its_cause_and_place_but_no_value() {
+        for (text, line, column, cause) in [
+            (" \n", 0, 0, "empty"),
+            ("{\n  \"a\": 1,\n}", 2, 9, "trailing comma"),
+            ("[1, ]", 1, 3, "trailing comma"),
+            ("[1,,2]", 1, 4, "extra comma"),
+            ("// secret\n{}", 1, 1, "comment"),
+            ("{\"a\": 1 /* secret */}", 1, 9, "comment"),
+            ("{\"a\": 1, # secret\n}", 1, 10, "comment"),
+            ("{} // secret", 1, 4, "comment"),
+            ("{'a': 1}", 1, 2, "single quotes"),
+            ("[\"é\", 'secret']", 1, 7, "single quotes"),
+            ("[“secret”]", 1, 2, "curly quotes"),
+            ("{\"a\":\u{a0}1}", 1, 6, "U+00A0"),
+            ("{}\x1a", 1, 3, "U+001A"),
+            ("{a: 1}", 1, 2, "unquoted name"),
+            ("{\"a\" 1}", 1, 6, "colon"),
+            ("{\"a\": }", 1, 7, "expected a value"),
+            ("{\"a\": 1\n \"b\": 2}", 1, 8, "comma is missing"),
+            ("[\"a \"secret\"\"]", 1, 6, "quote within a string"),
+            ("[\"secret\nb\"]", 1, 9, "line break"),
+            ("[\"secret\tb\"]", 1, 9, "a tab"),
+            ("[\"\x1b\"]", 1, 3, "U+001B"),
+            (r#"["C:\secret"]"#, 1, 5, "Windows path"),
+            (r#"["C:\users\é"]"#, 1, 5, "Windows path"),
+            ("[\"C:\\\",\n\"b\"]", 1, 8, "backslash escapes its quote"),
+            (r#"["\ud83d\ude00\ud83d"]"#, 1, 15, "lone surrogate"),
+            (r#"["\ude00"]"#, 1, 3, "lone surrogate"),
+            ("[\"secret", 1, 2, "string is not closed"),
+            ("[True]", 1, 2, "lower case"),
+            ("[None]", 1, 2, "None"),
+            ("[-Infinity]", 1, 2, "NaN"),
+            ("[0777]", 1, 2, "leading zero"),
+            ("[.777]", 1, 2, "a number in a form"),
+            ("[777e999]", 1, 2, "range"),
+            ("[secret]", 1, 2, "unquoted text"),
+            ("{}\n{}\n", 2, 1, "JSON Lines"),
+            ("{}}", 1, 3, "closes nothing"),
+            ("{\n\"a\": [\n1,\n", 2, 6, "[ on line 2 is not closed"),
+            ("{\n\"a\": [1\n}", 3, 1, "[ on line 2 is not closed"),
+            ("{\"a\": [1,\n\"b\": 2}", 2, 4, "list that begins on line 1"),
+            ("{\n\"a\":", 1, 1, "{ on line 1 is not closed"),
+            ("{\"a\": 1, \"a\": 2}", 1, 10, "twice"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.message.contains(cause), "{text}: {error}");
+            assert_eq!((error.line, error.column), (line, column), "{text}: {error}");
+            assert!(
+                !error.message.contains("secret") && !error.message.contains("777"),
+                "{error}"
+            );
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! PHP's values, and its conversions between their types.
+
+use super::array::Array;
+use crate::number::Number;
+use crate::value::{MAX_DEPTH, Value};
+
+/// Why PHP's rules give no certain result. The parser adds the position.
+pub(crate) type Refusal = &'static str;
+
+pub(super) const TOO_DEEP: Refusal = "nested deeper than 512 levels";
+const _: () = assert!(MAX_DEPTH == 512);
+
+const NOT_FINITE: Refusal = "the number is beyond the range of a float, or is not a number";
+
+#[derive(Clone, Default)]
+pub(crate) enum Datum {
+    #[default]
+    Null,
+    Bool(bool),
+    Int(i64),
+    /// A finite float, with its digits if it was written and not computed.
+    Float(f64, Option<Number>),
+    String(String),
+    Array(Box<Nested>),
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Nested {
+    pub array: Array<Datum>,
+    /// Whether it was cast to an object.
+    pub is_object: bool,
+    /// At least the depth of the deepest item. Variables can nest values deeper than the text is nested.
+    pub inner_depth: usize,
+}
+
+impl Nested {
+    /// Returns the place of a key, or a new one at the end, for a value of the given depth.
+    pub fn place(&mut self, key: Option<String>, depth: usize) -> Result<&mut Datum, Refusal> {
+        if depth >= MAX_DEPTH {
+            return Err(TOO_DEEP);
+        }
+        self.inner_depth = self.inner_depth.max(depth);
+        let key = key.map_or_else(|| self.array.next_key(), Ok)?;
+        Ok(self.array.entry(key, Datum::default))
+    }
+}
+
+impl Datum {
+    pub fn of_float(value: f64) -> Result<Datum, Refusal> {
+        value
+            .is_finite()
+            .then_some(Datum::Float(value, None))
+            .ok_or(NOT_FINITE)
+    }
+
+    /// Reads a decimal number that fills the text. An integer beyond 64 bits is a float.
+    pub fn of_numeric(text: &str) -> Option<Datum> {
+        if numeric_prefix(text) != text {
+            return None;
+        }
+        if let Ok(integer) = text.parse() {
+            return Some(Datum::Int(integer));
+        }
+        let value = text.parse().ok().filter(|value: &f64| value.is_finite())?;
+        Some(Datum::Float(value, Number::of_decimal(text)))
+    }
+
+    pub fn depth(&self) -> usize {
+        match self {
+            Datum::Array(nested) => 1 + nested.inner_depth,
+            _ => 0,
+        }
+    }
+
+    /// Returns the approximate memory of a copy.
+    pub fn memory_bytes(&self) -> usize {
+        const ALLOCATION: usize = 32;
+        let mut bytes = size_of::<Datum>();
+        match self {
+            Datum::Null | Datum::Bool(_) => {}
+            Datum::Int(_) | Datum::Float(_, None) => bytes += ALLOCATION,
+            Datum::Float(_, Some(digits)) => bytes += ALLOCATION + digits.as_str().len(),
+            Datum::String(text) => bytes += ALLOCATION + text.len(),
+            Datum::Array(nested) => {
+                bytes += 2 * ALLOCATION + size_of::<Nested>();
+                bytes += nested
+                    .array
+                    .stored_keys()
+                    .map(|key| 3 * ALLOCATION + key.len())
+                    .sum::<usize>();
+                for item in nested.array.items() {
+                    bytes += item.memory_bytes();
+                }
+            }
+        }
+        bytes
+    }
+
+    pub fn is_true(&self) -> bool {
+        match self {
+            Datum::Null => false,
+            Datum::Bool(value) => *value,
+            Datum::Int(value) => *value != 0,
+            Datum::Float(value, _) => *value != 0.0,
+            Datum::String(text) => !matches!(&text[..], "" | "0"),
+            Datum::Array(nested) => nested.is_object || !nested.array.items().is_empty(),
+        }
+    }
+
+    pub fn into_text(self) -> Result<String, Refusal> {
+        match self {
+            Datum::Null | Datum::Bool(false) => Ok(String::new()),
+            Datum::Bool(true) => Ok("1".to_owned()),
+            Datum::Int(value) => Ok(value.to_string()),
+            Datum::Float(value, _) => Ok(float_text(value)),
+            Datum::String(text) => Ok(text),
+            Datum::Array(_) => Err("an array cannot be used as a string"),
+        }
+    }
+
+    /// Converts an operand of arithmetic to an integer or a float.
+    pub fn into_number(self) -> Result<Datum, Refusal> {
+        match self {
+            Datum::Null => Ok(Datum::Int(0)),
+            Datum::Bool(value) => Ok(Datum::Int(value.into())),
+            Datum::Int(_) | Datum::Float(..) => Ok(self),
+            Datum::String(text) => Datum::of_numeric(text.trim_matches(is_space))
+                .ok_or("arithmetic on a string that is not a number; strings are joined with a dot"),
+            Datum::Array(_) => Err("an array cannot be used as a number"),
+        }
+    }
+
+    pub fn into_float(self) -> Result<f64, Refusal> {
+        match self {
+            Datum::Int(value) => Ok(value as f64),
+            Datum::Float(value, _) => Ok(value),
+            other => other.into_number()?.into_float(),
+        }
+    }
+
+    /// Converts to an integer where that loses nothing.
+    pub fn into_integer(self) -> Result<i64, Refusal> {
+        match self {
+            Datum::Int(value) => Ok(value),
+            Datum::Float(value, _) if value.fract() == 0.0 && value.abs() < i64::MAX as f64 => {
+                Ok(value as i64)
+            }
+            Datum::Float(..) => {
+                Err("an integer is needed here, and this float has a fraction or exceeds 64 bits")
+            }
+            other => other.into_number()?.into_integer(),
+        }
+    }
+
+    pub fn into_key(self) -> Result<String, Refusal> {
+        match self {
+            Datum::String(text) => Ok(text),
+            Datum::Null | Datum::Array(_) => Err("expected a string or an integer as a key"),
+            number => Ok(number.into_integer()?.to_string()),
+        }
+    }
+
+    pub fn into_value(self) -> Value {
+        match self {
+            Datum::Array(nested) => nested.array.into_value(nested.is_object, Datum::into_value),
+            Datum::Null => Value::Null,
+            Datum::Bool(value) => Value::Bool(value),
+            Datum::String(text) => Value::String(text),
+            Datum::Float(_, Some(digits)) => Value::Number(digits),
+            Datum::Float(value, None) => number(format!("{value:?}")),
+            Datum::Int(value) => number(value.to_string()),
+        }
+    }
+}
+
+fn number(text: String) -> Value {
+    Value::Number(Number::of_json(&text).expect("Rust prints finite numbers as JSON does"))
+}
+
+/// Returns whether PHP allows the character around a number in a string.
+pub(super) fn is_space(c: char) -> bool {
+    matches!(c, ' ' | '\t'..='\r')
+}
+
+/// Returns the longest start of the text that is a decimal number.
+pub(super) fn numeric_prefix(text: &str) -> &str {
+    let after_sign = |at: usize| at + usize::from(text[at..].starts_with(['+', '-']));
+    let after_digits = |at: usize| at + text[at..].bytes().take_while(u8::is_ascii_digit).count();
+    let mut end = after_digits(after_sign(0));
+    if text[end..].starts_with('.') {
+        end = after_digits(end + 1);
+    }
+    if !text[..end].contains(|c: char| c.is_ascii_digit()) {
+        return "";
+    }
+    if text[end..].starts_with(['e', 'E']) {
+        let exponent = after_sign(end + 1);
+        if after_digits(exponent) > exponent {
+            end = after_digits(exponent);
+        }
+    }
+    &text[..end]
+}
+
+/// Prints a float as PHP does with its default `precision` of 14 digits.
+fn float_text(value: f64) -> String {
+    let rounded = format!("{value:.13e}");
+    let (mantissa, exponent) = rounded.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
+    if (-4..14).contains(&exponent) {
+        return rounded.parse().unwrap_or(value).to_string();
+    }
+    let mantissa = mantissa.trim_end_matches('0');
+    let zero = if mantissa.ends_with('.') { "0" } else { "" };
+    format!("{mantissa}{zero}E{exponent:+}")
+}

@@ -1,0 +1,195 @@
+//! Numbers and strings in PHP's source text.
+
+use super::datum::Datum;
+use crate::error::ParseError;
+use crate::scanner::{Scanner, is_blank};
+
+/// Returns whether PHP takes the character for a part of a name.
+fn is_label(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || !c.is_ascii()
+}
+
+/// Consumes digits, with single underscores between them.
+fn digits(scanner: &mut Scanner, base: u32) -> String {
+    let mut digits = scanner.take_while(|c| c.is_digit(base)).to_owned();
+    let starts_with_digit = |text: &str| text.starts_with(|c: char| c.is_digit(base));
+    while !digits.is_empty() && scanner.rest().strip_prefix('_').is_some_and(starts_with_digit) {
+        scanner.next();
+        digits.push_str(scanner.take_while(|c| c.is_digit(base)));
+    }
+    digits
+}
+
+pub(super) fn number(scanner: &mut Scanner) -> Result<Datum, ParseError> {
+    let start = scanner.offset();
+    let of_base = |digits: &str, base| i64::from_str_radix(digits, base).ok().map(Datum::Int);
+    let prefixes = [("0x", 16), ("0X", 16), ("0b", 2), ("0B", 2), ("0o", 8), ("0O", 8)];
+    let number = if let Some((_, base)) = prefixes.into_iter().find(|(prefix, _)| scanner.eat(prefix)) {
+        of_base(&digits(scanner, base), base)
+    } else {
+        let mut text = digits(scanner, 10);
+        if scanner.eat(".") {
+            text = format!("{text}.{}", digits(scanner, 10));
+        }
+        let marks = ["e+", "e-", "e", "E+", "E-", "E"];
+        if let Some(mark) = marks.into_iter().find(|mark| scanner.eat(mark)) {
+            text = format!("{text}{mark}{}", digits(scanner, 10));
+        }
+        if text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            of_base(&text, 8)
+        } else {
+            Datum::of_numeric(&text)
+        }
+    };
+    number.filter(|_| !scanner.peek().is_some_and(is_label)).ok_or_else(|| {
+        let message = "invalid number: expected an integer of 64 bits or a decimal number; a leading zero means octal";
+        scanner.error_at(start, message)
+    })
+}
+
+/// Parses a string in single or double quotes.
+pub(super) fn quoted(scanner: &mut Scanner) -> Result<String, ParseError> {
+    let start = scanner.offset();
+    let quote = scanner.next();
+    let mut text = Vec::new();
+    loop {
+        match scanner.peek() {
+            None => return Err(scanner.error_at(start, "the string is not closed")),
+            next if next == quote => break,
+            _ if quote == Some('"') => {
+                if scanner.eat("\\\"") {
+                    text.push(b'"');
+                } else {
+                    expand_next(scanner, &mut text)?;
+                }
+            }
+            _ => {
+                if scanner.rest().starts_with("\\'") || scanner.rest().starts_with("\\\\") {
+                    scanner.next();
+                }
+                push(scanner.next(), &mut text);
+            }
+        }
+    }
+    scanner.next();
+    utf8(scanner, start, text)
+}
+
+/// Parses a heredoc or a nowdoc.
+pub(super) fn heredoc(scanner: &mut Scanner) -> Result<String, ParseError> {
+    let start = scanner.offset();
+    scanner.eat("<<<");
+    scanner.take_while(is_blank);
+    let quote = ["'", "\"", ""]
+        .into_iter()
+        .find(|quote| scanner.eat(quote))
+        .unwrap_or_default();
+    let label = scanner.take_while(is_label);
+    if !label.starts_with(|c: char| !c.is_ascii_digit()) || !scanner.eat(quote) || !scanner.eat("\n") {
+        return Err(scanner.error("expected a name and the end of the line after <<<"));
+    }
+    let closing = scanner.rest().split('\n').enumerate().find_map(|(count, line)| {
+        let unindented = line.trim_start_matches(is_blank);
+        let closes = !unindented.strip_prefix(label)?.starts_with(is_label);
+        closes.then(|| (count, &line[..line.len() - unindented.len()]))
+    });
+    let (lines, indent) = closing.ok_or_else(|| scanner.error_at(start, "the heredoc is not closed"))?;
+    if indent.contains(' ') && indent.contains('\t') {
+        return Err(scanner.error_at(
+            start,
+            "the end of this heredoc is indented with both tabs and spaces",
+        ));
+    }
+    let mut text = Vec::new();
+    for _ in 0..lines {
+        let shared = indent
+            .bytes()
+            .zip(scanner.rest().bytes())
+            .take_while(|(a, b)| a == b)
+            .count();
+        scanner.advance(shared);
+        if shared < indent.len() && scanner.peek() != Some('\n') {
+            return Err(scanner.error("this line must be indented at least like the end of its heredoc"));
+        }
+        while scanner.peek().is_some_and(|c| c != '\n') {
+            match quote {
+                "'" => push(scanner.next(), &mut text),
+                _ => expand_next(scanner, &mut text)?,
+            }
+        }
+        push(scanner.next(), &mut text);
+    }
+    text.pop();
+    scanner.advance(indent.len() + label.len());
+    utf8(scanner, start, text)
+}
+
+fn utf8(scanner: &Scanner, start: usize, text: Vec<u8>) -> Result<String, ParseError> {
+    String::from_utf8(text).map_err(|_| scanner.error_at(start, "the escapes of this string are not UTF-8"))
+}
+
+fn push(character: Option<char>, text: &mut Vec<u8>) {
+    if let Some(c) = character {
+        text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
+    }
+}
+
+/// Consumes a character or an escape sequence of a double-quoted string or a heredoc.
+fn expand_next(scanner: &mut Scanner, text: &mut Vec<u8>) -> Result<(), ParseError> {
+    let (start, rest) = (scanner.offset(), scanner.rest());
+    let begins_variable =
+        |text: &str| text.starts_with(|c: char| c == '{' || is_label(c) && !c.is_ascii_digit());
+    if rest.starts_with("{$") || rest.strip_prefix('$').is_some_and(begins_variable) {
+        // The name is not quoted, because it may be the rest of a password.
+        return Err(scanner.error(
+            "a variable inside a string is not expanded: join the parts with a dot, or write \\$ for a dollar sign",
+        ));
+    }
+    if !scanner.eat("\\") {
+        push(scanner.next(), text);
+        return Ok(());
+    }
+    if scanner.eat("u{") {
+        let code = u32::from_str_radix(scanner.take_while(|c| c.is_ascii_hexdigit()), 16);
+        let character = code.ok().and_then(char::from_u32).filter(|_| scanner.eat("}"));
+        if character.is_none() {
+            return Err(scanner.error_at(start, "expected \\u{…} with the number of a character"));
+        }
+        push(character, text);
+        return Ok(());
+    }
+    let rest = scanner.rest();
+    let coded = |skip: usize, most: usize, base: u32| {
+        let length = rest[skip..]
+            .chars()
+            .take(most)
+            .take_while(|c| c.is_digit(base))
+            .count();
+        u32::from_str_radix(&rest[skip..skip + length], base)
+            .ok()
+            .map(|code| (skip + length, code))
+    };
+    let escape = match scanner.peek() {
+        Some('n') => Some((1, 0x0a)),
+        Some('t') => Some((1, 0x09)),
+        Some('r') => Some((1, 0x0d)),
+        Some('v') => Some((1, 0x0b)),
+        Some('e') => Some((1, 0x1b)),
+        Some('f') => Some((1, 0x0c)),
+        Some(c @ ('\\' | '$')) => Some((1, c.into())),
+        Some('x') => coded(1, 2, 16),
+        Some('{') => {
+            // After a backslash, a brace begins no variable.
+            text.push(b'\\');
+            Some((1, '{'.into()))
+        }
+        _ => coded(0, 3, 8),
+    };
+    // An unknown escape keeps its backslash.
+    let (length, code) = escape.unwrap_or((0, '\\'.into()));
+    scanner.advance(length);
+    text.push(
+        u8::try_from(code).map_err(|_| scanner.error_at(start, "an octal escape must be at most \\377"))?,
+    );
+    Ok(())
+}

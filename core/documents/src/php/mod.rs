@@ -1,0 +1,242 @@
+//! PHP files whose value needs no execution, such as `<?php return ['ttl' => 60 * 60];`.
+//!
+//! The parser computes each value as it reads it, and builds no tree. Nothing is called, included or repeated,
+//! so the value depends on the text alone. Everything else is refused by its name.
+
+pub(crate) mod array;
+pub(crate) mod constants;
+pub(crate) mod datum;
+mod expression;
+mod literals;
+mod names;
+mod operators;
+mod print;
+mod reference;
+mod statement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+
+use self::datum::{Datum, Refusal};
+use self::names::Names;
+pub(crate) use self::print::print;
+use crate::budget::Budget;
+use crate::error::ParseError;
+use crate::scanner::{Scanner, shortened};
+use crate::value::{MAX_DOCUMENT_BYTES, Value};
+
+/// A namespace is copied into each name that is resolved in it, so its length needs a bound.
+const MAX_NAME_BYTES: usize = 1024;
+
+pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
+    let mut parser = Parser {
+        scanner: Scanner::new(text),
+        budget,
+        names: Names::default(),
+        constants: HashMap::new(),
+        variables: HashMap::new(),
+        assigning: None,
+        nesting: 0,
+    };
+    let value = parser.file()?.into_value();
+    if value.size_bytes() > MAX_DOCUMENT_BYTES {
+        let message = format!("the value is too large; a document has at most {MAX_DOCUMENT_BYTES} bytes");
+        return Err(ParseError::new(0, message));
+    }
+    Ok(value)
+}
+
+struct Parser<'a> {
+    scanner: Scanner<'a>,
+    budget: &'a mut Budget,
+    names: Names<'a>,
+    /// The constants that the file declares.
+    constants: HashMap<String, Datum>,
+    variables: HashMap<&'a str, Variable>,
+    /// The variable that was assigned last, until a `return` begins.
+    assigning: Option<&'a str>,
+    /// The number of expressions that have begun and not ended.
+    nesting: usize,
+}
+
+#[derive(Default)]
+struct Variable {
+    value: Datum,
+    /// The offset of the first assignment.
+    start: usize,
+    is_read: bool,
+}
+
+/// PHP takes every character beyond ASCII for a letter. Here, a curly quote or a no-break space is an error.
+fn is_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+fn is_whitespace(c: char) -> bool {
+    matches!(c, ' ' | '\t' | '\n')
+}
+
+fn is_one_of(word: &str, words: &str) -> bool {
+    words.split(' ').any(|other| other.eq_ignore_ascii_case(word))
+}
+
+impl<'a> Parser<'a> {
+    /// Skips whitespace and comments, and returns the offset after them.
+    fn skip(&mut self) -> Result<usize, ParseError> {
+        loop {
+            self.scanner.take_while(is_whitespace);
+            let start = self.scanner.offset();
+            if self.scanner.rest().starts_with("#[") {
+                return Err(self
+                    .scanner
+                    .error("#[ begins an attribute in PHP 8; write # [ for a comment"));
+            } else if self.scanner.eat("//") || self.scanner.eat("#") {
+                let line = self.scanner.rest().split('\n').next().unwrap_or_default();
+                self.scanner.advance(line.find("?>").unwrap_or(line.len()));
+            } else if !self.scanner.eat("/*") {
+                return Ok(start);
+            } else if self.scanner.take_until("*/").is_none() {
+                return Err(self.scanner.error_at(start, "the comment is not closed"));
+            }
+        }
+    }
+
+    /// Consumes a symbol, or a keyword in any case, if it comes next.
+    fn eat(&mut self, token: &str) -> Result<bool, ParseError> {
+        self.skip()?;
+        Ok(self.eat_here(token))
+    }
+
+    fn eat_here(&mut self, token: &str) -> bool {
+        let found = self.is_at(token);
+        if found {
+            self.scanner.advance(token.len());
+        }
+        found
+    }
+
+    fn is_at(&self, token: &str) -> bool {
+        self.scanner
+            .rest()
+            .split_at_checked(token.len())
+            .is_some_and(|(next, after)| {
+                next.eq_ignore_ascii_case(token)
+                    && !(token.ends_with(is_word) && after.starts_with(|c| is_word(c) || c == '\\'))
+            })
+    }
+
+    fn expect(&mut self, token: &str) -> Result<(), ParseError> {
+        if self.eat(token)? {
+            Ok(())
+        } else {
+            Err(self.unexpected(token))
+        }
+    }
+
+    /// Consumes a name with its backslashes. The last one may lead to the group of a `use`.
+    fn name(&mut self) -> Result<&'a str, ParseError> {
+        let start = self.skip()?;
+        let name = self.scanner.take_while(|c| is_word(c) || c == '\\');
+        let inner = name.strip_prefix('\\').unwrap_or(name);
+        let mut parts = inner
+            .strip_suffix('\\')
+            .filter(|_| self.is_at("{"))
+            .unwrap_or(inner)
+            .split('\\');
+        if name.len() > MAX_NAME_BYTES || !parts.all(|part| part.starts_with(|c: char| !c.is_ascii_digit())) {
+            return Err(self.scanner.error_at(
+                start,
+                format!("expected a name of at most {MAX_NAME_BYTES} bytes"),
+            ));
+        }
+        Ok(name)
+    }
+
+    /// Consumes the name of a variable after its `$`.
+    fn variable_name(&mut self) -> Result<&'a str, ParseError> {
+        let start = self.scanner.offset() - 1;
+        let name = self.scanner.take_while(is_word);
+        if !name.starts_with(|c: char| !c.is_ascii_digit()) {
+            return Err(self.needs_execution(start, "a variable with a computed name"));
+        }
+        if matches!(name, "this" | "GLOBALS" | "_ENV" | "_SERVER") {
+            return Err(self.needs_execution(start, &format!("the variable ${name}")));
+        }
+        Ok(name)
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), ParseError> {
+        self.budget.spend(self.scanner.line(), bytes)
+    }
+
+    fn located<T>(&self, offset: usize, result: Result<T, Refusal>) -> Result<T, ParseError> {
+        result.map_err(|refusal| self.scanner.error_at(offset, refusal))
+    }
+
+    fn unexpected(&self, wanted: &str) -> ParseError {
+        let construct = match () {
+            () if self.is_at("->") || self.is_at("?->") => "a method or property (->)",
+            () if self.is_at("instanceof") => "instanceof",
+            () if self.is_at("`") => "a shell command in backticks",
+            () if self.is_at("?>") => {
+                return self
+                    .scanner
+                    .error(format!("expected {wanted}, but ?> ends PHP, also in a comment"));
+            }
+            () if self.scanner.peek().is_none() => {
+                return self
+                    .scanner
+                    .error(format!("expected {wanted} before the end of the file"));
+            }
+            () => return self.scanner.error(format!("expected {wanted}")),
+        };
+        self.needs_execution(self.scanner.offset(), construct)
+    }
+
+    /// Returns the error for a name that is neither a known constant nor followed by `::class`.
+    fn refuse_name(&self, start: usize, name: &str) -> ParseError {
+        let name = shortened(name);
+        let construct = if is_one_of(name, "function fn static") {
+            "a closure or function".to_owned()
+        } else if is_one_of(name, KEYWORDS) {
+            format!("`{name}`")
+        } else if self.is_at("(") {
+            format!("the call of {name}()")
+        } else {
+            format!("the constant {name}")
+        };
+        if name.eq_ignore_ascii_case("define") {
+            let message = format!(
+                "{construct} needs execution, and gives the file no value; return an array of the settings"
+            );
+            return self.scanner.error_at(start, message);
+        }
+        self.needs_execution(start, &construct)
+    }
+
+    fn needs_execution(&self, start: usize, construct: &str) -> ParseError {
+        let returns_later = self.scanner.rest().contains("\nreturn");
+        let code = match self.assigning.filter(|_| !returns_later) {
+            Some(name) => format!("require \"FILE\"; echo json_encode(${});", shortened(name)),
+            None => "echo json_encode(require \"FILE\");".to_owned(),
+        };
+        let is_configurator =
+            |name: &str| name.starts_with("Symfony\\Config\\") || name.contains("\\Loader\\Configurator");
+        let remedy = if is_configurator(self.names.namespace)
+            || self.names.classes.values().any(|name| is_configurator(name))
+        {
+            "Symfony prints the result with `bin/console debug:config BUNDLE --format=json`".to_owned()
+        } else {
+            format!(
+                "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{code}'`"
+            )
+        };
+        let message = format!("{construct} needs execution, and no code is run; {remedy}");
+        self.scanner.error_at(start, message)
+    }
+}
+
+const KEYWORDS: &str = "abstract array class clone die do echo empty eval exit final fn for foreach function global \
+    goto if include include_once interface isset list match new parent print require require_once return self static \
+    switch throw trait try unset while yield";

@@ -1,0 +1,135 @@
+//! Operands that name something: variables, constants and classes.
+
+use super::constants::{Constant, constant};
+use super::datum::{Datum, TOO_DEEP};
+use super::expression::Parsed;
+use super::{KEYWORDS, Parser, is_one_of};
+use crate::error::ParseError;
+use crate::scanner::shortened;
+use crate::value::MAX_DEPTH;
+
+impl Parser<'_> {
+    /// Parses the `[key]`s after a name. An empty pair of brackets is `None`.
+    pub(super) fn keys(&mut self) -> Result<Vec<Option<String>>, ParseError> {
+        let mut keys = Vec::new();
+        while self.eat("[")? {
+            let key = if self.is_key_missing(keys.len())? {
+                None
+            } else {
+                Some(self.expression()?)
+            };
+            self.end_key(key, &mut keys)?;
+        }
+        Ok(keys)
+    }
+
+    fn is_key_missing(&mut self, depth: usize) -> Result<bool, ParseError> {
+        self.skip()?;
+        if depth >= MAX_DEPTH {
+            Err(self.scanner.error(TOO_DEEP))
+        } else {
+            Ok(self.is_at("]"))
+        }
+    }
+
+    fn end_key(&mut self, key: Option<Datum>, keys: &mut Vec<Option<String>>) -> Result<(), ParseError> {
+        keys.push(self.located(self.scanner.offset(), key.map(Datum::into_key).transpose())?);
+        self.expect("]")
+    }
+
+    pub(super) fn variable(&mut self) -> Parsed {
+        let start = self.scanner.offset();
+        self.scanner.next();
+        let name = self.variable_name()?;
+        let keys = self.keys()?;
+        self.read_variable(start, name, &keys)
+    }
+
+    fn read_variable(&mut self, start: usize, name: &str, keys: &[Option<String>]) -> Parsed {
+        let variable = self.variables.get_mut(name);
+        let Some(value) = variable.and_then(|variable| {
+            variable.is_read = true;
+            item(&variable.value, keys)
+        }) else {
+            return Err(self.unassigned(start, name));
+        };
+        self.budget.spend(self.scanner.line(), value.memory_bytes())?;
+        Ok(value.clone())
+    }
+
+    pub(super) fn unassigned(&self, start: usize, name: &str) -> ParseError {
+        let what = if self.variables.contains_key(name) {
+            "an item of"
+        } else {
+            "the variable"
+        };
+        self.needs_execution(
+            start,
+            &format!("{what} ${}, which the file has not assigned,", shortened(name)),
+        )
+    }
+
+    pub(super) fn named(&mut self) -> Parsed {
+        let start = self.scanner.offset();
+        let name = self.name()?;
+        let keys = self.keys()?;
+        self.read_name(start, name, &keys)
+    }
+
+    fn read_name(&mut self, start: usize, name: &str, keys: &[Option<String>]) -> Parsed {
+        if keys.is_empty() && self.eat_here("::") {
+            return self.class_name(start, name);
+        }
+        let built_in = match &name.strip_prefix('\\').unwrap_or(name).to_ascii_lowercase()[..] {
+            _ if self.is_at("(") => return Err(self.refuse_name(start, name)),
+            "true" => Some(Datum::Bool(true)),
+            "false" => Some(Datum::Bool(false)),
+            "null" => Some(Datum::Null),
+            "__namespace__" => Some(Datum::String(self.names.namespace.to_owned())),
+            _ => None,
+        };
+        let candidates = if built_in.is_some() {
+            Vec::new()
+        } else {
+            self.names.of_constant(name)
+        };
+        let built_in = built_in.or_else(|| match constant(candidates.last()?)? {
+            Constant::Fixed(value) => Some(value),
+            Constant::Unresolved => None,
+        });
+        let declared = candidates.iter().find_map(|name| self.constants.get(name));
+        let Some(value) = declared.or(built_in.as_ref()).and_then(|value| item(value, keys)) else {
+            return Err(self.refuse_name(start, name));
+        };
+        if !matches!(value, Datum::Null | Datum::Bool(_) | Datum::Int(_)) {
+            self.budget.spend(self.scanner.line(), value.memory_bytes())?;
+        }
+        Ok(value.clone())
+    }
+
+    /// Parses what follows `Name::`.
+    fn class_name(&mut self, start: usize, class: &str) -> Parsed {
+        let member = if self.eat("$")? { "$…" } else { self.name()? };
+        self.skip()?;
+        let (shown, is_call) = (
+            format!("{}::{}", shortened(class), shortened(member)),
+            self.is_at("("),
+        );
+        if is_call {
+            return Err(self.needs_execution(start, &format!("the call of {shown}()")));
+        }
+        if !member.eq_ignore_ascii_case("class") || is_one_of(class, KEYWORDS) {
+            return Err(self.needs_execution(start, &format!("the class constant {shown}")));
+        }
+        let full_name = self.names.resolve(class);
+        self.spend(full_name.len())?;
+        Ok(Datum::String(full_name))
+    }
+}
+
+fn item<'a>(value: &'a Datum, keys: &[Option<String>]) -> Option<&'a Datum> {
+    keys.iter().try_fold(value, |value, key| match value {
+        Datum::Array(nested) if !nested.is_object => nested.array.get(key.as_ref()?),
+        _ => None,
+    })
+}

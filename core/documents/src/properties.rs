@@ -1,0 +1,196 @@
+//! Java's `.properties` files, as `java.util.Properties.load(Reader)` reads them: flat names with strings.
+//!
+//! The `java-properties` crate is not used because it refuses the surrogate pairs that Java writes for emoji.
+
+use std::fmt::Write;
+
+use indexmap::IndexMap;
+
+use crate::error::{ParseError, PrintError};
+use crate::pasted::is_invisible;
+use crate::scanner::{Scanner, shortened};
+use crate::value::{Value, join_path};
+
+pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
+    let mut scanner = Scanner::new(text);
+    let mut members = IndexMap::new();
+    // The number of members before the last line with which Spring Boot begins another document.
+    let mut earlier = 0;
+    loop {
+        skip_blanks(&mut scanner);
+        let start = scanner.offset();
+        match scanner.peek() {
+            None => return Ok(Value::Object(members.into_iter().collect())),
+            Some('\n' | '#' | '!') => {
+                if matches!(scanner.take_while(|c| c != '\n').trim_end(), "#---" | "!---") {
+                    earlier = members.len();
+                }
+                scanner.next();
+                continue;
+            }
+            Some('\u{feff}') => return Err(scanner.error(crate::env_value::MARK_INSIDE)),
+            Some(_) => {}
+        }
+        let name = string(&mut scanner, |c| is_blank(c) || matches!(c, '=' | ':' | '\n'))?;
+        if members.get_index_of(&name).is_some_and(|index| index < earlier) {
+            let message = format!(
+                "the name {:?} occurs again after #---, where Spring Boot begins the document of another profile; \
+                 put each document in a file of its own",
+                shortened(&name)
+            );
+            return Err(scanner.error_at(start, message));
+        }
+        skip_blanks(&mut scanner);
+        if scanner.eat("=") || scanner.eat(":") {
+            skip_blanks(&mut scanner);
+        }
+        // Beside the separator, Java takes a no-break space for a part of the name or of the value.
+        let mut before_value = text[start..scanner.offset()].chars().chain(scanner.peek());
+        if let Some(c) = before_value.find(|&c| !c.is_ascii() && is_invisible(c)) {
+            let code = u32::from(c);
+            let message = format!(
+                "an invisible character (U+{code:04X}) in the name or before the value; remove it, or write \
+                 \\u{code:04X} to keep it"
+            );
+            return Err(scanner.error_at(start + text[start..].find(c).unwrap_or(0), message));
+        }
+        // As in Java, the last value of a repeated name counts.
+        members.insert(name, Value::String(string(&mut scanner, |c| c == '\n')?));
+    }
+}
+
+fn is_blank(c: char) -> bool {
+    matches!(c, ' ' | '\t' | '\x0c')
+}
+
+fn skip_blanks(scanner: &mut Scanner) {
+    scanner.take_while(is_blank);
+    skip_continuations(scanner);
+}
+
+/// Skips each backslash that ends a line, with the indentation of the next line.
+fn skip_continuations(scanner: &mut Scanner) {
+    while scanner.eat("\\\n") || scanner.rest() == "\\" && scanner.eat("\\") {
+        scanner.take_while(is_blank);
+    }
+}
+
+fn string(scanner: &mut Scanner, is_end: impl Fn(char) -> bool) -> Result<String, ParseError> {
+    let mut text = String::new();
+    loop {
+        text.push_str(scanner.take_while(|c| c != '\\' && !is_end(c)));
+        let at = scanner.offset();
+        skip_continuations(scanner);
+        if scanner.offset() > at {
+            continue;
+        }
+        if !scanner.eat("\\") {
+            return Ok(text);
+        }
+        text.extend(match scanner.next() {
+            Some('t') => Some('\t'),
+            Some('n') => Some('\n'),
+            Some('r') => Some('\r'),
+            Some('f') => Some('\x0c'),
+            Some('u') => Some(unicode(scanner).map_err(|message| scanner.error_at(at, message))?),
+            other => other,
+        });
+    }
+}
+
+/// Reads what follows `\u`, and the second half of a surrogate pair.
+fn unicode(scanner: &mut Scanner) -> Result<char, &'static str> {
+    let first = code_unit(scanner)?;
+    skip_continuations(scanner);
+    let is_pair = (0xd800..0xdc00).contains(&first) && scanner.eat("\\u");
+    let second = is_pair.then(|| code_unit(scanner)).transpose()?;
+    char::decode_utf16([first].into_iter().chain(second))
+        .next()
+        .and_then(Result::ok)
+        .ok_or("this \\u is half of a surrogate pair, which is no character; add the other half")
+}
+
+fn code_unit(scanner: &mut Scanner) -> Result<u16, &'static str> {
+    (0..4).try_fold(0, |unit, _| {
+        skip_continuations(scanner);
+        match scanner.next().and_then(|c| c.to_digit(16)) {
+            Some(digit) => Ok(unit << 4 | digit as u16),
+            None => {
+                Err("\\u needs four hexadecimal digits; write \\\\ for a backslash, as in a Windows path")
+            }
+        }
+    })
+}
+
+/// Writes only ASCII, so Java reads the file alike as Latin-1 and as UTF-8.
+pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
+    let Value::Object(members) = value else {
+        return Err(PrintError::new(
+            "",
+            "a .properties file holds names and strings, and this value is not an object; use another format",
+        ));
+    };
+    let mut out = String::new();
+    for (name, value) in members {
+        let Value::String(text) = value else {
+            return Err(PrintError::new(
+                join_path("", name),
+                "a .properties file holds strings only; use another format",
+            ));
+        };
+        escape(name, |_, c| matches!(c, ' ' | '=' | ':' | '#' | '!'), &mut out);
+        out.push('=');
+        escape(text, |at, c| at == 0 && c == ' ', &mut out);
+        out.push('\n');
+    }
+    Ok(out)
+}
+
+fn escape(text: &str, is_special: impl Fn(usize, char) -> bool, out: &mut String) {
+    for (at, c) in text.char_indices() {
+        match c {
+            '\t' => out.push_str("\\t"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            _ if c == '\\' || is_special(at, c) => out.extend(['\\', c]),
+            ' '..='~' => out.push(c),
+            _ => {
+                for unit in c.encode_utf16(&mut [0; 2]) {
+                    let _ = write!(out, "\\u{unit:04X}");
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Format;
+
+    #[test]
+    fn names_are_flat_and_keep_their_order() {
+        let text = "# c\\\nz.a = 1\nb:x, \\\n   y \nempty\nc\\ d \\ud83d\\ude42\nz.a=2";
+        assert_eq!(
+            Format::Properties.parse(text.as_bytes()).unwrap().to_json(),
+            r#"{"z.a":"2","b":"x, y ","empty":"","c d":"🙂"}"#
+        );
+    }
+
+    #[test]
+    fn a_refusal_has_its_place_and_cause() {
+        for (bytes, line, column, cause) in [
+            (&b"a=1\nb=C:\\users"[..], 2, 5, "four hexadecimal digits"),
+            (b"a=\\ud83dx", 1, 3, "surrogate"),
+            (b"a=\\ude42", 1, 3, "surrogate"),
+            (b"a=1\n\xef\xbb\xbfb=2", 2, 1, "byte order mark"),
+            (b"a=1\n#---\nb=1\nb=2\na=2", 5, 1, "another profile"),
+            (b"a\xc2\xa0= 1", 1, 2, "U+00A0"),
+            (b"a =\xc2\xa01", 1, 4, "U+00A0"),
+            (b"\na=caf\xe9", 2, 0, "Latin-1"),
+        ] {
+            let error = Format::Properties.parse(bytes).unwrap_err();
+            assert_eq!((error.line, error.column), (line, column), "{error}");
+            assert!(error.message.contains(cause), "{error}");
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! Reads TOML 1.1. Dates and times become strings, as they are written.
+//!
+//! `toml_parser` checks the syntax and decodes names and scalars, and this module builds the tables. The `toml`
+//! crate would build them too, but it moves a table whose header follows those of its children, in time that is
+//! quadratic for many such tables, and dotted names in inline tables let it nest thousands of levels deep.
+
+use std::borrow::Cow;
+
+use indexmap::IndexMap;
+use toml_parser::decoder::ScalarKind;
+use toml_parser::parser::{Event, EventKind, RecursionGuard, ValidateWhitespace, parse_document};
+use toml_parser::{Expected, Raw, Source};
+
+use crate::error::ParseError;
+use crate::number::Number;
+use crate::value::{MAX_DEPTH, Value, too_deep};
+
+/// How deep arrays and inline tables may nest, as in the `toml` crate. Each level costs kilobytes of stack.
+pub(crate) const MAX_BRACKETS: usize = 80;
+
+/// Two bytes of a dotted name create a table, which takes some hundred bytes of memory.
+const MAX_IMPLIED_TABLES: usize = 200_000;
+
+pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
+    let source = Source::new(text);
+    let (mut events, mut error) = (Vec::new(), None);
+    let mut keep = |event: Event| {
+        use EventKind::{Comment, KeySep, Newline, ValueSep, Whitespace};
+        if !matches!(event.kind(), Comment | KeySep | Newline | ValueSep | Whitespace) {
+            events.push(event);
+        }
+    };
+    let mut validated = ValidateWhitespace::new(&mut keep, source);
+    let mut guarded = RecursionGuard::new(&mut validated, MAX_BRACKETS as u32);
+    parse_document(&source.lex().into_vec(), &mut guarded, &mut error);
+    let mut reader = Reader {
+        text,
+        events: &events,
+        implied_tables: 0,
+    };
+    reader.check(error)?;
+    reader.document()
+}
+
+#[derive(Default)]
+struct Table<'a> {
+    members: IndexMap<Cow<'a, str>, Node<'a>>,
+    defined_by: Option<Definition>,
+}
+
+/// A table is defined once. One that only the header of a child has mentioned is not yet defined.
+#[derive(Clone, Copy, PartialEq)]
+enum Definition {
+    Header,
+    DottedName,
+}
+
+enum Node<'a> {
+    /// What follows an `=`. Nothing can be added to it.
+    Complete(Value),
+    Table(Table<'a>),
+    Tables(Vec<Table<'a>>),
+}
+
+impl Table<'_> {
+    fn into_value(self) -> Value {
+        let mut members = Vec::with_capacity(self.members.len());
+        for (name, node) in self.members {
+            let value = match node {
+                Node::Complete(value) => value,
+                Node::Table(table) => table.into_value(),
+                Node::Tables(tables) => Value::Array(tables.into_iter().map(Table::into_value).collect()),
+            };
+            members.push((name.into_owned(), value));
+        }
+        Value::Object(members)
+    }
+}
+
+/// Reads the events of a document whose syntax is valid. Each `depth` counts the enclosing arrays and tables.
+struct Reader<'a> {
+    text: &'a str,
+    events: &'a [Event],
+    implied_tables: usize,
+}
+
+impl<'a> Reader<'a> {
+    fn document(&mut self) -> Result<Value, ParseError> {
+        let mut root = Table::default();
+        self.pairs(&mut root, 1)?;
+        while let Some(open) = self.events.split_off_first() {
+            let mut depth = 1;
+            let (parent, last) = self.path(&mut root, &mut depth, Definition::Header)?;
+            let is_array = open.kind() == EventKind::ArrayTableOpen;
+            let node = parent
+                .members
+                .entry(self.name(last)?)
+                .or_insert_with(|| match is_array {
+                    true => Node::Tables(Vec::new()),
+                    false => Node::Table(Table::default()),
+                });
+            let table = match node {
+                Node::Tables(tables) if is_array => {
+                    let index = tables.len();
+                    tables.push(Table::default());
+                    &mut tables[index]
+                }
+                Node::Table(table) if !is_array && table.defined_by.is_none() => table,
+                _ => return Err(self.already_defined(last)),
+            };
+            table.defined_by = Some(Definition::Header);
+            self.pairs(table, self.deeper(depth + usize::from(is_array), last)?)?;
+        }
+        Ok(root.into_value())
+    }
+
+    fn pairs(&mut self, table: &mut Table<'a>, depth: usize) -> Result<(), ParseError> {
+        while self.next_is(EventKind::SimpleKey) {
+            let mut depth = depth;
+            let (parent, last) = self.path(table, &mut depth, Definition::DottedName)?;
+            let value = Node::Complete(self.value(depth)?);
+            if parent.members.insert(self.name(last)?, value).is_some() {
+                return Err(self.already_defined(last));
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a dotted name and the `=` or `]` after it. Returns its last part and the table that holds it.
+    fn path<'t>(
+        &mut self,
+        mut table: &'t mut Table<'a>,
+        depth: &mut usize,
+        within: Definition,
+    ) -> Result<(&'t mut Table<'a>, Event), ParseError> {
+        let mut part = self.next()?;
+        while self.next_is(EventKind::SimpleKey) {
+            let node = table.members.entry(self.name(part)?).or_insert_with(|| {
+                self.implied_tables += 1;
+                Node::Table(Table::default())
+            });
+            if self.implied_tables > MAX_IMPLIED_TABLES {
+                let message =
+                    format!("dotted names create more than {MAX_IMPLIED_TABLES} tables; split the file");
+                return Err(self.error(part, message));
+            }
+            let child = match (node, within) {
+                (Node::Table(child), Definition::Header) => Some(child),
+                (Node::Table(child), Definition::DottedName) => {
+                    (*child.defined_by.get_or_insert(within) == within).then_some(child)
+                }
+                (Node::Tables(tables), Definition::Header) => {
+                    *depth += 1;
+                    tables.last_mut()
+                }
+                _ => None,
+            };
+            table = child.ok_or_else(|| self.already_defined(part))?;
+            *depth = self.deeper(*depth, part)?;
+            part = self.next()?;
+        }
+        self.next()?;
+        Ok((table, part))
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Value, ParseError> {
+        let event = self.next()?;
+        let value = match event.kind() {
+            EventKind::ArrayOpen => {
+                let (depth, mut items) = (self.deeper(depth, event)?, Vec::new());
+                while !self.next_is(EventKind::ArrayClose) {
+                    items.push(self.value(depth)?);
+                }
+                Value::Array(items)
+            }
+            EventKind::InlineTableOpen => {
+                let mut table = Table::default();
+                self.pairs(&mut table, self.deeper(depth, event)?)?;
+                table.into_value()
+            }
+            _ => return self.scalar(event),
+        };
+        self.next()?;
+        Ok(value)
+    }
+
+    fn scalar(&self, event: Event) -> Result<Value, ParseError> {
+        let (mut text, mut error) = (Cow::Borrowed(""), None);
+        let kind = self.raw(event).decode_scalar(&mut text, &mut error);
+        self.check(error)?;
+        let (value, problem) = match kind {
+            ScalarKind::String => return Ok(Value::String(text.into_owned())),
+            ScalarKind::Boolean(value) => return Ok(Value::Bool(value)),
+            ScalarKind::DateTime => (
+                text.parse::<toml_datetime::Datetime>()
+                    .ok()
+                    .map(|_| Value::String(text.into_owned())),
+                "not a valid date or time, such as 2024-01-31T12:00:00Z; put text in quotes",
+            ),
+            ScalarKind::Float => (
+                Number::of_decimal(&text).map(Value::Number),
+                "not a finite 64-bit float, and JSON has no inf or nan; put text in quotes",
+            ),
+            ScalarKind::Integer(radix) => {
+                // PHP would read the JSON text -0 as a float.
+                let number = match radix.value() {
+                    10 if text != "-0" => Number::of_decimal(&text),
+                    base => Number::of_digits(false, &text, base),
+                };
+                (
+                    number.map(Value::Number),
+                    "not a valid 64-bit integer; put text in quotes",
+                )
+            }
+        };
+        value.ok_or_else(|| self.error(event, problem))
+    }
+
+    fn name(&self, event: Event) -> Result<Cow<'a, str>, ParseError> {
+        let (mut name, mut error) = (Cow::Borrowed(""), None);
+        self.raw(event).decode_key(&mut name, &mut error);
+        self.check(error)?;
+        Ok(name)
+    }
+
+    fn raw(&self, event: Event) -> Raw<'a> {
+        let span = event.span();
+        Raw::new_unchecked(&self.text[span.start()..span.end()], event.encoding(), span)
+    }
+
+    fn next(&mut self) -> Result<Event, ParseError> {
+        let event = self.events.split_off_first().copied();
+        event.ok_or_else(|| ParseError::at_offset(self.text, self.text.len(), "the file ends too early"))
+    }
+
+    fn next_is(&self, kind: EventKind) -> bool {
+        self.events.first().is_some_and(|event| event.kind() == kind)
+    }
+
+    fn deeper(&self, depth: usize, event: Event) -> Result<usize, ParseError> {
+        if depth >= MAX_DEPTH {
+            return Err(self.error(event, too_deep(0).message));
+        }
+        Ok(depth + 1)
+    }
+
+    fn error(&self, event: Event, message: impl Into<String>) -> ParseError {
+        ParseError::at_offset(self.text, event.span().start(), message)
+    }
+
+    fn already_defined(&self, event: Event) -> ParseError {
+        let name: String = self.name(event).unwrap_or_default().chars().take(60).collect();
+        self.error(
+            event,
+            format!("the name {name:?} is already defined; define each value and table in one place"),
+        )
+    }
+
+    /// Converts an error of the library, whose messages are constants and so quote no value.
+    fn check(&self, error: Option<toml_parser::ParseError>) -> Result<(), ParseError> {
+        let Some(error) = error else { return Ok(()) };
+        let mut message = match error.description() {
+            text if text.contains("recursion") => {
+                format!("brackets are nested deeper than {MAX_BRACKETS} levels")
+            }
+            text => text.to_owned(),
+        };
+        for (i, expected) in error.expected().unwrap_or_default().iter().enumerate() {
+            message.push_str(if i == 0 { "; expected " } else { " or " });
+            message.push_str(match expected {
+                Expected::Literal("\n") => "the end of the line",
+                Expected::Literal(text) | Expected::Description(text) => text,
+                _ => "something else",
+            });
+        }
+        Err(match error.unexpected().or(error.context()) {
+            Some(span) => ParseError::at_offset(self.text, span.start(), message),
+            None => ParseError::new(0, message),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn order_digits_and_dates_are_kept() {
+        let text =
+            "z = [1.10, +1_000, 0xff, -0, 1E+05]\nd = 1979-05-27 07:32:00.50Z\n[b.x]\n[a]\n[b]\ny.k = 1";
+        assert_eq!(
+            parse(text).unwrap().to_json(),
+            r#"{"z":[1.10,1000,255,0,1E+05],"d":"1979-05-27 07:32:00.50Z","b":{"x":{},"y":{"k":1}},"a":{}}"#
+        );
+    }
+
+    #[test]
+    fn a_refusal_has_its_place_and_cause_and_no_value() {
+        for (text, line, column, cause) in [
+            ("a = 1\nb = secret", 2, 5, "quoted"),
+            ("a = \"secret", 1, 12, "expected \""),
+            ("a = -inf", 1, 5, "inf"),
+            ("a = nan", 1, 5, "nan"),
+            ("a = 1e999", 1, 5, "finite"),
+            ("a = 0xffffffffffffffff", 1, 5, "64-bit"),
+            ("a = 2023-02-30", 1, 5, "date"),
+            ("a = 1\na = 'secret'", 2, 1, "\"a\" is already defined"),
+            ("[a.b]\n[a]\nb.c = 1", 3, 1, "\"b\" is already defined"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert_eq!((error.line, error.column), (line, column), "{text}: {error}");
+            assert!(error.message.contains(cause), "{text}: {error}");
+            assert!(!error.message.contains("secret"), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn every_kind_of_nesting_is_bounded() {
+        let forms: [fn(usize) -> String; 5] = [
+            |n| format!("{}a = {}{}", "a.".repeat(n - 80), "[".repeat(80), "]".repeat(80)),
+            |n| {
+                format!(
+                    "a = {}{}a=1{}",
+                    "{a.a=".repeat(79) + "{",
+                    "a.".repeat(n - 159),
+                    "}".repeat(80)
+                )
+            },
+            |n| format!("{}a = 1", "a.".repeat(n)),
+            |n| format!("[{}a]", "a.".repeat(n - 1)),
+            |n| format!("[[a]]\n[[{}a]]", "a.".repeat(n - 3)),
+        ];
+        for form in forms {
+            assert_eq!(parse(&form(MAX_DEPTH - 1)).unwrap().depth(), MAX_DEPTH);
+            for levels in [MAX_DEPTH, 50_000] {
+                assert!(parse(&form(levels)).unwrap_err().message.contains("deeper"));
+            }
+        }
+        for open in ["[", "{a="] {
+            let error = parse(&format!("a = {}", open.repeat(50_000))).unwrap_err();
+            assert!(error.message.contains("deeper than 80"), "{error}");
+        }
+        let lines = (0..=MAX_IMPLIED_TABLES / 100).map(|i| format!("k{i}{} = 1\n", ".a".repeat(100)));
+        assert!(
+            parse(&lines.collect::<String>())
+                .unwrap_err()
+                .message
+                .contains("split the file")
+        );
+    }
+}

@@ -1,0 +1,183 @@
+//! Writes TOML 1.0, which older readers accept too, with the members in their order.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+use crate::error::PrintError;
+use crate::toml::MAX_BRACKETS;
+use crate::value::{Value, join_path};
+
+/// A header repeats the names of all its parents, so tables below a longer one are written inline.
+const MAX_HEADER_BYTES: usize = 200;
+
+pub(crate) fn print(value: &Value) -> Result<String, PrintError> {
+    let Value::Object(members) = value else {
+        return Err(PrintError::new(
+            "",
+            "a TOML file is a table, and this value is not an object; use another format",
+        ));
+    };
+    check(value, &mut Vec::new())?;
+    let mut out = String::new();
+    table("", members, &mut out);
+    Ok(out)
+}
+
+fn check<'a>(value: &'a Value, path: &mut Vec<Cow<'a, str>>) -> Result<(), PrintError> {
+    let is_too_deep = path.len() > MAX_BRACKETS;
+    let mut child = |name, value| {
+        path.push(name);
+        check(value, path)?;
+        path.pop();
+        Ok(())
+    };
+    let problem = match value {
+        _ if is_too_deep => format!("not every TOML reader accepts more than {MAX_BRACKETS} levels"),
+        Value::Null => "TOML has no null".to_owned(),
+        Value::Number(number) if number.as_str() == "-0" => "TOML reads the integer -0 as 0".to_owned(),
+        Value::Number(number)
+            if number.as_integer().is_none() && !number.as_str().contains(['.', 'e', 'E']) =>
+        {
+            "an integer in TOML has at most 64 bits".to_owned()
+        }
+        Value::Array(items) => {
+            return items
+                .iter()
+                .enumerate()
+                .try_for_each(|(i, item)| child(i.to_string().into(), item));
+        }
+        Value::Object(members) => {
+            return members
+                .iter()
+                .try_for_each(|(name, value)| child(name.into(), value));
+        }
+        _ => return Ok(()),
+    };
+    let path = path
+        .iter()
+        .fold(String::new(), |path, name| join_path(&path, name));
+    Err(PrintError::new(path, format!("{problem}; use another format")))
+}
+
+/// Writes the members of a table. `prefix` is its header and a dot, or empty for the root.
+fn table(prefix: &str, members: &[(String, Value)], out: &mut String) {
+    // A pair after a header would belong to that header, so only the tables at the end get headers.
+    let is_pair = |(name, value): &(String, Value)| {
+        prefix.len() + name.len() > MAX_HEADER_BYTES
+            || match value {
+                Value::Object(_) => false,
+                Value::Array(items) => {
+                    items.is_empty() || !items.iter().all(|item| matches!(item, Value::Object(_)))
+                }
+                _ => true,
+            }
+    };
+    let (pairs, sections) = members.split_at(members.iter().rposition(is_pair).map_or(0, |last| last + 1));
+    for (name, value) in pairs {
+        pair(name, value, out);
+        out.push('\n');
+    }
+    for (name, value) in sections {
+        let mut header = prefix.to_owned();
+        key(name, &mut header);
+        let (open, tables, close) = match value {
+            Value::Array(items) => ("[[", &items[..], "]]\n"),
+            _ => ("[", std::slice::from_ref(value), "]\n"),
+        };
+        for item in tables {
+            if let Value::Object(members) = item {
+                out.extend([if out.is_empty() { "" } else { "\n" }, open, &header, close]);
+                table(&format!("{header}."), members, out);
+            }
+        }
+    }
+}
+
+fn pair(name: &str, value: &Value, out: &mut String) {
+    key(name, out);
+    out.push_str(" = ");
+    inline(value, out);
+}
+
+fn inline(value: &Value, out: &mut String) {
+    match value {
+        Value::String(text) => quote(text, out),
+        Value::Array(items) => {
+            out.push('[');
+            for (i, item) in items.iter().enumerate() {
+                out.push_str(if i == 0 { "" } else { ", " });
+                inline(item, out);
+            }
+            out.push(']');
+        }
+        Value::Object(members) if !members.is_empty() => {
+            for (i, (name, value)) in members.iter().enumerate() {
+                out.push_str(if i == 0 { "{ " } else { ", " });
+                pair(name, value, out);
+            }
+            out.push_str(" }");
+        }
+        _ => out.push_str(&value.to_json()),
+    }
+}
+
+fn key(name: &str, out: &mut String) {
+    if !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
+    {
+        out.push_str(name);
+    } else {
+        quote(name, out);
+    }
+}
+
+fn quote(text: &str, out: &mut String) {
+    out.push('"');
+    for c in text.chars() {
+        match c {
+            '"' | '\\' => out.extend(['\\', c]),
+            '\t' => out.push_str("\\t"),
+            '\n' => out.push_str("\\n"),
+            '\r' => out.push_str("\\r"),
+            _ if cfgstore_common::is_unprintable(c) => {
+                let _ = write!(out, "\\u{:04X}", u32::from(c));
+            }
+            _ => out.push(c),
+        }
+    }
+    out.push('"');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json::parse;
+
+    #[test]
+    fn only_tables_at_the_end_get_headers() {
+        let value = parse(r#"{"a":{"x":1.10},"b":[],"c.d":{"e":[{"f":"\n"},{}]}}"#).unwrap();
+        assert_eq!(
+            print(&value).unwrap(),
+            "a = { x = 1.10 }\nb = []\n\n[\"c.d\"]\n\n[[\"c.d\".e]]\nf = \"\\n\"\n\n[[\"c.d\".e]]\n"
+        );
+    }
+
+    #[test]
+    fn a_refusal_names_the_member() {
+        let deep = format!("{{\"a\":{}{}}}", "[".repeat(100), "]".repeat(100));
+        for (json, path, cause) in [
+            ("[]", "", "not an object"),
+            (r#"{"a":[1,{"b":null}]}"#, "a.1.b", "null"),
+            (r#"{"a":9223372036854775808}"#, "a", "64 bits"),
+            (&deep, "a.0.0", "80 levels"),
+        ] {
+            let error = print(&parse(json).unwrap()).unwrap_err();
+            assert!(
+                error.path.starts_with(path) && error.message.contains(cause),
+                "{json}: {error}"
+            );
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs the YAML parser, and explains its errors.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
+
+use super::characters;
+use crate::error::ParseError;
+
+/// Passes each event of a text to `take`, until one of them fails.
+pub(super) fn for_each(
+    text: &str,
+    mut take: impl FnMut(Event, Span) -> Result<(), ParseError>,
+) -> Result<(), ParseError> {
+    let last_line = text.rsplit('\n').next().unwrap_or_default();
+    let open_end = (!last_line.trim_start_matches(' ').is_empty())
+        .then(|| (text.split('\n').count(), last_line.chars().count()));
+    for next in Parser::new_from_str(text) {
+        let (mut event, span) = next.map_err(|error| explain(text, &error))?;
+        // The parser ends a block scalar with a line end even if the file has none. Symfony Yaml and PyYAML do not.
+        if let Event::Scalar(block, ScalarStyle::Literal | ScalarStyle::Folded, ..) = &mut event
+            && open_end == Some((span.end.line(), span.end.col()))
+            && block.ends_with('\n')
+        {
+            block.to_mut().pop();
+        }
+        take(event, span)?;
+    }
+    Ok(())
+}
+
+/// Indents each `]` and `}` that begins a line by one more space. People write it directly below the name of its
+/// list, which Symfony Yaml and libyaml accept, but the specification and the parser do not.
+pub(super) fn indent_closers(text: &str) -> Cow<'_, str> {
+    let begins_with_closer = |line: &str| line.trim_start_matches(' ').starts_with([']', '}']);
+    if !text.lines().any(begins_with_closer) {
+        return text.into();
+    }
+    let indent = |is_chosen: &dyn Fn(usize) -> bool| -> String {
+        let lines = text.split_inclusive('\n').zip(1..);
+        lines
+            .flat_map(|(line, number)| {
+                let is_indented = begins_with_closer(line) && is_chosen(number);
+                [if is_indented { " " } else { "" }, line]
+            })
+            .collect()
+    };
+    // Such a line may also be a part of a string, and must then stay as it is. A trial tells which are.
+    let trial = indent(&|_| true);
+    let (mut closing, mut string_end) = (HashSet::new(), 0);
+    for (event, span) in Parser::new_from_str(&trial).map_while(Result::ok) {
+        match event {
+            Event::Scalar(text, ..) if !text.is_empty() => string_end = span.end.line(),
+            Event::SequenceEnd | Event::MappingEnd if !span.is_empty() && span.start.line() > string_end => {
+                closing.insert(span.start.line());
+            }
+            _ => {}
+        }
+    }
+    indent(&|number| closing.contains(&number)).into()
+}
+
+pub(super) fn error_at(place: Marker, message: impl Into<String>) -> ParseError {
+    ParseError::new(place.line(), message).at_column(place.col() + 1)
+}
+
+const NO_COLON: &str = "a name needs a colon, and a space after it";
+
+/// Parts of the parser's messages, and the mistakes that usually cause them.
+const CAUSES: [(&str, &str); 10] = [
+    (
+        "invalid indentation",
+        "wrong indentation; within brackets or quotes, indent each further line more than the name",
+    ),
+    (
+        "unexpected character",
+        "a value cannot begin with %, @ or `; quote it",
+    ),
+    (
+        "unknown anchor",
+        "an alias (*) without an anchor (&) before it; if this is text, quote it",
+    ),
+    (
+        "mapping values are not allowed",
+        "a colon where no name can end; check the indentation, or quote a value that contains \": \"",
+    ),
+    ("simple key expect", NO_COLON),
+    (
+        "invalid trailing content",
+        "text after the closing quote; within quotes, write '' for ' and \\\" for \"",
+    ),
+    (
+        "unknown escape",
+        "a backslash that begins no escape, as in a Windows path; use single quotes, or write \\\\",
+    ),
+    ("block indentation", "a tab as indentation; use spaces"),
+    ("found a tab", "a tab as indentation; use spaces"),
+    ("recursion limit", "[ ] and { } are nested deeper than 255 levels"),
+];
+
+fn explain(text: &str, error: &ScanError) -> ParseError {
+    characters::false_space_near(text, error.marker().line()).unwrap_or_else(|| {
+        let known = CAUSES.iter().find(|(part, _)| error.info().contains(part));
+        let cause = known.map_or(error.info(), |(_, cause)| cause);
+        let found = error_at(*error.marker(), format!("not YAML: {cause}"));
+        if cause != NO_COLON {
+            return found;
+        }
+        // The parser misses the colon only when it has reached a later line.
+        let before = (1..found.line).zip(text.lines().map(str::trim_ascii_start));
+        let name = before.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        ParseError::new(
+            name.last().map_or(found.line, |(number, _)| number),
+            found.message,
+        )
+    })
+}

@@ -1,0 +1,304 @@
+//! YAML 1.2 with its core schema, and with the merge keys and numbers of Symfony Yaml. Only `true` and `false` are
+//! booleans: `yes`, `no`, `on` and `off` are strings.
+
+mod aliases;
+mod characters;
+mod events;
+mod mapping;
+mod scalar;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+
+use cfgstore_common::text;
+use saphyr_parser::{Event, Marker, ScalarStyle, Span, Tag};
+
+use self::characters::is_false_space;
+use self::events::error_at;
+use self::mapping::Mapping;
+use crate::budget::Budget;
+use crate::error::ParseError;
+use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
+
+pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
+    build(text, true, budget)
+}
+
+/// Parses a YAML file for a caller that knows the types itself, and that limits the size of the file. Every scalar
+/// is a string as it is written, except that an unquoted `null`, `~` or nothing is null. Tags are ignored.
+pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
+    let text = text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
+    build(&text, false, &mut Budget::default())
+}
+
+fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, ParseError> {
+    characters::check_controls(text)?;
+    let text = &events::indent_closers(text);
+    let mut builder = Builder {
+        is_typed,
+        used_anchors: aliases::reserve(text, budget)?,
+        anchors: HashMap::new(),
+        open: Vec::new(),
+        document: None,
+    };
+    events::for_each(text, |event, span| builder.take(event, span))?;
+    Ok(builder.document.unwrap_or(Value::Null))
+}
+
+struct Builder {
+    is_typed: bool,
+    /// The anchors whose copies the budget has paid for.
+    used_anchors: HashSet<usize>,
+    anchors: HashMap<usize, Value>,
+    open: Vec<Container>,
+    document: Option<Value>,
+}
+
+struct Container {
+    anchor: usize,
+    /// Whether it is written in brackets.
+    is_flow: bool,
+    content: Content,
+}
+
+enum Content {
+    List(Vec<Value>),
+    /// With the key whose value comes next, and its place.
+    Mapping(Mapping, Option<(Key, Marker)>),
+}
+
+enum Key {
+    Name(String),
+    Merge,
+}
+
+impl Builder {
+    fn take(&mut self, event: Event, span: Span) -> Result<(), ParseError> {
+        let place = span.start;
+        match event {
+            Event::Nothing
+            | Event::StreamStart
+            | Event::StreamEnd
+            | Event::DocumentStart(_)
+            | Event::DocumentEnd => Ok(()),
+            // A document without content, as after a last `---`, does not count.
+            Event::Scalar(text, ScalarStyle::Plain, _, None) if text.is_empty() && self.open.is_empty() => {
+                Ok(())
+            }
+            _ if self.document.is_some() => {
+                Err(error_at(place, "a second document begins here; a file holds one"))
+            }
+            Event::Scalar(text, style, anchor, tag) => {
+                self.check_characters(&text, style, span)?;
+                self.scalar(&text, style == ScalarStyle::Plain, anchor, tag.as_deref(), place)
+            }
+            Event::SequenceStart(anchor, tag) => {
+                self.begin(Content::List(Vec::new()), anchor, tag.as_deref(), span)
+            }
+            Event::MappingStart(anchor, tag) => self.begin(
+                Content::Mapping(Mapping::default(), None),
+                anchor,
+                tag.as_deref(),
+                span,
+            ),
+            Event::SequenceEnd | Event::MappingEnd => self.end(),
+            Event::Alias(anchor) => self.alias(anchor, place),
+        }
+    }
+
+    fn innermost(&self) -> Option<&Content> {
+        self.open.last().map(|open| &open.content)
+    }
+
+    fn wants_name(&self) -> bool {
+        matches!(self.innermost(), Some(Content::Mapping(_, None)))
+    }
+
+    fn is_in_flow(&self) -> bool {
+        self.open.last().is_some_and(|open| open.is_flow)
+    }
+
+    /// Refuses invisible characters that YAML forbids, or that turn structure, a number or a comment into text.
+    fn check_characters(&self, text: &str, style: ScalarStyle, span: Span) -> Result<(), ParseError> {
+        if matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted) {
+            return Ok(());
+        }
+        let error = |at: usize, message: String| {
+            let is_one_line = span.start.line() == span.end.line();
+            let before = if is_one_line {
+                text[..at].chars().count()
+            } else {
+                0
+            };
+            Err(ParseError::new(span.start.line(), message).at_column(span.start.col() + before + 1))
+        };
+        if let Some((at, c)) = text.char_indices().find(|&(_, c)| characters::needs_quotes(c)) {
+            return error(at, characters::control_message(c));
+        }
+        if style != ScalarStyle::Plain || !text.contains(is_false_space) {
+            return Ok(());
+        }
+        // No other name can stand on the line of a name, so a colon there belongs to the text.
+        let follows_name = matches!(
+            self.innermost(),
+            Some(Content::Mapping(_, Some((_, name)))) if name.line() == span.end.line()
+        );
+        let visible = text.trim_end_matches(|c| c == ' ' || is_false_space(c));
+        let end_matters = self.wants_name() || !matches!(scalar::plain(visible), Ok(Value::String(_)));
+        let found = characters::false_indentation(text)
+            .or_else(|| characters::false_separator(text).filter(|_| !follows_name))
+            .or_else(|| {
+                text.char_indices().find(|&(at, c)| {
+                    is_false_space(c)
+                        && (end_matters && at >= visible.len() || text[at + c.len_utf8()..].starts_with("# "))
+                })
+            });
+        found.map_or(Ok(()), |(at, c)| error(at, characters::false_space_message(c)))
+    }
+
+    fn scalar(
+        &mut self,
+        text: &str,
+        is_plain: bool,
+        anchor: usize,
+        tag: Option<&Tag>,
+        place: Marker,
+    ) -> Result<(), ParseError> {
+        let is_typed = self.is_typed;
+        let value = || match is_typed {
+            true => scalar::typed(text, is_plain, tag).map_err(|message| error_at(place, message)),
+            false => Ok(scalar::as_text(text, is_plain, tag)),
+        };
+        if !self.wants_name() {
+            return self.complete(value()?, anchor);
+        }
+        // A name stays text, so its type matters only to a tag and to an alias.
+        if tag.is_some() || self.used_anchors.contains(&anchor) {
+            self.remember(anchor, &value()?);
+        }
+        let is_bare = is_plain && tag.is_none();
+        if is_bare && is_typed && !self.is_in_flow() && scalar::is_respelled_name(text) {
+            let message =
+                "a name such as 010, 0x1F or 1_000, which readers of YAML turn into other digits; quote it";
+            return Err(error_at(place, message));
+        }
+        let key = if is_bare && text == "<<" {
+            Key::Merge
+        } else {
+            Key::Name(text.to_owned())
+        };
+        self.key(key, place)
+    }
+
+    fn key(&mut self, key: Key, place: Marker) -> Result<(), ParseError> {
+        if let Some(Content::Mapping(mapping, next)) = self.open.last_mut().map(|open| &mut open.content) {
+            if let Key::Name(name) = &key
+                && mapping.is_written(name)
+            {
+                return Err(repeated(place.line(), name).at_column(place.col() + 1));
+            }
+            *next = Some((key, place));
+        }
+        Ok(())
+    }
+
+    fn alias(&mut self, anchor: usize, place: Marker) -> Result<(), ParseError> {
+        let value = self.anchors.get(&anchor).cloned();
+        let value = value.ok_or_else(|| error_at(place, "the alias refers to a value that contains it"))?;
+        let merges = matches!(self.innermost(), Some(Content::Mapping(_, Some((Key::Merge, _)))));
+        match value {
+            Value::String(name) if self.wants_name() => self.key(Key::Name(name), place),
+            _ if self.wants_name() => Err(error_at(
+                place,
+                "only an alias of a string can be a name; write the name out",
+            )),
+            // Symfony Yaml would merge the positions 0, 1, 2… and other readers the items.
+            Value::Array(_) if merges => Err(not_mergeable(place)),
+            _ if self.open.len() + value.depth() > MAX_DEPTH => Err(too_deep(place.line())),
+            _ => self.complete(value, 0),
+        }
+    }
+
+    fn begin(
+        &mut self,
+        content: Content,
+        anchor: usize,
+        tag: Option<&Tag>,
+        span: Span,
+    ) -> Result<(), ParseError> {
+        if self.wants_name() {
+            let message = "a list or mapping can't be a name; quote text that begins with a bracket, such as {{ name }}";
+            return Err(error_at(span.start, message));
+        }
+        let kind = if matches!(content, Content::List(_)) {
+            "seq"
+        } else {
+            "map"
+        };
+        if let Some(tag) = tag.filter(|tag| self.is_typed && scalar::standard(tag) != Some(kind)) {
+            return Err(error_at(span.start, scalar::wrong_tag(tag)));
+        }
+        if self.open.len() >= MAX_DEPTH {
+            return Err(too_deep(span.start.line()));
+        }
+        // The span of a mapping's start is its brace, or else it is empty.
+        let is_flow = self.is_in_flow() || kind == "map" && !span.is_empty();
+        self.open.push(Container {
+            anchor,
+            is_flow,
+            content,
+        });
+        Ok(())
+    }
+
+    fn end(&mut self) -> Result<(), ParseError> {
+        let Some(done) = self.open.pop() else {
+            return Ok(());
+        };
+        let value = match done.content {
+            Content::List(mut items) => {
+                items.shrink_to_fit();
+                Value::Array(items)
+            }
+            Content::Mapping(mapping, _) => mapping.finish(),
+        };
+        self.complete(value, done.anchor)
+    }
+
+    fn remember(&mut self, anchor: usize, value: &Value) {
+        if self.used_anchors.contains(&anchor) {
+            self.anchors.insert(anchor, value.clone());
+        }
+    }
+
+    fn complete(&mut self, value: Value, anchor: usize) -> Result<(), ParseError> {
+        self.remember(anchor, &value);
+        match self.open.last_mut().map(|open| &mut open.content) {
+            None => self.document = Some(value),
+            Some(Content::List(items)) => items.push(value),
+            Some(Content::Mapping(mapping, key)) => match (key.take(), value) {
+                (Some((Key::Name(name), _)), value) => mapping.insert(name, value),
+                (Some((Key::Merge, _)), Value::Object(members)) => mapping.merge(members),
+                (Some((Key::Merge, place)), Value::Array(items)) => {
+                    for item in items {
+                        let Value::Object(members) = item else {
+                            return Err(not_mergeable(place));
+                        };
+                        mapping.merge(members);
+                    }
+                }
+                (Some((Key::Merge, place)), _) => return Err(not_mergeable(place)),
+                (None, _) => {}
+            },
+        }
+        Ok(())
+    }
+}
+
+fn not_mergeable(place: Marker) -> ParseError {
+    error_at(
+        place,
+        "a merge key (<<) takes a mapping, an alias of one, or a list such as [*a, *b]",
+    )
+}

@@ -1,0 +1,167 @@
+//! Gives a scalar its type: that of YAML 1.2's core schema, with the further numbers of Symfony Yaml. An error is
+//! a message without a place.
+
+use cfgstore_common::printable;
+use saphyr_parser::Tag;
+
+use crate::number::Number;
+use crate::value::{Value, as_index};
+
+const OUT_OF_RANGE: &str = "a number beyond the range of 64 bits; quote it";
+const LEADING_ZERO: &str = "a number that begins with a zero, such as 010, which versions of YAML read differently; \
+                            quote it, or leave out the zeros";
+
+/// Returns the name of a standard tag, such as `int` for `!!int`.
+pub(super) fn standard(tag: &Tag) -> Option<&str> {
+    match tag.handle.as_str() {
+        "" => tag.suffix.strip_prefix("tag:yaml.org,2002:"),
+        _ => tag.is_yaml_core_schema().then_some(&tag.suffix),
+    }
+}
+
+pub(super) fn wrong_tag(tag: &Tag) -> String {
+    let written = match standard(tag) {
+        Some(name @ ("str" | "int" | "float" | "bool" | "null" | "seq" | "map")) => {
+            return format!(
+                "the value does not fit its tag !!{name}; correct it, or leave out the tag and quote text"
+            );
+        }
+        Some(name) => format!("!!{name}"),
+        None => format!("{}{}", tag.handle, tag.suffix),
+    };
+    let written: String = written.chars().take(60).collect();
+    format!(
+        "the tag {} has no meaning here; write the value that it stands for, or quote text that begins with !",
+        printable(&written)
+    )
+}
+
+pub(super) fn typed(text: &str, is_plain: bool, tag: Option<&Tag>) -> Result<Value, String> {
+    let Some(tag) = tag else {
+        return Ok(if is_plain {
+            plain(text)?
+        } else {
+            Value::String(text.to_owned())
+        });
+    };
+    let value = match standard(tag) {
+        Some("str") => Some(Value::String(text.to_owned())),
+        Some("null") => Some(plain(text)?).filter(|value| *value == Value::Null),
+        Some("bool") => Some(plain(text)?).filter(|value| matches!(value, Value::Bool(_))),
+        Some("int") => number(text)?
+            .filter(|number| !number.as_str().contains(['.', 'e', 'E']))
+            .map(Value::Number),
+        // Symfony Yaml casts the raw text, so quotes or underscores would give another number.
+        Some("float") if is_plain => match as_index(text.trim_start_matches('+')) {
+            Some(_) => Number::of_decimal(&format!("{text}.0")),
+            None => Number::of_decimal(text),
+        }
+        .map(Value::Number),
+        // What looks like a tag without a value is probably a password, which a message must not show.
+        None if is_plain && text.is_empty() => {
+            return Err("text that begins with ! is a tag in YAML; quote it".to_owned());
+        }
+        _ => None,
+    };
+    value.ok_or_else(|| wrong_tag(tag))
+}
+
+/// Returns the scalar as a string, unless it is an unquoted null.
+pub(super) fn as_text(text: &str, is_plain: bool, tag: Option<&Tag>) -> Value {
+    let may_be_null = is_plain && tag.is_none_or(|tag| standard(tag) == Some("null"));
+    match text {
+        "" | "~" | "null" if may_be_null => Value::Null,
+        _ => Value::String(text.to_owned()),
+    }
+}
+
+pub(super) fn plain(text: &str) -> Result<Value, &'static str> {
+    let is_any_of = |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    Ok(match text {
+        "" | "~" | "null" | "Null" | "NULL" => Value::Null,
+        "true" | "True" | "TRUE" => Value::Bool(true),
+        "false" | "False" | "FALSE" => Value::Bool(false),
+        _ if is_any_of(&["null", "true", "false"]) => {
+            return Err(
+                "true, false or null in mixed case, which readers of YAML read differently; \
+                        write it in lower case, or quote it",
+            );
+        }
+        _ if is_any_of(&[".inf", "-.inf", ".nan"]) || matches!(text, "+.inf" | "+.Inf" | "+.INF") => {
+            return Err("infinity or NaN, which JSON does not have; quote it");
+        }
+        _ => number(text)?.map_or_else(|| Value::String(text.to_owned()), Value::Number),
+    })
+}
+
+/// Returns whether Symfony Yaml reads an unquoted name as an integer with other digits: 16 for `0x10`.
+pub(super) fn is_respelled_name(name: &str) -> bool {
+    let unsigned = name.strip_prefix('-').unwrap_or(name);
+    let is_octal = unsigned.len() > 1 && unsigned.starts_with('0') && has_digits(unsigned, 8);
+    let has_underscore = unsigned.contains('_') && !unsigned.starts_with('_') && has_digits(unsigned, 10);
+    is_octal || has_underscore || with_base(name).is_some()
+}
+
+/// Returns whether the text has only digits and underscores, and is not empty.
+fn has_digits(text: &str, base: u32) -> bool {
+    !text.is_empty() && text.chars().all(|c| c == '_' || c.is_digit(base))
+}
+
+/// Returns the digits and the base of a hexadecimal or octal integer. Only the latter may have a sign.
+fn with_base(text: &str) -> Option<(&str, u32)> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let hexadecimal = text.strip_prefix("0x").map(|digits| (digits, 16));
+    let found = hexadecimal.or_else(|| Some((unsigned.strip_prefix("0o")?, 8)));
+    found.filter(|&(digits, base)| has_digits(digits, base))
+}
+
+/// Returns `None` for text that is no number, and an error for a number on which readers disagree.
+fn number(text: &str) -> Result<Option<Number>, &'static str> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if !unsigned.starts_with(|c: char| c.is_ascii_digit() || c == '.') {
+        return Ok(None);
+    }
+    let ambiguous =
+        "a number in a form such as 0X1F or 0x_, which readers of YAML read differently; quote it";
+    if text
+        .strip_prefix("0X")
+        .is_some_and(|digits| has_digits(digits, 16))
+    {
+        return Err(ambiguous);
+    }
+    if let Some((digits, base)) = with_base(text) {
+        let digits = digits.replace('_', "");
+        let why = if digits.is_empty() {
+            ambiguous
+        } else {
+            OUT_OF_RANGE
+        };
+        return Number::of_digits(text.starts_with('-'), &digits, base)
+            .map(Some)
+            .ok_or(why);
+    }
+    if !text.contains('_') {
+        // Rust's floats have the grammar of the core schema, once words such as `inf` are excluded.
+        return match text.parse::<f64>() {
+            Ok(_) => decimal(text).map(Some),
+            Err(_) => Ok(None),
+        };
+    }
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
+    if !has_digits(whole, 10) || !has_digits(fraction, 10) {
+        return Ok(None);
+    }
+    let number = decimal(&text.replace('_', ""))?;
+    match number.as_str() {
+        "-0" => Err(ambiguous),
+        digits if digits.contains('.') || number.as_integer().is_some() => Ok(Some(number)),
+        _ => Err(OUT_OF_RANGE),
+    }
+}
+
+fn decimal(text: &str) -> Result<Number, &'static str> {
+    Number::of_decimal(text).ok_or(match text.trim_start_matches(['+', '-']).as_bytes() {
+        [b'0', b'0'..=b'9', ..] => LEADING_ZERO,
+        _ => OUT_OF_RANGE,
+    })
+}

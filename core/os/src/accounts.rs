@@ -1,0 +1,109 @@
+//! The host's users and groups.
+
+use std::ffi::{CStr, CString, c_char, c_int};
+use std::mem::MaybeUninit;
+
+/// An entry of the user database.
+#[derive(Debug)]
+pub struct User {
+    /// The user id.
+    pub uid: u32,
+    /// The id of the primary group.
+    pub gid: u32,
+    /// The login name.
+    pub name: String,
+    /// The home directory.
+    pub home: String,
+}
+
+impl User {
+    /// Finds a user by its id.
+    pub fn with_id(uid: u32) -> Option<User> {
+        look_up(uid, libc::getpwuid_r, User::of_entry)
+    }
+
+    /// Finds a user by its name.
+    pub fn named(name: &str) -> Option<User> {
+        look_up(
+            CString::new(name).ok()?.as_ptr(),
+            libc::getpwnam_r,
+            User::of_entry,
+        )
+    }
+
+    fn of_entry(entry: &libc::passwd) -> User {
+        User {
+            uid: entry.pw_uid,
+            gid: entry.pw_gid,
+            name: text(entry.pw_name),
+            home: text(entry.pw_dir),
+        }
+    }
+}
+
+/// Returns the effective user id of this process.
+pub fn effective_user_id() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+/// Finds a group by its name or id.
+pub fn group_id(name: &str) -> Option<u32> {
+    let (id, name) = (name.parse().ok(), CString::new(name).ok()?);
+    id.or_else(|| look_up(name.as_ptr(), libc::getgrnam_r, |group| group.gr_gid))
+}
+
+/// Returns the name of a group, or its id if it has none.
+pub fn group_name(gid: u32) -> String {
+    look_up(gid, libc::getgrgid_r, |group| text(group.gr_name)).unwrap_or_else(|| gid.to_string())
+}
+
+fn text(field: *mut c_char) -> String {
+    if field.is_null() {
+        return String::new();
+    }
+    // SAFETY: the callers pass a field of the entry that `look_up` has filled, which is a C string.
+    unsafe { CStr::from_ptr(field) }.to_string_lossy().into_owned()
+}
+
+type LookUp<K, T> = unsafe extern "C" fn(K, *mut T, *mut c_char, usize, *mut *mut T) -> c_int;
+
+fn look_up<K: Copy, T, R>(key: K, call: LookUp<K, T>, read: fn(&T) -> R) -> Option<R> {
+    // The entry of a group lists all its members, so it may need the larger buffer.
+    for size in [64 << 10, 4 << 20] {
+        let mut strings: Vec<c_char> = vec![0; size];
+        let (mut entry, mut found) = (MaybeUninit::uninit(), std::ptr::null_mut());
+        // SAFETY: the key is a number or a C string, and all pointers are valid for their sizes. Afterwards `found`
+        // is null or points to the filled entry, whose strings are in `strings`.
+        unsafe {
+            if call(
+                key,
+                entry.as_mut_ptr(),
+                strings.as_mut_ptr(),
+                size,
+                &raw mut found,
+            ) != libc::ERANGE
+            {
+                return found.as_ref().map(read);
+            }
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accounts_are_found_by_name_and_by_id() {
+        assert_eq!(User::with_id(0).unwrap().name, "root");
+        assert_eq!(User::named("root").unwrap().uid, 0);
+        assert!(User::named("no such user").is_none() && User::named("root\0").is_none());
+        assert_eq!(
+            (group_id("root"), group_id("4000000000")),
+            (Some(0), Some(4_000_000_000))
+        );
+        assert_eq!(group_id("no such group"), None);
+        assert_eq!([group_name(0), group_name(4_000_000_000)], ["root", "4000000000"]);
+    }
+}

@@ -1,0 +1,19 @@
+//! Safe wrappers for the system calls that several crates need and the standard library lacks.
+//!
+//! A call that only one crate makes stays in that crate's module `sys`.
+
+mod accounts;
+mod files;
+mod poll;
+mod process;
+
+pub use accounts::{User, effective_user_id, group_id, group_name};
+pub use files::{free_bytes, is_out_of_space, try_lock, unlock};
+pub use poll::{Epoll, Event, is_readable};
+pub use process::{block_all_signals, clock_ticks_per_sec, close, on_fork_in_child};
+
+/// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.
+pub fn now_unix_ms() -> u64 {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,80 @@
+//! Descriptors that other event loops can wait on.
+
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, poll};
+
+/// A level-triggered epoll set. It is readable while any descriptor in it is readable.
+pub struct Epoll(OwnedFd);
+
+impl Epoll {
+    /// Creates an empty set.
+    pub fn new() -> io::Result<Epoll> {
+        Ok(Epoll(epoll::create(epoll::CreateFlags::CLOEXEC)?))
+    }
+
+    /// Adds a descriptor.
+    pub fn add(&self, fd: BorrowedFd<'_>) -> io::Result<()> {
+        let interest = epoll::EventFlags::IN | epoll::EventFlags::RDHUP;
+        Ok(epoll::add(&self.0, fd, epoll::EventData::new_u64(0), interest)?)
+    }
+
+    /// Removes a descriptor if it is in the set.
+    pub fn remove(&self, fd: BorrowedFd<'_>) {
+        let _ = epoll::delete(&self.0, fd);
+    }
+}
+
+impl AsFd for Epoll {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+/// A flag that is readable while set.
+pub struct Event(OwnedFd);
+
+impl Event {
+    /// Creates a flag that is not set.
+    pub fn new() -> io::Result<Event> {
+        Ok(Event(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
+    }
+
+    /// Sets or clears the flag. Both are idempotent.
+    pub fn set(&self, on: bool) {
+        // The only failure, EAGAIN, means that it was cleared, or is set 2^64-2 times, already.
+        let _ = match on {
+            true => rustix::io::write(&self.0, &1_u64.to_ne_bytes()),
+            false => rustix::io::read(&self.0, &mut [0_u8; 8]),
+        };
+    }
+}
+
+impl AsFd for Event {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+/// Returns whether reading would not block now: data, end of stream, or an error to be read.
+pub fn is_readable(fd: BorrowedFd<'_>) -> bool {
+    poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_set_is_readable_while_one_of_its_flags_is_set() {
+        let (set, flag) = (Epoll::new().unwrap(), Event::new().unwrap());
+        set.add(flag.as_fd()).unwrap();
+        for on in [false, true, true, false, false, true] {
+            flag.set(on);
+            assert_eq!(is_readable(set.as_fd()), on);
+        }
+        set.remove(flag.as_fd());
+        assert!(!is_readable(set.as_fd()));
+    }
+}

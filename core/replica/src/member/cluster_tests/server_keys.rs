@@ -1,0 +1,99 @@
+//! The server's keys through restarts, snapshots and the first use of their feature level.
+
+use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Txn, TxnOp};
+
+use super::support::{Cluster, put, read, wait_for, write};
+use super::users::{add_older_member, unpack};
+use crate::position::items;
+use crate::{Member, MemberConfig, ProposeError};
+
+fn server_put(key: &str, value: &str) -> Command {
+    let Command::Put(put) = put(key, value) else {
+        unreachable!()
+    };
+    Command::ServerTxn(Txn {
+        success: vec![TxnOp::Put(put)],
+        ..Txn::default()
+    })
+}
+
+async fn assert_refuses_clients(member: &Member) {
+    let forged = put("/_cfgstore/release/1", "forged");
+    let applied = member.propose(Caller::internal(), forged).await.unwrap();
+    assert!(matches!(applied.result, Err(CommandError::ServerKeys { .. })));
+    assert_eq!(member.state().feature_level(), FeatureLevel::ServerKeys);
+}
+
+#[tokio::test]
+async fn nothing_changes_while_an_older_member_remains() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(0);
+    let member_id = add_older_member(member, FeatureLevel::Drafts).await;
+    write(member, "/_cfgstore/canary/old", "client").await;
+    let first = server_put("/_cfgstore/release/1", "server");
+    let refused = member.propose(Caller::internal(), first.clone()).await;
+    assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
+    member.read_barrier().await.unwrap();
+    assert_eq!(member.state().feature_level(), FeatureLevel::Keys);
+    assert!(read(member, "/_cfgstore/canary/old").is_some());
+
+    member.remove_member(member_id).await.unwrap();
+    member.propose(Caller::internal(), first).await.unwrap();
+    assert_refuses_clients(member).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_member_that_catches_up_from_a_snapshot_refuses_clients_too() {
+    let small = |config: &mut MemberConfig| {
+        config.segment_size_bytes = 256 << 10;
+        config.snapshot_log_bytes = 64 << 10;
+        config.max_log_bytes_for_followers = 64 << 10;
+    };
+    let (mut cluster, _disks) = Cluster::on_disks(small).await;
+    let leader = cluster.leader().await;
+    let (away, leader) = ((leader + 1) % 3, cluster.member(leader).clone());
+    for (_, member) in cluster.running() {
+        member.ready().await;
+    }
+    write(&leader, "/_cfgstore/canary/old", "client").await;
+    let first = server_put("/_cfgstore/release/1", "server");
+    leader.propose(Caller::default(), first).await.unwrap();
+    let config = cluster.member(away).0.config.clone();
+    cluster.end(away).await;
+
+    write(&leader, "k", "v").await;
+    let missed = leader.status().applied_index;
+    wait_for("the log to be purged", || async {
+        let revision = write(&leader, "k", &"v".repeat(20_000)).await;
+        let compact = Command::Compact(Compact { revision });
+        leader.propose(Caller::default(), compact).await.unwrap();
+        let is_purged = |(_, member): (usize, &Member)| member.status().purged_index > missed;
+        cluster.running().all(is_purged).then_some(())
+    })
+    .await;
+    cluster.open_with(away, config).await;
+    cluster.agree().await;
+    let lagging = cluster.member(away);
+    assert_refuses_clients(lagging).await;
+    assert!(items(&lagging.state()) == items(&leader.state()));
+    assert_eq!(read(lagging, "/_cfgstore/canary/old"), None);
+    cluster.shutdown().await;
+}
+
+/// The archive is a data directory of the first program with level 4. Its snapshot has the level and one key of the
+/// server, and its log has the server's transaction that wrote the other one.
+#[tokio::test]
+async fn a_data_directory_of_level_4_opens() {
+    let dir = unpack("level-4.tar.gz");
+    // The second start reads what this program has added.
+    for _ in 0..2 {
+        let member = Member::open(MemberConfig::new(dir.path().join("data")))
+            .await
+            .unwrap();
+        assert_refuses_clients(&member).await;
+        assert_eq!(read(&member, "/_cfgstore/protect/a").unwrap(), b"in-snapshot");
+        assert_eq!(read(&member, "/_cfgstore/release/1").unwrap(), b"in-log");
+        member.shutdown().await.unwrap();
+    }
+}

@@ -1,0 +1,99 @@
+//! The meta-schemas of the drafts, derived from the table of keywords, for schemas that refer to them.
+
+use std::sync::LazyLock;
+
+use serde_json::{Map, Value, json};
+
+use crate::draft::Draft;
+use crate::node::Types;
+use crate::vocabulary::{Holds, TERMS};
+
+/// Returns a schema that accepts the valid schemas of `draft`.
+pub(crate) fn schema(draft: Draft) -> &'static Value {
+    static ALL: LazyLock<[Value; 5]> = LazyLock::new(|| Draft::ALL.map(build));
+    &ALL[draft as usize]
+}
+
+fn build(draft: Draft) -> Value {
+    let of = |holds| value_of(holds, draft);
+    let terms = TERMS.iter().filter(|term| term.is_in(draft));
+    let mut properties: Map<String, Value> =
+        terms.map(|term| (term.name.to_owned(), of(term.holds))).collect();
+    let mut meta = json!({ "type": ["object", "boolean"] });
+    meta[draft.id_keyword()] = draft.uri().into();
+    let name = |pattern: &str| json!({ "type": "string", "pattern": pattern });
+    match draft {
+        Draft::V4 => {
+            meta["type"] = "object".into();
+            meta["dependencies"] =
+                json!({ "exclusiveMaximum": ["maximum"], "exclusiveMinimum": ["minimum"] });
+            properties["enum"] = json!({ "type": "array", "minItems": 1, "uniqueItems": true });
+            for keyword in ["additionalItems", "additionalProperties"] {
+                properties[keyword] = json!({ "anyOf": [{ "type": "boolean" }, of(Holds::Schema)] });
+            }
+        }
+        Draft::V6 | Draft::V7 => {}
+        Draft::V2019 => {
+            meta["$recursiveAnchor"] = true.into();
+            properties["$anchor"] = name(r"^[A-Za-z][\w.:-]*$");
+        }
+        Draft::V2020 => {
+            meta["$dynamicAnchor"] = "meta".into();
+            for keyword in ["$anchor", "$dynamicAnchor"] {
+                properties[keyword] = name(r"^[A-Za-z_][\w.-]*$");
+            }
+        }
+    }
+    if draft >= Draft::V2019 {
+        properties["$id"] = name("^[^#]*#?$");
+        properties.insert("dependencies".to_owned(), of(Holds::Dependencies));
+    } else {
+        // Other schemas refer to these by name.
+        let count = if draft == Draft::V4 {
+            "positiveInteger"
+        } else {
+            "nonNegativeInteger"
+        };
+        meta["definitions"] = json!({
+            count: of(Holds::Count),
+            format!("{count}Default0"): of(Holds::Count),
+            "schemaArray": of(Holds::SchemaList),
+            "simpleTypes": { "enum": Types::NAMES },
+            "stringArray": of(Holds::Names),
+        });
+    }
+    meta["properties"] = properties.into();
+    meta
+}
+
+/// Returns the schema of a keyword's value.
+fn value_of(holds: Holds, draft: Draft) -> Value {
+    let of = |holds| value_of(holds, draft);
+    let map = |members: Value| json!({ "type": "object", "additionalProperties": members });
+    let set = |items: Value, least: u8| json!({ "type": "array", "items": items, "minItems": least, "uniqueItems": true });
+    match holds {
+        Holds::Schema => match draft {
+            Draft::V2020 => json!({ "$dynamicRef": "#meta" }),
+            Draft::V2019 => json!({ "$recursiveRef": "#" }),
+            _ => json!({ "$ref": "#" }),
+        },
+        Holds::SchemaList => json!({ "type": "array", "items": of(Holds::Schema), "minItems": 1 }),
+        Holds::SchemaOrList => json!({ "anyOf": [of(Holds::Schema), of(Holds::SchemaList)] }),
+        Holds::SchemaMap => map(of(Holds::Schema)),
+        Holds::Dependencies => map(json!({ "anyOf": [of(Holds::Schema), of(Holds::Names)] })),
+        Holds::Any => json!({}),
+        Holds::Values => json!({ "type": "array" }),
+        Holds::Text => json!({ "type": "string" }),
+        Holds::Flag => json!({ "type": "boolean" }),
+        Holds::Number => json!({ "type": "number" }),
+        Holds::Positive => json!({ "type": "number", "not": { "maximum": 0 } }),
+        Holds::Count => json!({ "type": "integer", "minimum": 0 }),
+        Holds::Types => {
+            let name = json!({ "enum": Types::NAMES });
+            json!({ "anyOf": [name, set(name.clone(), 1)] })
+        }
+        Holds::Names => set(of(Holds::Text), u8::from(draft == Draft::V4)),
+        Holds::NameLists => map(of(Holds::Names)),
+        Holds::Vocabularies => map(of(Holds::Flag)),
+    }
+}

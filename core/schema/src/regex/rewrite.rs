@@ -1,0 +1,92 @@
+//! Rewrites common expressions that the `regex` crate cannot read as they are.
+
+/// Splits `source` into expressions that a text must match (`true`) or must not match (`false`).
+///
+/// A look-ahead directly after a leading `^` tests one fixed position, so it is an expression of its own and
+/// matching stays linear. Any other look-around remains in the result.
+pub(super) fn conditions(source: &str) -> Vec<(String, bool)> {
+    let tokens = tokens(source);
+    let whole = || vec![(tokens.concat(), true)];
+    let ["^", after @ ..] = &tokens[..] else {
+        return whole();
+    };
+    let (mut rest, mut conditions) = (after, Vec::new());
+    while let ["(", "?", kind @ ("=" | "!"), inside @ ..] = rest {
+        let Some(end) = outside_groups(inside, ")") else {
+            return whole();
+        };
+        conditions.push((format!("^(?:{})", inside[..end].concat()), *kind == "="));
+        rest = &inside[end + 1..];
+    }
+    let is_repeated = rest
+        .first()
+        .is_some_and(|token| token.starts_with(['*', '+', '?', '{']));
+    if is_repeated || outside_groups(rest, "|").is_some() {
+        return whole();
+    }
+    conditions.push((format!("^{}", rest.concat()), true));
+    conditions
+}
+
+/// Returns the position of the first `wanted` that is in no group and no class.
+fn outside_groups(tokens: &[&str], wanted: &str) -> Option<usize> {
+    let (mut depth, mut in_class) = (0_usize, false);
+    tokens.iter().position(|token| {
+        let is_found = !in_class && depth == 0 && *token == wanted;
+        match (*token, in_class) {
+            ("[", false) | ("]", true) => in_class = !in_class,
+            ("(", false) => depth += 1,
+            (")", false) => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        is_found
+    })
+}
+
+/// Splits `source` into characters, escapes and counted repetitions. As in annex B of ECMA-262, a brace that
+/// starts no repetition and a hyphen beside a class such as `\w` stand for themselves, so they are escaped.
+fn tokens(source: &str) -> Vec<&str> {
+    let is_class = |text: &str| {
+        matches!(
+            text.as_bytes(),
+            [b'\\', b'd' | b'D' | b'w' | b'W' | b's' | b'S', ..]
+        )
+    };
+    let (mut tokens, mut rest, mut in_class) = (Vec::new(), source, false);
+    while let Some(first) = rest.chars().next() {
+        let length = match first {
+            '\\' if matches!(rest.as_bytes(), [_, b'p' | b'P' | b'u', b'{', ..]) => {
+                rest.find('}').map_or(rest.len(), |end| end + 1)
+            }
+            '\\' => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),
+            '{' if !in_class => repetition_length(rest).unwrap_or(1),
+            _ => first.len_utf8(),
+        };
+        let token;
+        (token, rest) = rest.split_at(length);
+        if token == if in_class { "]" } else { "[" } {
+            in_class = !in_class;
+        }
+        tokens.push(match token {
+            "{" => r"\{",
+            "-" if in_class
+                && (is_class(rest) || tokens.last().is_some_and(|last: &&str| is_class(last))) =>
+            {
+                r"\-"
+            }
+            token => token,
+        });
+    }
+    tokens
+}
+
+/// Returns the length of the `{n}`, `{n,}` or `{n,m}` at the start of `text`.
+fn repetition_length(text: &str) -> Option<usize> {
+    let is_digit = |char: char| char.is_ascii_digit();
+    let rest = text[1..].strip_prefix(is_digit)?.trim_start_matches(is_digit);
+    let rest = rest
+        .strip_prefix(',')
+        .unwrap_or(rest)
+        .trim_start_matches(is_digit);
+    Some(text.len() - rest.strip_prefix('}')?.len())
+}

@@ -1,0 +1,245 @@
+//! Finds the keywords of a schema that check nothing, although their author may expect them to.
+
+use std::collections::{BTreeSet, HashMap};
+
+use serde_json::{Map, Value};
+
+use crate::draft::Draft;
+use crate::index::Index;
+use crate::json::escape_token;
+use crate::message::{clip, clip_to};
+use crate::node::Node;
+use crate::vocabulary::{Role, TERMS, Term, is_annotation, is_hidden_by_ref};
+
+/// Maximum number of warnings listed per schema. One more counts the rest.
+pub const MAX_WARNINGS: usize = 100;
+/// Maximum number of locations named in one warning.
+const MAX_PLACES: usize = 3;
+
+/// Why a keyword checks nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Cause {
+    Unversioned,
+    /// A `$schema` below an unknown keyword, where no subschema is expected.
+    Misplaced(Draft),
+    BesideRef(Draft),
+    OtherDraft(Draft),
+    /// The keyword works only together with this.
+    Lacks(&'static str),
+    /// The keyword applies only to this type, which `type` excludes.
+    OtherType(&'static str),
+    Content,
+    Unknown,
+}
+
+/// All places at which one keyword has one cause.
+struct Finding<'s> {
+    keyword: &'s str,
+    cause: Cause,
+    places: Vec<String>,
+    count: usize,
+}
+
+/// Returns the warnings for the compiled subschemas, which include everything that a reference reaches.
+pub(crate) fn find(index: &Index<'_>, nodes: &[Node]) -> Vec<String> {
+    let compiled: BTreeSet<&str> = nodes.iter().map(|node| &*node.pointer).collect();
+    let holds_target = |at: &str| {
+        let inside = format!("{at}/");
+        let next = compiled.range(inside.as_str()..).next();
+        compiled.contains(at) || next.is_some_and(|pointer| pointer.starts_with(&inside))
+    };
+    let mut findings: Vec<Finding<'_>> = Vec::new();
+    let mut numbers = HashMap::new();
+    for node in nodes {
+        let Some(Value::Object(subschema)) = index.value_at(&node.pointer) else {
+            continue;
+        };
+        let draft = index.scope_at(&node.pointer).draft;
+        for keyword in subschema.keys() {
+            let Some(cause) = cause(keyword, subschema, draft) else {
+                continue;
+            };
+            let at = format!("{}/{}", node.pointer, escape_token(keyword));
+            // An unknown keyword may serve as a place for definitions.
+            if cause == Cause::Unknown && holds_target(&at) {
+                continue;
+            }
+            let number = *numbers.entry((keyword, cause)).or_insert(findings.len());
+            if number == findings.len() {
+                findings.push(Finding {
+                    keyword,
+                    cause,
+                    places: Vec::new(),
+                    count: 0,
+                });
+            }
+            let finding = &mut findings[number];
+            finding.count += 1;
+            if finding.places.len() < MAX_PLACES {
+                finding.places.push(format!("{:?}", clip(&at)));
+            }
+        }
+    }
+    // Only unknown keywords can be numerous, and they must not displace the others.
+    findings.sort_by_key(|finding| finding.cause == Cause::Unknown);
+    let mut warnings: Vec<String> = findings.iter().take(MAX_WARNINGS).map(Finding::text).collect();
+    if findings.len() > MAX_WARNINGS {
+        warnings.push(format!(
+            "{} more keywords check nothing",
+            findings.len() - MAX_WARNINGS
+        ));
+    }
+    warnings
+}
+
+fn cause(keyword: &str, subschema: &Map<String, Value>, draft: Draft) -> Option<Cause> {
+    if is_annotation(keyword) {
+        return None;
+    }
+    match Term::of_any_draft(keyword) {
+        None => return Some(Cause::Unknown),
+        Some(term) if term.role == Role::Content => return Some(Cause::Content),
+        Some(_) if Term::of(keyword, draft).is_none() => return Some(Cause::OtherDraft(draft)),
+        Some(_) if is_hidden_by_ref(keyword, subschema, draft) => return Some(Cause::BesideRef(draft)),
+        Some(_) => {}
+    }
+    if let Some(needed) = type_checked_by(keyword)
+        && subschema.get("type").is_some_and(|types| !allows(types, needed))
+    {
+        return Some(Cause::OtherType(needed));
+    }
+    let has = |name| subschema.contains_key(name);
+    let (works, partner) = match keyword {
+        "$schema" => {
+            let uri = subschema[keyword].as_str().unwrap_or_default();
+            return match Draft::of_uri(uri) == Some(draft) {
+                true => Draft::is_unversioned(uri).then_some(Cause::Unversioned),
+                false => Some(Cause::Misplaced(draft)),
+            };
+        }
+        "if" => (has("then") || has("else"), "\"then\" or \"else\""),
+        "then" | "else" => (has("if"), "\"if\""),
+        "minContains" | "maxContains" => (has("contains"), "\"contains\""),
+        "additionalItems" => (
+            subschema.get("items").is_some_and(Value::is_array),
+            "a list in \"items\"",
+        ),
+        "exclusiveMinimum" if draft == Draft::V4 => (has("minimum"), "\"minimum\""),
+        "exclusiveMaximum" if draft == Draft::V4 => (has("maximum"), "\"maximum\""),
+        _ => return None,
+    };
+    (!works).then_some(Cause::Lacks(partner))
+}
+
+/// Returns the type of the values that a keyword checks, if it accepts all others.
+fn type_checked_by(keyword: &str) -> Option<&'static str> {
+    Some(match keyword {
+        "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf" => "number",
+        "minLength" | "maxLength" | "pattern" => "string",
+        "items" | "prefixItems" | "additionalItems" | "unevaluatedItems" | "minItems" | "maxItems"
+        | "uniqueItems" | "contains" | "minContains" | "maxContains" => "array",
+        "properties"
+        | "patternProperties"
+        | "additionalProperties"
+        | "unevaluatedProperties"
+        | "propertyNames"
+        | "minProperties"
+        | "maxProperties"
+        | "required"
+        | "dependencies"
+        | "dependentRequired"
+        | "dependentSchemas" => "object",
+        _ => return None,
+    })
+}
+
+/// Returns whether the value of a `type` keyword allows some values of the type `name`.
+fn allows(types: &Value, name: &str) -> bool {
+    match types {
+        Value::Array(list) => list.iter().any(|one| allows(one, name)),
+        one => one == name || (one == "integer" && name == "number"),
+    }
+}
+
+impl Finding<'_> {
+    fn text(&self) -> String {
+        let mut places = self.places.join(", ");
+        if self.count > self.places.len() {
+            places += &format!(" and {} more", self.count - self.places.len());
+        }
+        let why = match self.cause {
+            Cause::Unversioned => {
+                let uri = Draft::V7.uri();
+                return format!(
+                    "at {places}: \"$schema\" names no draft, so draft-07 applies; write \"{uri}#\""
+                );
+            }
+            Cause::Misplaced(draft) => {
+                format!(" below an unknown keyword, so {draft} applies; move the subschema into \"$defs\"")
+            }
+            Cause::BesideRef(draft) => {
+                format!(" beside \"$ref\" in {draft}; move the \"$ref\" into an \"allOf\"")
+            }
+            Cause::OtherDraft(draft) => format!(" in {draft}; {}", in_other_draft(self.keyword, draft)),
+            Cause::Lacks(partner) => format!(" without {partner} beside it"),
+            Cause::OtherType(needed) => {
+                format!(", as it applies only to {needed}s, which \"type\" excludes; correct one of the two")
+            }
+            Cause::Content => {
+                ", as it is only an annotation; use \"pattern\" to restrict a string".to_owned()
+            }
+            Cause::Unknown => format!(", as {}", unknown(self.keyword)),
+        };
+        format!("at {places}: {:?} checks nothing{why}", clip_to(self.keyword, 60))
+    }
+}
+
+/// Returns the remedy for a keyword that `draft` lacks.
+fn in_other_draft(keyword: &str, draft: Draft) -> String {
+    let replacement = match keyword {
+        "dependencies" => "write \"dependentRequired\" or \"dependentSchemas\", or ",
+        "dependentRequired" | "dependentSchemas" => "write \"dependencies\", or ",
+        "additionalItems" => "write \"prefixItems\" and \"items\", or ",
+        "prefixItems" => "write a list in \"items\", or ",
+        "const" => "write \"enum\", or ",
+        "id" => "write \"$id\", or ",
+        "$id" => "write \"id\", or ",
+        _ => "",
+    };
+    let nearest = Term::of_any_draft(keyword).map_or(draft, |term| draft.clamp(term.first, term.last));
+    format!(
+        "{replacement}set \"$schema\" to \"{}\" if the schema is written for that draft",
+        nearest.uri()
+    )
+}
+
+/// Explains a keyword that no supported draft has.
+fn unknown(keyword: &str) -> String {
+    let (origin, remedy) = match keyword {
+        "nullable" | "x-nullable" => ("OpenAPI", "add \"null\" to \"type\" to allow null"),
+        "discriminator" => ("OpenAPI", "use \"oneOf\" with \"const\""),
+        "divisibleBy" => ("draft-03", "write \"multipleOf\""),
+        "disallow" => ("draft-03", "write \"not\""),
+        "extends" => ("draft-03", "write \"allOf\""),
+        _ => {
+            return match similar(keyword) {
+                Some(name) => format!("it is not a keyword; did you mean {name:?}?"),
+                None => "it is not a keyword; put a member under \"properties\", and start an annotation with \"x-\"".to_owned(),
+            };
+        }
+    };
+    format!("it belongs to {origin}; {remedy}")
+}
+
+/// Returns the keyword of which `name` is probably a misspelling.
+fn similar(name: &str) -> Option<&'static str> {
+    let name = name.to_lowercase();
+    let allowed = if name.len() > 5 { 2 } else { 1 };
+    let candidates = TERMS
+        .iter()
+        .filter(|term| term.name.len().abs_diff(name.len()) <= allowed);
+    let distances =
+        candidates.map(|term| (strsim::osa_distance(&name, &term.name.to_lowercase()), term.name));
+    let (distance, keyword) = distances.min()?;
+    (distance <= allowed).then_some(keyword)
+}

@@ -1,0 +1,175 @@
+//! Establishes the caller of a request from its token, certificate or unix user, and applies the RPC's [`Needs`].
+
+use std::sync::Arc;
+
+use cfgstore_os::now_unix_ms;
+use cfgstore_store::{Auth, AuthError, Caller};
+use tonic::Status;
+use tonic::codegen::http::header::AUTHORIZATION;
+use tonic::codegen::http::{HeaderMap, HeaderName};
+
+use crate::auth::{Call, TokenKind};
+use crate::context::Context;
+use crate::errors;
+use crate::host::rules::{LocalAccess, NO_RULE};
+use crate::net::caller::{self, Peer};
+use crate::rpc::{Needs, Rpc};
+
+/// Metadata key for the token.
+pub(crate) const TOKEN: HeaderName = HeaderName::from_static("token");
+/// Metadata key that restricts a call to some of its user's roles (comma-separated, each percent-encoded).
+pub(crate) const ROLES: HeaderName = HeaderName::from_static("cfgstore-roles");
+/// Metadata key that names the local process for which an agent makes a call (percent-encoded).
+pub(crate) const LOCAL_USER: HeaderName = HeaderName::from_static("cfgstore-local-user");
+
+/// Limits on the metadata above, which is written to the log with every command.
+const MAX_ROLES: usize = 64;
+const MAX_NAME_BYTES: usize = 256;
+
+/// Admits a call without waiting, which is the usual case. Returns `None` if [`admit`] has to decide.
+pub(crate) fn admit_at_once(
+    ctx: &Context,
+    rpc: &'static Rpc,
+    headers: &HeaderMap,
+    peer: &Peer,
+) -> Option<Arc<Call>> {
+    let state = ctx.member.state();
+    let auth = state.auth();
+    let call = decide(ctx, auth, rpc, headers, peer);
+    let is_token_ahead = match auth.is_enabled() {
+        true => call.caller.auth_revision > auth.revision(),
+        false => {
+            rpc.needs != Needs::Nothing
+                && token(headers).is_some_and(|token| !ctx.auth.tokens.is_obsolete(token))
+        }
+    };
+    let may_lag = needs_current_rights(rpc) && (!ctx.auth.startup.is_over() || ctx.member.is_outdated(auth));
+    (call.refusal.is_none() && !is_token_ahead && !may_lag).then_some(call)
+}
+
+/// Decides about a call after verifying its token and, if necessary, catching up with the cluster. An error
+/// means that no decision was possible.
+pub(crate) async fn admit(
+    ctx: &Context,
+    rpc: &'static Rpc,
+    headers: &HeaderMap,
+    peer: &Peer,
+) -> Result<Arc<Call>, Status> {
+    let token = token(headers);
+    if let Some(token) = token {
+        ctx.auth.tokens.load(token).await?;
+    }
+    if needs_current_rights(rpc) {
+        ctx.auth.startup.wait(&ctx.member).await;
+        ctx.serializable().await?;
+    }
+    if let Some(call) = admit_at_once(ctx, rpc, headers, peer) {
+        return Ok(call);
+    }
+    if ctx.member.has_leader() {
+        // The login or the grant may have happened at another member a moment ago. If the cluster does not
+        // respond, the local state decides.
+        let _ = ctx.linearizable().await;
+    }
+    let state = ctx.member.state();
+    if let Some(token) = token.filter(|_| !state.auth().is_enabled()) {
+        ctx.auth.tokens.set_obsolete(token);
+    }
+    Ok(decide(ctx, state.auth(), rpc, headers, peer))
+}
+
+/// The other calls reveal no keys from the local state, and operators need them at a member that lags.
+fn needs_current_rights(rpc: &Rpc) -> bool {
+    matches!(rpc.needs, Needs::Keys | Needs::KeysPerWatch | Needs::Root)
+}
+
+fn decide(ctx: &Context, auth: &Auth, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> Arc<Call> {
+    let mut caller = caller::anonymous(headers, peer);
+    if rpc.needs == Needs::Nothing {
+        return Call::new(rpc, caller, None);
+    }
+    let identified = identify(ctx, auth, headers, peer, &mut caller);
+    let admitted =
+        identified.and_then(|()| check_needs(ctx, auth, rpc.needs, &caller).map_err(errors::of_auth));
+    Call::new(rpc, caller, admitted.err())
+}
+
+/// Fills in the identity of `caller`. As in etcd, a token takes precedence over a certificate, and is ignored
+/// while authentication is disabled.
+fn identify(
+    ctx: &Context,
+    auth: &Auth,
+    headers: &HeaderMap,
+    peer: &Peer,
+    caller: &mut Caller,
+) -> Result<(), Status> {
+    caller.roles = roles(headers)?;
+    caller.local_user = headers
+        .get(LOCAL_USER)
+        .and_then(|name| caller::text(name.as_bytes(), MAX_NAME_BYTES));
+    let Some(token) = auth.is_enabled().then(|| token(headers)).flatten() else {
+        caller.user = peer.common_name.as_deref().map(str::to_owned);
+        match &peer.local {
+            // An owner that sends a token wants that user's permissions once authentication is enabled.
+            Some(LocalAccess::Owner) => caller.internal = token(headers).is_none(),
+            Some(LocalAccess::Rule(rule)) => {
+                caller.internal = true;
+                caller.roles = Some(rule.roles.clone());
+                caller.local_user = Some(rule.name.clone());
+            }
+            Some(LocalAccess::Refused) => return Err(Status::permission_denied(NO_RULE)),
+            Some(LocalAccess::Group) | None => {}
+        }
+        return Ok(());
+    };
+    let claims = ctx.auth.tokens.claims(auth.token_secret(), token, now_unix_ms());
+    let claims = claims.ok_or_else(errors::invalid_token)?;
+    let is_current = auth
+        .user(&claims.user)
+        .is_some_and(|user| user.password_revision <= claims.auth_revision);
+    (caller.user, caller.auth_revision) = (Some(claims.user), claims.auth_revision);
+    match ctx.auth.tokens.kind {
+        // The store would exempt the revision 0 from its checks.
+        _ if claims.auth_revision == 0 => Err(errors::of_auth(AuthError::UserEmpty)),
+        TokenKind::Simple if !is_current => Err(errors::invalid_token()),
+        _ => Ok(()),
+    }
+}
+
+fn check_needs(ctx: &Context, auth: &Auth, needs: Needs, caller: &Caller) -> Result<(), AuthError> {
+    // As in etcd, any change of users or roles ends the access of a JWT to keys.
+    let is_outdated = matches!(ctx.auth.tokens.kind, TokenKind::Jwt(_))
+        && (1..auth.revision()).contains(&caller.auth_revision);
+    match needs {
+        Needs::Nothing | Needs::ValidTokenIfAny => Ok(()),
+        Needs::Keys | Needs::KeysPerWatch if is_outdated => Err(AuthError::OldRevision),
+        Needs::User | Needs::Keys | Needs::KeysPerWatch => auth.access(caller).map(drop),
+        Needs::Root => auth.access(caller)?.check_root(),
+    }
+}
+
+/// Returns the token of a request. A token that is not text counts as an invalid one, not as absent.
+pub(crate) fn token(headers: &HeaderMap) -> Option<&str> {
+    let value = headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?;
+    let token = value.to_str().unwrap_or_default();
+    Some(token.strip_prefix("Bearer ").unwrap_or(token))
+}
+
+/// Returns the roles to which a request is restricted. Ignoring a malformed list would widen its rights.
+fn roles(headers: &HeaderMap) -> Result<Option<Vec<String>>, Status> {
+    let mut lists = headers.get_all(ROLES).iter();
+    let Some(list) = lists.next() else { return Ok(None) };
+    let names = list.as_bytes().split(|byte| *byte == b',').take(MAX_ROLES + 1);
+    match names
+        .map(|name| caller::text(name, MAX_NAME_BYTES))
+        .collect::<Option<Vec<_>>>()
+    {
+        Some(mut roles) if roles.len() <= MAX_ROLES && lists.next().is_none() => {
+            // A repeated role would multiply the work that every member does for each operation.
+            roles.sort_unstable();
+            roles.dedup();
+            Ok(Some(roles))
+        }
+        _ => Err(errors::of_auth(AuthError::PermissionDenied)),
+    }
+}

@@ -1,0 +1,130 @@
+//! Checks a password, and exchanges it for a token.
+
+use cfgstore_store::{AuthCommand, Caller, Command, Secret};
+use tonic::{Code, Status};
+
+use crate::audit::Event;
+use crate::auth::{Call, TokenKind};
+use crate::context::Context;
+use crate::errors;
+
+/// Returns a token for `name`, and records the attempt in the audit log.
+pub(crate) async fn log_in(
+    ctx: &Context,
+    call: &Call,
+    name: String,
+    password: String,
+) -> Result<String, Status> {
+    // A lagging member would accept a password that was replaced.
+    ctx.linearizable().await?;
+    if !ctx.member.state().auth().is_enabled() {
+        return Err(errors::auth_not_enabled());
+    }
+    let address = call.caller.address.as_deref().unwrap_or_default();
+    let mut audited = AuditedLogin {
+        ctx,
+        caller: &call.caller,
+        call: call.rpc.path,
+        name: &name,
+        error: Some(Status::cancelled("")),
+    };
+    let token = token_for(ctx, &name, address, password).await;
+    audited.set_result(&token);
+    token
+}
+
+/// Like [`log_in`], for a connection that keeps its identity. Returns its [`Caller::auth_revision`]. This member
+/// must have passed a read barrier.
+pub(crate) async fn log_in_without_token(
+    ctx: &Context,
+    caller: &Caller,
+    call: &str,
+    name: &str,
+    password: String,
+) -> Result<u64, Status> {
+    let mut audited = AuditedLogin {
+        ctx,
+        caller,
+        call,
+        name,
+        error: Some(Status::cancelled("")),
+    };
+    let address = caller.address.as_deref().unwrap_or_default();
+    let verified = verify(ctx, name, address, password).await;
+    audited.set_result(&verified);
+    verified
+}
+
+/// Audits a login when it is dropped. A client that cancels its guesses still learns from the login limits
+/// whether one was right.
+struct AuditedLogin<'a> {
+    ctx: &'a Context,
+    caller: &'a Caller,
+    call: &'a str,
+    name: &'a str,
+    error: Option<Status>,
+}
+
+impl AuditedLogin<'_> {
+    fn set_result<T>(&mut self, result: &Result<T, Status>) {
+        self.error = result.as_ref().err().cloned();
+    }
+}
+
+impl Drop for AuditedLogin<'_> {
+    fn drop(&mut self) {
+        let event = match &self.error {
+            Some(status) if status.code() == Code::ResourceExhausted => Event::Refusal,
+            _ => Event::Login,
+        };
+        let caller = Caller {
+            user: Some(self.name.to_owned()),
+            ..self.caller.clone()
+        };
+        self.ctx
+            .audit
+            .record(event, &caller, self.call, "", self.error.as_ref());
+    }
+}
+
+/// Returns the revision of the users at which the password was right.
+async fn verify(ctx: &Context, name: &str, address: &str, password: String) -> Result<u64, Status> {
+    let before = ctx.member.state().auth().clone();
+    let user = before.user(name);
+    let hash = user.and_then(|user| user.password_hash.as_ref());
+    let bytes = hash.map(|hash| hash.expose().to_vec()).unwrap_or_default();
+    if !ctx.auth.passwords.verify(name, address, password, bytes).await? {
+        return Err(match (user, hash) {
+            (Some(_), None) => {
+                Status::unknown("auth: authentication failed, password was given for no password user")
+            }
+            _ => errors::login_failed(),
+        });
+    }
+    Ok(before.revision())
+}
+
+async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -> Result<String, Status> {
+    let verified_at = verify(ctx, name, address, password).await?;
+    if matches!(ctx.auth.tokens.kind, TokenKind::Simple) && ctx.member.state().auth().token_secret().is_none()
+    {
+        let secret = Secret::new(&rand::random::<[u8; 32]>());
+        ctx.propose(
+            Caller::internal(),
+            Command::Auth(AuthCommand::InitTokenSecret { secret }),
+        )
+        .await?;
+    }
+    // The token carries the current revision, so the password must not have changed during the check.
+    let auth = ctx.member.state().auth().clone();
+    if auth
+        .user(name)
+        .is_none_or(|user| user.password_revision > verified_at)
+    {
+        return Err(errors::login_failed());
+    }
+    ctx.auth
+        .tokens
+        .issue(auth.token_secret(), name, auth.revision())
+        .await
+}

@@ -1,0 +1,32 @@
+//! Finds out who makes a call on a member.
+//!
+//! A [`login`] checks a password and returns a token. For each call, the gate establishes the [`identity`] and
+//! applies the RPC's [`Needs`](crate::rpc::Needs). The store then decides what that caller may do: services ask it
+//! before they read, and it checks each command when it applies it. A [`Guard`] repeats the check while a call runs.
+
+mod guard;
+mod identity;
+mod login;
+
+pub(crate) use guard::Guard;
+pub(crate) use identity::{LOCAL_USER, ROLES, admit, admit_at_once, token};
+pub(crate) use login::{log_in, log_in_without_token};
+
+use crate::auth::Call;
+use crate::context::Context;
+use crate::net::budget::MemoryBudget;
+
+/// Returns the budget for the request of `call`, which is `None` if it has not been admitted. Clients without
+/// credentials have their own budget, so that they cannot exhaust the `usual` one.
+pub(crate) fn request_budget<'a>(
+    ctx: &'a Context,
+    call: Option<&Call>,
+    usual: &'a MemoryBudget,
+) -> &'a MemoryBudget {
+    let is_identified =
+        |call: &Call| call.refusal.is_none() && (call.caller.user.is_some() || call.caller.internal);
+    if call.is_some_and(is_identified) || !ctx.member.state().auth().is_enabled() {
+        return usual;
+    }
+    &ctx.anonymous_requests
+}

@@ -1,0 +1,247 @@
+//! The `cfgstore.v1.Hosts` service, which knows the revision that each host shows.
+//!
+//! Reports change neither the store nor the log: members keep them in memory and share a [`roster`]. A member
+//! that may be missing hosts says so, because a client must not take that for success.
+
+mod availability;
+mod roster;
+mod table;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{AuthError, Caller, KeyRange, State};
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use tokio::sync::{Notify, watch};
+use tonic::{Response, Status};
+
+use crate::admission::Guard;
+use crate::auth;
+use crate::context::Context;
+use crate::errors;
+use crate::grpc::unread::bounded;
+use crate::grpc::{Request, Streaming};
+use crate::host::mirror::Mirror;
+use crate::host::report::HostIdentity;
+use crate::tasks::Tasks;
+use availability::Availability;
+use table::{Entry, Table};
+
+/// Bounds the decoding of a message. It allows for two keys of the maximum length.
+pub(crate) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
+/// Limits the prompts that clients can cause on one stream.
+const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What a member knows about hosts.
+pub(crate) struct Hosts {
+    ctx: Arc<Context>,
+    mirror: Mirror,
+    own: HostIdentity,
+    table: Mutex<Table>,
+    /// Signals a new stream, whose host the other members may not know.
+    connected: Notify,
+    /// The highest revision that a client has waited for.
+    awaited: watch::Sender<i64>,
+    availability: Mutex<Availability>,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Hosts> {
+    let hosts = Arc::new(Hosts {
+        ctx: ctx.clone(),
+        mirror: mirror.clone(),
+        own: HostIdentity::new(&ctx.config.data_dir),
+        table: Mutex::default(),
+        connected: Notify::new(),
+        awaited: watch::Sender::new(0),
+        availability: Mutex::default(),
+    });
+    tasks.spawn(hosts.clone().note_readiness());
+    tasks.spawn_awaited(roster::share(hosts.clone()));
+    hosts
+}
+
+/// The gRPC methods.
+impl Hosts {
+    pub async fn report(
+        self: &Arc<Self>,
+        request: Request<Streaming<pb::HostReport>>,
+    ) -> Result<Response<Streaming<pb::ReportPrompt>>, Status> {
+        let call = request.call();
+        // A process under a local access rule must not speak for its agent.
+        if call.caller.roles.is_some() {
+            return Err(errors::of_auth(AuthError::PermissionDenied));
+        }
+        let mut session = Session {
+            hosts: self.clone(),
+            user: call.caller.user.clone(),
+            reports: request.into_inner(),
+        };
+        let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
+        guard.run(session.receive()).await??;
+        self.connected.notify_one();
+        let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
+            let next = session.next_prompt(last).await;
+            next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
+        });
+        Ok(Response::new(guard.stream(prompts.boxed())))
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListHostsRequest>,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        self.ctx.serializable_as_root(&request.call().caller).await?;
+        self.respond(|entry| Some(entry.report.clone())).await
+    }
+
+    pub async fn check(
+        &self,
+        request: Request<pb::CheckHostsRequest>,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        let call = request.call();
+        let pb::CheckHostsRequest {
+            key,
+            range_end,
+            revision,
+        } = request.into_inner();
+        // An older state could lack the permission that lets a host read the keys.
+        let state = self
+            .ctx
+            .read(&call.caller, |access| {
+                access.check_write(KeyRange::new(&key, &range_end))
+            })
+            .await?;
+        let revision = revision.min(state.revision());
+        self.awaited.send_if_modified(|awaited| {
+            let is_higher = revision > *awaited;
+            *awaited = revision.max(*awaited);
+            is_higher
+        });
+        let mut readers = HashMap::new();
+        self.respond(move |entry| {
+            let is_reader = readers
+                .entry(entry.user.clone())
+                .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
+            is_reader.then(|| entry.without_pools())
+        })
+        .await
+    }
+}
+
+impl Hosts {
+    fn own_entry(&self, now: Instant) -> Option<Entry> {
+        let is_kept = self.mirror.is_kept();
+        is_kept.then(|| Entry::new(None, self.own.report(&self.mirror), now))
+    }
+
+    /// Records when the member accepts reports, until it stops.
+    async fn note_readiness(self: Arc<Self>) {
+        self.ctx.member.ready().await;
+        loop {
+            if self.ctx.member.has_leader() {
+                self.availability.lock().ignore_poison().note(Instant::now());
+            }
+            tokio::select! {
+                () = tokio::time::sleep(availability::INTERVAL) => {}
+                () = self.ctx.stop.stopped() => return,
+            }
+        }
+    }
+
+    /// Builds a response from the reports that `select` returns.
+    async fn respond(
+        &self,
+        mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
+    ) -> Result<Response<pb::HostsResponse>, Status> {
+        let (ctx, now) = (&self.ctx, Instant::now());
+        let (mut entries, missing) = {
+            let table = self.table.lock().ignore_poison();
+            (table.entries(now), table.missing(now))
+        };
+        entries.extend(self.own_entry(now).map(Arc::new));
+        // Clients with a password start private agents, even for a store that serves only its own socket.
+        let expects_agents = !ctx.config.listen.is_empty() || ctx.member.state().auth().is_enabled();
+        let is_settled = !expects_agents || self.availability.lock().ignore_poison().is_settled(now);
+        let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
+        let build = move || {
+            let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
+            let incomplete = match () {
+                () if has_overflowed => "it has no room for further hosts",
+                () if !is_settled => "it has just started, or it has been unavailable",
+                () => "",
+            };
+            let hosts = entries
+                .iter()
+                .filter_map(|entry| Some(entry.to_wire(select(entry)?, now)));
+            let response = pb::HostsResponse {
+                cluster_id,
+                member_id,
+                hosts: hosts.collect(),
+                incomplete: incomplete.to_owned(),
+            };
+            bounded(response, true)
+        };
+        ctx.short_work.run(build).await?
+    }
+}
+
+/// A host without a user is the member's own, or it reported while everybody could read everything.
+fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
+    let caller = Caller {
+        internal: user.is_none(),
+        user,
+        ..Caller::default()
+    };
+    auth::visible_ranges(state, &caller)
+        .ok()
+        .is_none_or(|is_visible| is_visible(keys))
+}
+
+/// The stream of one agent.
+struct Session {
+    hosts: Arc<Hosts>,
+    user: Option<String>,
+    reports: Streaming<pb::HostReport>,
+}
+
+impl Session {
+    /// Records one report, and returns whether more may follow.
+    async fn receive(&mut self) -> Result<bool, Status> {
+        let report = tokio::select! {
+            report = self.reports.try_next() => report?,
+            () = self.hosts.ctx.stop.stopped() => return Err(errors::stopped()),
+        };
+        let Some(report) = report else { return Ok(false) };
+        let is_running = !report.stopped;
+        let entry = Entry::new(self.user.clone(), report, Instant::now());
+        self.hosts.table.lock().ignore_poison().record(entry)?;
+        Ok(is_running)
+    }
+
+    /// Records reports until a client waits for a revision above `last`. Returns `None` after the last report.
+    async fn next_prompt(&mut self, last: Option<i64>) -> Result<Option<i64>, Status> {
+        let mut awaited = self.hosts.awaited.subscribe();
+        let mut raised = std::pin::pin!(async {
+            if last.is_some() {
+                tokio::time::sleep(PROMPT_INTERVAL).await;
+            }
+            awaited
+                .wait_for(|revision| Some(*revision) > last)
+                .await
+                .ok()
+                .map(|revision| *revision)
+        });
+        loop {
+            tokio::select! {
+                biased;
+                revision = &mut raised => return Ok(revision),
+                is_running = self.receive() => if !is_running? {
+                    return Ok(None);
+                },
+            }
+        }
+    }
+}

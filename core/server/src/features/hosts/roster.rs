@@ -1,0 +1,184 @@
+//! Keeps hosts known when their member fails or restarts.
+//!
+//! The *roster* is the recent part of a member's table, without the pools. A member sends it to the others and
+//! saves it in a file. It includes what the member has received from others, so a new member learns everything.
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use cfgstore_client::fleet::REPORT_INTERVAL;
+use cfgstore_common::IgnorePoison;
+use cfgstore_proto::cfgstore::v1 as pb;
+use prost::Message;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::Hosts;
+use super::table::{Entry, MAX_AWAITED_AGE};
+use crate::runtime::ticks;
+use crate::workers::Workers;
+
+const FILE_NAME: &str = "hosts";
+/// Limits the notices that connecting agents can cause.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// The time by which the last notice may delay a shutdown.
+const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+struct Roster {
+    hosts: Arc<Hosts>,
+    worker: Workers,
+}
+
+/// Restores the roster and shares it. Ends soon after the server stops.
+pub(super) async fn share(hosts: Arc<Hosts>) {
+    let worker = Workers::new(1);
+    let roster = Roster { hosts, worker };
+    roster.on_worker(Roster::restore).await;
+    tokio::select! {
+        () = roster.receive() => {}
+        () = roster.send() => {}
+        () = roster.hosts.ctx.stop.stopped() => {}
+    }
+    if let Some(Some(sent)) = roster.on_worker(|roster| roster.publish(true)).await {
+        let _ = timeout(LAST_NOTICE_TIMEOUT, sent).await;
+    }
+}
+
+impl Roster {
+    async fn on_worker<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Roster) -> T + Send + 'static,
+    ) -> Option<T> {
+        let roster = self.clone();
+        self.worker.run_when_free(move || work(&roster)).await.ok()
+    }
+
+    async fn receive(&self) {
+        let mut notices = self.hosts.ctx.member.notices().subscribe();
+        loop {
+            // The member keeps the channel open, so an error only means that notices were skipped.
+            if let Ok(notice) = notices.recv().await {
+                self.on_worker(move |roster| roster.merge(&notice, Duration::ZERO))
+                    .await;
+            }
+        }
+    }
+
+    async fn send(&self) {
+        let (mut due, mut last) = (ticks(REPORT_INTERVAL), Instant::now());
+        loop {
+            let is_due = tokio::select! {
+                _ = due.tick() => true,
+                () = self.hosts.connected.notified() => false,
+            };
+            let since = std::mem::replace(&mut last, Instant::now());
+            self.on_worker(move |roster| {
+                if is_due {
+                    roster.publish(false);
+                } else {
+                    roster.post(&roster.reports(|entry| entry.received >= since));
+                }
+            })
+            .await;
+            sleep(MIN_PAUSE).await;
+        }
+    }
+
+    fn reports(&self, select: impl Fn(&Entry) -> bool) -> pb::HostsResponse {
+        let now = Instant::now();
+        let entries = self.hosts.table.lock().ignore_poison().entries(now);
+        let hosts = entries.iter().filter(|entry| select(entry));
+        pb::HostsResponse {
+            cluster_id: self.hosts.ctx.cluster_id(),
+            hosts: hosts
+                .map(|entry| entry.to_wire(entry.without_pools(), now))
+                .collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Saves and sends the whole roster. Only other members need to remember this member's own host.
+    fn publish(&self, stopped: bool) -> Option<JoinHandle<()>> {
+        let now = Instant::now();
+        let mut roster = self.reports(|entry| now - entry.received <= MAX_AWAITED_AGE);
+        if !roster.hosts.is_empty()
+            && let Err(error) = self.save(&roster)
+        {
+            // A full or broken disk has its own alarm.
+            tracing::debug!(%error, "the list of hosts was not saved");
+        }
+        if let Some(own) = self.hosts.own_entry(now) {
+            roster.hosts.push(own.to_wire(
+                pb::HostReport {
+                    stopped,
+                    ..own.without_pools()
+                },
+                now,
+            ));
+        }
+        self.post(&roster)
+    }
+
+    fn post(&self, roster: &pb::HostsResponse) -> Option<JoinHandle<()>> {
+        (!roster.hosts.is_empty()).then(|| {
+            self.hosts
+                .ctx
+                .member
+                .notices()
+                .post(roster.encode_to_vec().into())
+        })
+    }
+
+    /// The file is not synced, because that would delay the log.
+    fn save(&self, roster: &pb::HostsResponse) -> io::Result<()> {
+        let path = self.hosts.ctx.config.data_dir.join(FILE_NAME);
+        let new = path.with_extension("new");
+        let _ = fs::remove_file(&new);
+        // Only the root role may list hosts, and other unix users may have access to the directory.
+        let mut file = fs::File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&new)?;
+        file.write_all(&roster.encode_to_vec())?;
+        fs::rename(new, path)
+    }
+
+    fn restore(&self) {
+        let path = self.hosts.ctx.config.data_dir.join(FILE_NAME);
+        match fs::read(&path).and_then(|bytes| Ok((bytes, path.metadata()?.modified()?))) {
+            Ok((bytes, saved)) => self.merge(&bytes, saved.elapsed().unwrap_or_default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot read {}; hosts are unknown until they report", path.display())
+            }
+        }
+    }
+
+    fn merge(&self, encoded: &[u8], age: Duration) {
+        let (hosts, now) = (&self.hosts, Instant::now());
+        let Ok(roster) = pb::HostsResponse::decode(encoded) else {
+            return tracing::warn!("ignoring a damaged list of hosts");
+        };
+        if roster.cluster_id != self.hosts.ctx.cluster_id() {
+            return;
+        }
+        let entries = roster.hosts.into_iter().filter_map(|host| {
+            Some(Entry {
+                user: Some(host.user).filter(|user| !user.is_empty()),
+                report: host.report?,
+                received: now.checked_sub(age + Duration::from_millis(host.silent_ms))?,
+            })
+        });
+        for entry in
+            entries.filter(|entry| entry.user.is_some() || entry.report.instance != hosts.own.instance)
+        {
+            // The serving runtime needs this lock too, so it is released after each entry.
+            hosts.table.lock().ignore_poison().record_copy(entry);
+        }
+    }
+}

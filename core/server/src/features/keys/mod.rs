@@ -1,0 +1,199 @@
+//! The `cfgstore.v1.Keys` service, which lists and searches the keys that a caller may read.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::browse::{Listing, Next, Search, Span, Spans};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, KeyRange, MAX_KEY_BYTES, Range, RangeOutcome, State};
+use tokio::sync::Semaphore;
+use tonic::{Response, Status};
+
+use crate::auth;
+use crate::context::Context;
+use crate::errors;
+use crate::grpc::Request;
+use crate::grpc::unread::bounded;
+use crate::workers::Workers;
+
+/// Maximum number of searches that run or wait for a thread.
+const MAX_SEARCHES: usize = 16;
+
+/// A search fetches this many records at a time.
+const BATCH_KEYS: usize = 1_024;
+
+/// The threads of searches. No other call waits for them.
+struct Searches {
+    workers: Workers,
+    admitted: Semaphore,
+}
+
+impl Default for Searches {
+    fn default() -> Searches {
+        Searches {
+            workers: Workers::for_long_work(),
+            admitted: Semaphore::new(MAX_SEARCHES),
+        }
+    }
+}
+
+impl Searches {
+    async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+        let _admitted = self.admitted.try_acquire().map_err(|_| {
+            Status::resource_exhausted(format!(
+                "cfgstore: this member already runs {MAX_SEARCHES} searches; try again in a moment"
+            ))
+        })?;
+        self.workers.run(work).await
+    }
+}
+
+pub(crate) struct KeysService {
+    ctx: Arc<Context>,
+    searches: Searches,
+}
+
+pub(super) fn start(ctx: &Arc<Context>) -> KeysService {
+    KeysService {
+        ctx: ctx.clone(),
+        searches: Searches::default(),
+    }
+}
+
+/// The gRPC methods.
+impl KeysService {
+    pub async fn list(
+        &self,
+        request: Request<pb::ListKeysRequest>,
+    ) -> Result<Response<pb::ListKeysResponse>, Status> {
+        let (call, request) = (request.call(), request.into_inner());
+        let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
+        let header = Some(self.ctx.header(state.revision()));
+        let work = move || list(&state, &call.caller, &request);
+        let page = self.ctx.short_work.run(work).await??;
+        bounded(pb::ListKeysResponse { header, ..page }, true)
+    }
+
+    pub async fn search(
+        &self,
+        request: Request<pb::SearchKeysRequest>,
+    ) -> Result<Response<pb::SearchKeysResponse>, Status> {
+        let (call, request) = (request.call(), request.into_inner());
+        let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
+        let header = Some(self.ctx.header(state.revision()));
+        let work = move || search(&state, &call.caller, &request);
+        let page = self.searches.run(work).await??;
+        bounded(pb::SearchKeysResponse { header, ..page }, true)
+    }
+}
+
+fn spans(state: &State, caller: &Caller, prefix: &Bytes, cursor: &Bytes) -> Result<Spans, Status> {
+    if prefix.len().max(cursor.len()) > MAX_KEY_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "cfgstore: a prefix or a cursor has at most {MAX_KEY_BYTES} bytes"
+        )));
+    }
+    let readable = auth::check(state, caller, |access| Ok(access.readable()))?;
+    Ok(Spans::new(readable.to_pairs(), prefix, cursor))
+}
+
+fn list(
+    state: &State,
+    caller: &Caller,
+    request: &pb::ListKeysRequest,
+) -> Result<pb::ListKeysResponse, Status> {
+    let mut listing = Listing::new(request);
+    for span in spans(state, caller, &request.prefix, &request.cursor)? {
+        let mut rest = Some(span);
+        while let Some(span) = rest.take() {
+            let mut next = Next::Key;
+            state.each_key(KeyRange::new(&span.start, &span.end), |record| {
+                next = listing.add(&span, record.key(), record.value().len(), record.mod_revision());
+                match next {
+                    Next::Key => ControlFlow::Continue(()),
+                    _ => ControlFlow::Break(()),
+                }
+            });
+            match next {
+                Next::Key => {}
+                Next::Full => return Ok(listing.page),
+                Next::Folder(inside, after) => {
+                    listing.count(read(state, inside, 0, true)?.count as u64);
+                    rest = after;
+                }
+            }
+        }
+    }
+    Ok(listing.page)
+}
+
+fn search(
+    state: &State,
+    caller: &Caller,
+    request: &pb::SearchKeysRequest,
+) -> Result<pb::SearchKeysResponse, Status> {
+    let mut search = Search::new(request)
+        .map_err(|error| Status::invalid_argument(format!("cfgstore: {}", error.message)))?;
+    let revision = match request.revision {
+        ..=0 => state.revision(),
+        past => past,
+    };
+    search.page.revision = revision;
+    for span in spans(state, caller, &request.prefix, &request.cursor)? {
+        let mut rest = Some(span);
+        while let Some(span) = rest {
+            let batch;
+            (batch, rest) = split_batch(state, span);
+            for record in read(state, batch, revision, false)?.records {
+                let visited = search.visit(record.key(), record.value(), record.mod_revision());
+                if visited.is_break() {
+                    return Ok(search.page);
+                }
+            }
+        }
+    }
+    Ok(search.page)
+}
+
+/// Splits a span after a batch of live keys. A range with a limit would not do, because at a past revision it
+/// visits all its keys in order to count them.
+fn split_batch(state: &State, span: Span) -> (Span, Option<Span>) {
+    let (mut visited, mut rest) = (0, None);
+    state.each_key(KeyRange::new(&span.start, &span.end), |record| {
+        visited += 1;
+        if visited <= BATCH_KEYS {
+            return ControlFlow::Continue(());
+        }
+        rest = span.starting_at(&record.key_bytes());
+        ControlFlow::Break(())
+    });
+    let end = rest.as_ref().map_or(span.end, |rest| rest.start.clone());
+    (Span { end, ..span }, rest)
+}
+
+fn read(state: &State, span: Span, revision: i64, count_only: bool) -> Result<RangeOutcome, Status> {
+    let range = Range {
+        key: span.start,
+        range_end: span.end,
+        revision,
+        count_only,
+        ..Range::default()
+    };
+    state.range(&range).map_err(errors::of_command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_search_above_the_limit_is_refused_without_waiting() {
+        let searches = Searches::default();
+        let others = searches.admitted.try_acquire_many(MAX_SEARCHES as u32).unwrap();
+        let refusal = searches.run(|| ()).await.unwrap_err();
+        assert_eq!(refusal.code(), tonic::Code::ResourceExhausted);
+        drop(others);
+        assert_eq!(searches.run(|| 7).await.unwrap(), 7);
+    }
+}

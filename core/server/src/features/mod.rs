@@ -1,0 +1,37 @@
+//! The features of a member beyond etcd's API.
+//!
+//! A feature is a folder with its state, service, tasks and metrics, and one function `start`. It uses the
+//! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
+
+mod history;
+pub(crate) mod hosts;
+mod keys;
+mod monitoring;
+mod notifications;
+mod schemas;
+
+use std::sync::Arc;
+
+use crate::context::Context;
+use crate::host::mirror::Mirror;
+use crate::tasks::Tasks;
+
+/// The services of the features.
+pub(crate) struct Features {
+    pub history: history::HistoryService,
+    pub hosts: Arc<hosts::Hosts>,
+    pub keys: keys::KeysService,
+    pub notifications: Arc<notifications::Notifier>,
+    pub schemas: schemas::SchemaService,
+}
+
+pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
+    monitoring::start(ctx, tasks);
+    Arc::new(Features {
+        history: history::start(ctx, mirror),
+        hosts: hosts::start(ctx, mirror, tasks),
+        keys: keys::start(ctx),
+        notifications: notifications::start(ctx, tasks),
+        schemas: schemas::start(ctx),
+    })
+}

@@ -1,0 +1,75 @@
+//! The metrics that have etcd's names and meanings, for its dashboards and alerts.
+
+mod member;
+mod network;
+mod store;
+
+use cfgstore_replica::Histogram;
+
+use crate::context::Context;
+use crate::metrics::calls::Counts;
+use crate::metrics::{self, Page};
+
+const KV: &str = "/etcdserverpb.KV/";
+const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
+
+/// Writes the metrics of a member.
+pub(super) fn write(page: &mut Page, ctx: &Context) {
+    let (status, stats) = (ctx.member.status(), ctx.member.stats());
+    member::server(page, ctx, &status, stats);
+    member::features(page);
+    member::leases(page, stats);
+    requests(page, ctx);
+    store::store(page, ctx, &ctx.member.state(), &status, stats);
+    store::watches(page, ctx);
+    member::disk(page, ctx, &status, stats);
+    network::network(page, ctx, &status, stats);
+    ctx.metrics.health.write(page);
+    metrics::write_calls(page, &ctx.metrics.calls, ctx.config.metrics.extensive);
+}
+
+/// Derives etcd's request metrics from the call counters.
+fn requests(page: &mut Page, ctx: &Context) {
+    let calls = &ctx.metrics.calls;
+    let name = "etcd_server_client_requests_total";
+    page.family(name, "counter", "Number of client calls, by type.");
+    for (kind, unary) in [("unary", true), ("stream", false)] {
+        let started: u64 = calls
+            .methods()
+            .iter()
+            .filter(|counts| counts.is_unary() == unary)
+            .map(Counts::started)
+            .sum();
+        // The API version that a client reports is ignored.
+        page.sample(
+            name,
+            &[("type", kind), ("client_api_version", "unknown")],
+            started,
+        );
+    }
+    let name = "etcd_server_request_duration_seconds";
+    page.family(name, "histogram", "Latency of key-value requests.");
+    for (kind, method) in [
+        ("range", "Range"),
+        ("put", "Put"),
+        ("delete_range", "DeleteRange"),
+        ("txn", "Txn"),
+    ] {
+        for (label, success) in [("true", true), ("false", false)] {
+            let durations = durations(ctx, KV, method, success);
+            // As in etcd, the series for failures appears with the first failure.
+            if success || durations.count() > 0 {
+                page.histogram_sample(name, &[("type", kind), ("success", label)], &durations);
+            }
+        }
+    }
+    let name = "etcd_server_range_duration_seconds";
+    page.family(name, "histogram", "Latency of range requests.");
+    page.histogram_sample(name, &[("success", "true")], &durations(ctx, KV, "Range", true));
+    page.histogram_sample(name, &[("success", "false")], &durations(ctx, KV, "Range", false));
+}
+
+fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
+    let counts = ctx.metrics.calls.of(&format!("{service}{method}"));
+    counts.map(|counts| counts.durations(success)).unwrap_or_default()
+}

@@ -1,0 +1,317 @@
+//! The `cfgstore.v1.Notifications` service, which manages notification rules and dead letters.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_notify::{Email, Failure, Kind, Rule, Slack, Target, Webhook};
+use cfgstore_os::now_unix_ms;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
+use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
+use cfgstore_store::{
+    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
+};
+use tokio::time::Instant;
+use tonic::{Response, Status};
+
+use super::Notifier;
+use super::history::messages_between;
+use crate::auth;
+use crate::grpc::Request;
+
+/// Time limit for resending dead letters in one call. The remaining ones need another call.
+const RETRY_FOR: Duration = Duration::from_secs(3);
+/// Maximum number of messages resent for one dead letter.
+const MAX_MESSAGES_PER_LETTER: usize = 1_000;
+
+/// The gRPC methods.
+impl Notifier {
+    pub async fn set(
+        &self,
+        request: Request<pb::SetNotificationRequest>,
+    ) -> Result<Response<pb::SetNotificationResponse>, Status> {
+        let caller = request.caller();
+        let rule = from_wire(request.get_ref().notification.clone().unwrap_or_default())?;
+        let keys = auth::keys_text(KeyRange::new(&rule.key, &rule.range_end));
+        request.describe(|_| format!("rule {} on {keys}", rule.name));
+        rule.check()
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let allowed = self.sender.allowed_targets();
+        allowed
+            .check(&rule.target)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let command = Command::SetNotification(SetNotification {
+            name: rule.name.clone(),
+            rule: Some(rule.to_bytes().into()),
+        });
+        self.ctx.propose(caller, command).await?;
+        Ok(Response::new(pb::SetNotificationResponse {}))
+    }
+
+    pub async fn remove(
+        &self,
+        request: Request<pb::RemoveNotificationRequest>,
+    ) -> Result<Response<pb::RemoveNotificationResponse>, Status> {
+        let caller = request.caller();
+        request.describe(|request| format!("rule {}", request.name));
+        let name = request.into_inner().name;
+        let command = Command::SetNotification(SetNotification { name, rule: None });
+        self.ctx.propose(caller, command).await?;
+        Ok(Response::new(pb::RemoveNotificationResponse {}))
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListNotificationsRequest>,
+    ) -> Result<Response<pb::ListNotificationsResponse>, Status> {
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let notifications = state.notifications().map(|(name, known)| {
+            let stats = self.stats.of(name);
+            let (notification, unreadable) = match Rule::from_bytes(&known.rule) {
+                Ok(rule) => (to_wire(rule), None),
+                Err(reason) => (
+                    pb::Notification {
+                        name: name.to_owned(),
+                        ..pb::Notification::default()
+                    },
+                    Some(reason),
+                ),
+            };
+            pb::NotificationStatus {
+                notification: Some(notification),
+                done_through_revision: known.done_through_revision,
+                dead_letters: known.dead_letters.len() as u64,
+                last_error: unreadable.or(stats.last_error).unwrap_or_default(),
+            }
+        });
+        let notifications = notifications.collect();
+        Ok(Response::new(pb::ListNotificationsResponse { notifications }))
+    }
+
+    pub async fn dead_letters(
+        &self,
+        request: Request<pb::DeadLettersRequest>,
+    ) -> Result<Response<pb::DeadLettersResponse>, Status> {
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        let wanted = request.into_inner().name;
+        if !wanted.is_empty() {
+            self.find(&wanted)?;
+        }
+        let mut dead_letters = Vec::new();
+        for (name, known) in state.notifications() {
+            if !wanted.is_empty() && name != wanted {
+                continue;
+            }
+            dead_letters.extend(known.dead_letters.iter().map(|letter| pb::DeadLetter {
+                name: name.to_owned(),
+                from_revision: letter.from_revision,
+                to_revision: letter.to_revision,
+                reason: letter.reason.clone(),
+                time_unix_ms: letter.time_unix_ms,
+                id: letter.id,
+            }));
+        }
+        dead_letters.sort_by_key(|letter| letter.time_unix_ms);
+        Ok(Response::new(pb::DeadLettersResponse { dead_letters }))
+    }
+
+    /// Any member can resend, because dead letters need no ordering relative to the leader's deliveries.
+    pub async fn retry_dead_letters(
+        &self,
+        request: Request<pb::RetryDeadLettersRequest>,
+    ) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {
+        let caller = request.caller();
+        request.describe(|request| format!("rule {}", request.name));
+        let request = request.into_inner();
+        self.ctx.read_as_root(&caller).await?;
+        let known = self.find(&request.name)?;
+        let ids: HashSet<u64> = request.ids.iter().copied().collect();
+        let wanted = |letter: &&DeadLetter| ids.is_empty() || ids.contains(&letter.id);
+        let letters: Vec<DeadLetter> = known.dead_letters.iter().filter(wanted).cloned().collect();
+        if request.only_forget {
+            let ids = letters.iter().map(|letter| letter.id).collect();
+            self.forget(&caller, &request.name, ids).await?;
+            return self.retried(&request.name, 0);
+        }
+        let rule = Rule::from_bytes(&known.rule).map_err(Status::failed_precondition)?;
+        let until = Instant::now() + RETRY_FOR;
+        let mut delivered = Vec::new();
+        for letter in letters {
+            match self.resend(&rule, &letter, until).await {
+                Ok(true) => delivered.push(letter.id),
+                // The changes of this dead letter were pruned.
+                Ok(false) => {}
+                Err(failure) => {
+                    tracing::info!(rule = %rule.name, %failure, "a dead letter could not be delivered");
+                    break;
+                }
+            }
+        }
+        let count = delivered.len() as u64;
+        if count > 0 {
+            self.forget(&caller, &request.name, delivered).await?;
+        }
+        self.retried(&request.name, count)
+    }
+}
+
+impl Notifier {
+    fn find(&self, name: &str) -> Result<NotificationRule, Status> {
+        let state = self.ctx.member.state();
+        let found = state.notifications().find(|(known, _)| *known == name);
+        let missing = || Status::not_found(format!("there is no notification rule {name:?}"));
+        found.map(|(_, rule)| rule.clone()).ok_or_else(missing)
+    }
+
+    fn retried(&self, name: &str, delivered: u64) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {
+        let left = self.find(name)?.dead_letters.len() as u64;
+        Ok(Response::new(pb::RetryDeadLettersResponse { delivered, left }))
+    }
+
+    async fn forget(&self, caller: &Caller, name: &str, forget: Vec<u64>) -> Result<(), Status> {
+        let command = Command::NotificationProgress(NotificationProgress {
+            name: name.to_owned(),
+            forget,
+            ..NotificationProgress::default()
+        });
+        self.ctx.propose(caller.clone(), command).await.map(drop)
+    }
+
+    /// Resends the changes of a dead letter that are still in the change log. Returns whether there were any.
+    async fn resend(&self, rule: &Rule, letter: &DeadLetter, until: Instant) -> Result<bool, Failure> {
+        if letter.reason == cfgstore_notify::LOST {
+            return Ok(false);
+        }
+        let revisions = (letter.from_revision, letter.to_revision);
+        let (state, cluster_id, owned_rule) = (self.ctx.member.state(), self.ctx.cluster_id(), rule.clone());
+        let search = move || {
+            messages_between(
+                &state,
+                cluster_id,
+                &owned_rule,
+                revisions,
+                MAX_MESSAGES_PER_LETTER,
+            )
+        };
+        let messages = self.ctx.short_work.run(search).await;
+        let messages = messages.map_err(|status| Failure::transient(status.message()))?;
+        if messages.is_empty() {
+            return Ok(false);
+        }
+        for message in &messages {
+            let attempt = self.sender.send(rule, message, now_unix_ms() as i64);
+            match tokio::time::timeout_at(until, attempt).await {
+                Ok(outcome) => outcome?,
+                Err(_) => return Err(Failure::transient("the time limit for one call was reached")),
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
+    let kind = |number: i32| match WireKind::try_from(number) {
+        Ok(WireKind::Put) => Ok(Kind::Put),
+        Ok(WireKind::Delete) => Ok(Kind::Delete),
+        Err(_) => Err(Status::invalid_argument(format!(
+            "{number} is not a valid kind of change for a notification"
+        ))),
+    };
+    let mut kinds = wire.kinds.into_iter().map(kind).collect::<Result<Vec<_>, _>>()?;
+    kinds.sort_by_key(|kind| *kind == Kind::Delete);
+    kinds.dedup();
+    let target = match wire.target {
+        Some(WireTarget::Webhook(webhook)) => Target::Webhook(Webhook {
+            url: webhook.url,
+            secret: webhook.secret,
+        }),
+        Some(WireTarget::Slack(slack)) => Target::Slack(Slack {
+            url: slack.url,
+            channel: slack.channel,
+        }),
+        Some(WireTarget::Dogstatsd(_)) => Target::Dogstatsd,
+        Some(WireTarget::Email(email)) => Target::Email(Email {
+            server: email.server,
+            from: email.from,
+            to: email.to,
+            user: email.user,
+            password: email.password,
+        }),
+        None => {
+            return Err(Status::invalid_argument(
+                "the notification has no target; specify a webhook, Slack, e-mail or DogStatsD",
+            ));
+        }
+    };
+    Ok(Rule {
+        name: wire.name,
+        key: wire.key.to_vec(),
+        range_end: wire.range_end.to_vec(),
+        kinds,
+        target,
+        values: wire.values,
+    })
+}
+
+/// Converts a rule for listing. A literal Slack URL is a secret, so only its host is shown.
+fn to_wire(rule: Rule) -> pb::Notification {
+    let kind = |kind: &Kind| match kind {
+        Kind::Put => WireKind::Put.into(),
+        Kind::Delete => WireKind::Delete.into(),
+    };
+    let shown = rule.target.without_secrets();
+    let target = match shown {
+        Target::Webhook(Webhook { url, secret }) => WireTarget::Webhook(pb::Webhook { url, secret }),
+        Target::Slack(Slack { url, channel }) => WireTarget::Slack(pb::Slack { url, channel }),
+        Target::Dogstatsd => WireTarget::Dogstatsd(pb::Dogstatsd {}),
+        Target::Email(email) => WireTarget::Email(pb::Email {
+            server: email.server,
+            from: email.from,
+            to: email.to,
+            user: email.user,
+            password: email.password,
+        }),
+    };
+    pb::Notification {
+        name: rule.name,
+        key: Bytes::from(rule.key),
+        range_end: Bytes::from(rule.range_end),
+        kinds: rule.kinds.iter().map(kind).collect(),
+        target: Some(target),
+        values: rule.values,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_round_trips_except_for_its_secrets() {
+        let mut wire = pb::Notification {
+            name: "ops".into(),
+            key: "a".into(),
+            range_end: "b".into(),
+            kinds: vec![1, 0, 1],
+            target: Some(WireTarget::Slack(pb::Slack {
+                url: "https://hooks.slack.com/services/T/B/SECRET".into(),
+                channel: "#ops".into(),
+            })),
+            values: true,
+        };
+        let back = to_wire(from_wire(wire.clone()).unwrap());
+        assert_eq!(back.kinds, [0, 1]);
+        let Some(WireTarget::Slack(slack)) = &back.target else {
+            panic!("{back:?}");
+        };
+        assert_eq!(slack.url, "https://hooks.slack.com/…");
+        wire.kinds = vec![7];
+        assert_eq!(
+            from_wire(wire.clone()).unwrap_err().code(),
+            tonic::Code::InvalidArgument
+        );
+        (wire.kinds, wire.target) = (vec![], None);
+        assert!(from_wire(wire).unwrap_err().message().contains("target"));
+    }
+}

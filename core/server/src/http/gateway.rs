@@ -1,0 +1,57 @@
+//! Connects the JSON gateway to a member or an agent.
+
+use std::sync::Arc;
+
+use cfgstore_gateway::{Gateway, Reservation, Resources, metadata_of};
+use futures_util::future::BoxFuture;
+use tonic::codegen::http::request;
+use tonic::{Request, Status};
+
+use crate::net::caller::Peer;
+use crate::role::Role;
+use crate::rpc::Rpc;
+use crate::workers::Workers;
+use crate::{admission, grpc};
+
+/// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
+/// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
+const AGENT_BODY_BYTES: usize = 16 << 20;
+
+pub(super) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
+    let (workers, max_body_bytes) = match role {
+        // Allow for base64 encoding and field names.
+        Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),
+        Role::Agent(_) => (Workers::for_short_work(), AGENT_BODY_BYTES),
+    };
+    let channel = grpc::Channel {
+        server: grpc.clone(),
+        peer: Arc::default(),
+    };
+    Gateway::new(channel, Arc::new(Budgets { grpc, workers }), max_body_bytes)
+}
+
+struct Budgets {
+    grpc: Arc<grpc::Server>,
+    workers: Workers,
+}
+
+impl Resources for Budgets {
+    fn reserve(&self, rpc: &'static Rpc, request: &Request<()>) -> Reservation {
+        let peer = request.extensions().get::<Peer>().cloned().unwrap_or_default();
+        let budget = self
+            .grpc
+            .backend
+            .request_budget(rpc, request.metadata().as_ref(), &peer);
+        let share = budget.share(Arc::default());
+        Box::new(move |bytes| share.hold(bytes))
+    }
+
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(self.workers.run(work))
+    }
+}
+
+/// Returns whether a request is a login or has a token, valid or not.
+pub(super) fn names_user(head: &request::Parts) -> bool {
+    head.uri.path() == "/v3/auth/authenticate" || admission::token(&metadata_of(&head.headers)).is_some()
+}

@@ -1,0 +1,276 @@
+//! The listeners for gRPC and HTTP.
+//!
+//! The first bytes of a connection identify its protocol. HTTP/2 connections go to the gRPC server, and
+//! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls.
+
+use std::convert::Infallible;
+use std::io::ErrorKind;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_tls::Alpn;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::time::{sleep, timeout};
+use tonic::body::Body;
+
+use super::{Entrance, Host, Listener, Socket};
+use crate::config::{Config, ListenAddress};
+use crate::host::rules::Rules;
+use crate::http::{self, HttpService};
+use crate::net::LINGER;
+use crate::net::authority::Protocol;
+use crate::net::connection::Connection;
+use crate::net::dropped::{Cause, Dropped};
+use crate::net::http2;
+use crate::net::per_address::AddressLimits;
+use crate::net::port::Port;
+use crate::net::slots::ConnectionSlots;
+use crate::role::Role;
+use crate::start_error::StartError;
+
+/// The frames for an HTTP/2 client that gets no slot: empty SETTINGS, then GOAWAY with REFUSED_STREAM and
+/// last stream id 0.
+const REFUSAL: &[u8] = b"\0\0\0\x04\0\0\0\0\0\0\0\x08\x07\0\0\0\0\0\0\0\0\0\0\0\0\x07";
+/// Time that the client has to read the refusal.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum size of the head of an HTTP/1 request.
+const MAX_HEAD_BYTES: usize = 64 * 1024;
+
+/// Maximum number of connections to the addresses for metrics and health checks.
+const MAX_MONITORS: usize = 64;
+
+pub(super) enum Http {
+    /// Serves gRPC, and also HTTP/1 unless that has its own addresses.
+    Clients,
+    /// The same for local processes. Its address is not recorded in the settings, because it must not be advertised.
+    HostSocket(Rules),
+    WithoutGrpc,
+    /// Serves only metrics and health checks.
+    Monitoring,
+}
+
+impl Listener for Http {
+    fn name(&self) -> &'static str {
+        match self {
+            Http::Clients => "clients",
+            Http::HostSocket(_) => "socket",
+            Http::WithoutGrpc => "http",
+            Http::Monitoring => "metrics",
+        }
+    }
+
+    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+        Box::pin(async move {
+            let mut socket = vec![ListenAddress::Unix(config.socket_path())];
+            let mut ports = Port::bind_all(match self {
+                Http::Clients => &mut config.listen,
+                Http::HostSocket(_) => &mut socket,
+                Http::WithoutGrpc => &mut config.listen_http,
+                Http::Monitoring => &mut config.listen_metrics,
+            })
+            .await?;
+            for port in &mut ports {
+                match self {
+                    Http::HostSocket(rules) => port.listener.admit(rules, &config.data_dir)?,
+                    Http::Monitoring => port.listener.allow_all_users()?,
+                    Http::Clients | Http::WithoutGrpc => {}
+                }
+            }
+            Ok(ports)
+        })
+    }
+
+    fn serve(self: Box<Self>, sockets: Vec<Socket>, Host { role, .. }: Host) -> BoxFuture<'static, ()> {
+        let monitors = ConnectionSlots::without_reserve(MAX_MONITORS);
+        let monitor_addresses = AddressLimits::new(role.config(), MAX_MONITORS);
+        let serve = |mut socket: Socket| {
+            let entrance = &mut socket.entrance;
+            let all = Some(entrance.endpoint.http.clone());
+            let (http2, http1) = match *self {
+                Http::Clients | Http::HostSocket(_) => {
+                    (true, all.filter(|_| role.config().listen_http.is_empty()))
+                }
+                Http::WithoutGrpc => (false, all),
+                Http::Monitoring => {
+                    (entrance.slots, entrance.addresses) = (monitors.clone(), monitor_addresses.clone());
+                    (false, Some(HttpService::for_monitoring(role.clone())))
+                }
+            };
+            socket.accept(move |connection, entrance| dispatch(connection, entrance, http2, http1.clone()))
+        };
+        join_all(sockets.into_iter().map(serve)).map(drop).boxed()
+    }
+}
+
+/// Serves one connection, or closes it if the socket does not serve its version of HTTP.
+async fn dispatch(
+    mut connection: Connection,
+    entrance: Arc<Entrance>,
+    http2: bool,
+    http1: Option<HttpService>,
+) {
+    let (endpoint, role) = (&*entrance.endpoint, &entrance.endpoint.role);
+    if let Some(rules) = &entrance.rules {
+        connection = connection.identified(rules.clone()).await;
+    }
+    let (slot, from) = (connection.slot().clone(), connection.ip());
+    let head_timeout = slot.limit_time(role.config().header_timeout);
+    let handshake_timeout = slot.limit_time(role.config().handshake_timeout);
+    let detected = async {
+        let opened = open(connection, &entrance, http2, handshake_timeout, head_timeout).await;
+        let opened = opened.inspect_err(|&cause| entrance.dropped.record(cause, from));
+        let (mut connection, protocol) = opened.ok()??;
+        // Over HTTP/1, the path of each request determines whether it needs a client slot.
+        if protocol == Protocol::Http2 && !slot.wait_for_client_slot().await {
+            entrance.dropped.record(Cause::ConnectionLimit, from);
+            refuse_http2(&mut connection).await;
+            return None;
+        }
+        Some((connection, protocol))
+    };
+    let detected = tokio::select! {
+        detected = detected => detected,
+        () = role.stop().stopped().then(|()| sleep(LINGER)) => return,
+    };
+    let Some((connection, protocol)) = detected else {
+        return;
+    };
+    match (protocol, http2, http1) {
+        (Protocol::Http2, true, _) => {
+            let connection = match role {
+                Role::Member(ctx) => connection.batch_writes(ctx.metrics.traffic.clone()),
+                Role::Agent(_) => connection,
+            };
+            if let Err(error) = http2::serve(
+                connection,
+                endpoint,
+                endpoint.unsent.clone(),
+                role.config(),
+                role.stop(),
+            )
+            .await
+            {
+                tracing::debug!(%error, "a connection over HTTP/2 ended");
+            }
+        }
+        (Protocol::Http1, _, Some(service)) => {
+            serve_http1(connection, service, head_timeout, role, &entrance.dropped).await;
+        }
+        (Protocol::Http2, false, _) | (Protocol::Http1, _, None) => {
+            tracing::debug!(?protocol, "this socket does not serve the client's protocol");
+        }
+    }
+}
+
+/// Starts TLS if necessary, and detects the protocol. Returns `None` if the client leaves without a request, as a
+/// load balancer does that checks the port.
+async fn open(
+    mut connection: Connection,
+    entrance: &Entrance,
+    http2: bool,
+    handshake_timeout: Duration,
+    head_timeout: Duration,
+) -> Result<Option<(Connection, Protocol)>, Cause> {
+    let config = entrance.endpoint.role.config();
+    connection.limit_header_time(config.header_timeout);
+    if let Some(tls) = &entrance.tls {
+        let alpn = if http2 { Alpn::PreferHttp2 } else { Alpn::Http1 };
+        let handshake = async move {
+            if detect(&mut connection).await?.is_none() {
+                return Ok(None);
+            }
+            if connection.requests_tls() || !entrance.serves_plain_text {
+                connection = connection
+                    .start_tls(tls, alpn, config.client_tls.cert_auth)
+                    .await
+                    .map_err(|_| Cause::Tls)?;
+                connection.limit_header_time(config.header_timeout);
+            }
+            Ok(Some(connection))
+        };
+        match timeout(handshake_timeout, handshake)
+            .await
+            .map_err(|_| Cause::Timeout)??
+        {
+            Some(secured) => connection = secured,
+            None => return Ok(None),
+        }
+    }
+    let protocol = timeout(head_timeout, detect(&mut connection))
+        .await
+        .map_err(|_| Cause::Timeout)??;
+    Ok(protocol.map(|protocol| (connection, protocol)))
+}
+
+async fn detect(connection: &mut Connection) -> Result<Option<Protocol>, Cause> {
+    match connection.protocol().await {
+        Err(error) if error.kind() == ErrorKind::TimedOut => Err(Cause::Timeout),
+        detected => Ok(detected.ok().flatten()),
+    }
+}
+
+/// Notifies the client that none of its calls was processed, so it can safely retry them, including writes.
+async fn refuse_http2(connection: &mut Connection) {
+    // The connection is closed in any case.
+    let _ = timeout(REFUSAL_TIMEOUT, connection.close_with(REFUSAL)).await;
+}
+
+async fn serve_http1(
+    connection: Connection,
+    service: HttpService,
+    head_timeout: Duration,
+    role: &Role,
+    dropped: &Dropped,
+) {
+    let connection = connection.with_write_timeout(role.config().unread_response_timeout);
+    let (slot, server) = (connection.slot().clone(), role.clone());
+    let (peer, from) = (connection.peer(), connection.ip());
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(peer.clone());
+        let (service, slot, server) = (service.clone(), slot.clone(), server.clone());
+        async move {
+            let came_to_reserve = slot.is_reserve();
+            if !http::is_monitoring(request.uri().path()) {
+                let has_slot = tokio::select! {
+                    biased;
+                    has_slot = slot.wait_for_client_slot() => has_slot,
+                    () = server.stop().stopped() => false,
+                };
+                if !has_slot {
+                    dropped.record(Cause::ConnectionLimit, from);
+                    return Ok(http::too_many_connections());
+                }
+            }
+            let mut response = service.respond(request.map(Body::new)).await;
+            if came_to_reserve && !slot.is_reserve() {
+                // This connection has the short timeout of the reserve. Make the client reconnect to get the
+                // normal one.
+                http::close_after(&mut response);
+            }
+            Ok::<_, Infallible>(response)
+        }
+    });
+    let serving = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(head_timeout)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .serve_connection(TokioIo::new(connection), service);
+    let mut serving = pin!(serving);
+    let ended = tokio::select! {
+        ended = &mut serving => ended,
+        () = role.stop().stopped() => {
+            serving.as_mut().graceful_shutdown();
+            serving.await
+        }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "a connection over HTTP/1 ended");
+    }
+}

@@ -1,0 +1,166 @@
+//! The protocols that a member or an agent serves, each as one [`Listener`].
+//!
+//! gRPC and HTTP ([`accept`], [`endpoint`]) and ZooKeeper's protocol are built in. The program passes further
+//! listeners to the server, so that the libraries which embed a member do not contain them.
+
+mod accept;
+mod endpoint;
+mod socket;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_tls::ServerTls;
+use futures_util::future::BoxFuture;
+use tokio::task::JoinSet;
+
+use crate::config::{Config, ListenAddress};
+use crate::host::mirror::Mirror;
+use crate::host::rules::Rules;
+use crate::net::dropped::Dropped;
+use crate::net::listen::UnixSocket;
+use crate::net::open_files;
+use crate::net::per_address::AddressLimits;
+use crate::net::port::Port;
+use crate::net::slots::ConnectionSlots;
+use crate::role::Role;
+use crate::start_error::StartError;
+use accept::Http;
+pub(crate) use endpoint::Endpoint;
+pub(crate) use socket::Entrance;
+pub use socket::{Host, Socket, Stream};
+
+/// A protocol with its own addresses.
+pub trait Listener: Send {
+    /// The name under which [`Urls`] has the addresses.
+    fn name(&self) -> &'static str;
+
+    /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
+    /// that an address in use is reported immediately.
+    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
+
+    /// Serves the bound ports until [`Host::stopped`]. The future is dropped after [`Config::shutdown_grace`].
+    fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()>;
+}
+
+/// The addresses of the listeners, with the ports that the system chose.
+#[derive(Clone, Debug)]
+pub struct Urls(HashMap<&'static str, Vec<String>>);
+
+impl Urls {
+    /// Returns the addresses of one listener. The built-in ones are `clients`, `http`, `metrics` and `zookeeper`.
+    pub fn of(&self, name: &str) -> &[String] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// Listeners that are bound, but do not serve yet.
+pub(crate) struct Listeners {
+    bound: Vec<(Box<dyn Listener>, Vec<Port>)>,
+    /// Set if any of the sockets serves TLS.
+    pub tls: Option<ServerTls>,
+}
+
+impl Listeners {
+    /// Binds the addresses for gRPC and HTTP, those of `others`, and the host's socket. The data directory must be
+    /// locked.
+    pub async fn bind(
+        config: &mut Config,
+        rules: &Rules,
+        others: Vec<Box<dyn Listener>>,
+    ) -> Result<Listeners, StartError> {
+        let own = [Http::Clients, Http::WithoutGrpc, Http::Monitoring];
+        let own = own.map(|listener| Box::new(listener) as Box<dyn Listener>);
+        let (mut bound, mut addresses) = (Vec::new(), Vec::<ListenAddress>::new());
+        for mut listener in own.into_iter().chain(others) {
+            let ports = listener.bind(config).await?;
+            addresses.extend(ports.iter().flat_map(|port| port.urls.clone()));
+            bound.push((listener, ports));
+        }
+        let tls = config.start_client_tls(&addresses)?;
+        let mut local = Http::HostSocket(rules.clone());
+        let ports = local.bind(config).await?;
+        bound.push((Box::new(local), ports));
+        Ok(Listeners { bound, tls })
+    }
+
+    /// Makes the unix sockets visible to clients.
+    pub fn publish(&mut self) -> Result<Urls, StartError> {
+        let mut urls = HashMap::<_, Vec<_>>::new();
+        for (listener, ports) in &mut self.bound {
+            for port in ports {
+                port.listener.publish()?;
+                let bound = port.urls.iter().map(ToString::to_string);
+                urls.entry(listener.name()).or_default().extend(bound);
+            }
+        }
+        Ok(Urls(urls))
+    }
+
+    /// Starts serving until the server stops. `remote` serves the TCP ports, and `local` the unix sockets.
+    pub fn serve(self, mirror: &Mirror, remote: Arc<Endpoint>, local: Arc<Endpoint>) -> Serving {
+        let role = remote.role.clone();
+        let max_connections = open_files::max_connections(role.config().max_connections);
+        let slots = || match role {
+            Role::Member(_) => ConnectionSlots::new(max_connections),
+            Role::Agent(_) => ConnectionSlots::without_reserve(max_connections),
+        };
+        let (remote, local) = ((remote, slots()), (local, slots()));
+        let addresses = AddressLimits::new(role.config(), max_connections);
+        let mut serving = Serving::default();
+        role.registry().register(&serving.dropped);
+        for (listener, ports) in self.bound {
+            let open = |port: Port| {
+                let tls = self.tls.clone().filter(|_| port.serves_tls());
+                let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
+                let (acceptor, file) = port.listener.into_acceptor();
+                let (endpoint, slots) = if file.is_some() { &local } else { &remote }.clone();
+                let entrance = Entrance {
+                    endpoint,
+                    slots,
+                    addresses: addresses.clone(),
+                    dropped: serving.dropped.clone(),
+                    tls,
+                    serves_plain_text,
+                    is_loopback,
+                    rules: file.as_ref().and_then(|file| file.rules.clone()),
+                };
+                serving.files.extend(file);
+                Socket { acceptor, entrance }
+            };
+            let sockets = ports.into_iter().map(open).collect();
+            let (role, mirror) = (role.clone(), mirror.clone());
+            serving
+                .tasks
+                .spawn(listener.serve(sockets, Host { role, mirror }));
+        }
+        serving
+    }
+}
+
+/// The serving tasks. Dropping this aborts them and removes the unix socket files.
+#[derive(Default)]
+pub(crate) struct Serving {
+    tasks: JoinSet<()>,
+    files: Vec<UnixSocket>,
+    dropped: Arc<Dropped>,
+}
+
+impl Serving {
+    /// Waits up to `grace` for the calls in flight, and then aborts them.
+    pub async fn finish(&mut self, grace: Duration) {
+        if tokio::time::timeout(grace, self.ended()).await.is_err() {
+            tracing::info!("aborting the calls that are still open after the grace period");
+            self.tasks.shutdown().await;
+        }
+    }
+
+    async fn ended(&mut self) {
+        while let Some(ended) = self.tasks.join_next().await {
+            if let Err(error) = ended {
+                tracing::warn!(%error, "a serving task panicked");
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! What a listener receives: its sockets with their limits, and the server behind them.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use cfgstore_mirror::Reader;
+use cfgstore_tls::ServerTls;
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::Endpoint;
+use crate::grpc::Channel;
+use crate::host::mirror::Mirror;
+use crate::host::rules::Rules;
+use crate::net::connection::Connection;
+use crate::net::dropped::{Cause, Dropped};
+use crate::net::listen::Acceptor;
+use crate::net::per_address::AddressLimits;
+use crate::net::slots::ConnectionSlots;
+use crate::role::Role;
+
+/// Linux's default limit of a socket's queue. Clients that keep connecting must not delay a stop.
+const MAX_QUEUED: usize = 4_096;
+
+/// The member or agent that runs a listener.
+#[derive(Clone)]
+pub struct Host {
+    pub(crate) role: Role,
+    pub(crate) mirror: Mirror,
+}
+
+impl Host {
+    /// Waits until the server is stopping.
+    pub fn stopped(&self) -> impl Future<Output = ()> + Send + 'static {
+        self.role.stop().stopped()
+    }
+
+    /// Opens the main mirror. It has every key that the host may read, so the listener must limit what it reveals.
+    pub async fn mirror(&self) -> Result<Reader, Status> {
+        self.mirror.ensure_open().await.map_err(Status::unavailable)?;
+        let dir = self.mirror.dir();
+        let dir = dir.ok_or_else(|| Status::unavailable("the host has no space for its mirror"))?;
+        Reader::open(&dir).map_err(|error| Status::unavailable(error.to_string()))
+    }
+}
+
+/// The bytes of an accepted connection.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl Stream for Connection {}
+
+/// A bound TCP port or unix socket.
+pub struct Socket {
+    pub(super) acceptor: Acceptor,
+    pub(super) entrance: Entrance,
+}
+
+/// The settings, limits and services of one socket.
+pub(crate) struct Entrance {
+    pub endpoint: Arc<Endpoint>,
+    /// Limits the number of open connections.
+    pub slots: Arc<ConnectionSlots>,
+    pub addresses: Arc<AddressLimits>,
+    pub dropped: Arc<Dropped>,
+    /// `None` if the socket does not serve TLS.
+    pub tls: Option<ServerTls>,
+    pub serves_plain_text: bool,
+    pub is_loopback: bool,
+    /// The rules for local processes, if this is the host's socket.
+    pub rules: Option<Rules>,
+}
+
+impl Socket {
+    /// Accepts connections within the server's limits until it stops, and runs `serve` for each in a task. A port
+    /// with an `https` address serves only TLS. The channel's calls have the rights of the token that they carry, and
+    /// without one those of a remote client of a member. An agent forwards only the calls of users with a token.
+    pub async fn serve<F: Future<Output = ()> + Send>(
+        self,
+        serve: impl Fn(Box<dyn Stream>, Channel) -> F + Clone + Send + 'static,
+    ) {
+        self.accept(move |connection, entrance| {
+            let serve = serve.clone();
+            async move {
+                let from = connection.ip();
+                match entrance.open(connection.unfiltered()).await {
+                    Ok(connection) => {
+                        let (server, peer) = (entrance.endpoint.grpc.clone(), Arc::new(connection.peer()));
+                        serve(Box::new(connection), Channel { server, peer }).await;
+                    }
+                    Err(cause) => entrance.dropped.record(cause, from),
+                }
+            }
+        })
+        .await;
+    }
+
+    /// Runs `dispatch` for each connection that its address may open, and waits for these tasks after the stop.
+    pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
+        self,
+        mut dispatch: impl FnMut(Connection, Arc<Entrance>) -> F,
+    ) {
+        let (acceptor, entrance) = (self.acceptor, Arc::new(self.entrance));
+        let mut admit = |connection: Connection, open: &mut JoinSet<()>| {
+            let from = connection.ip();
+            match connection.admit(&entrance.addresses, entrance.is_loopback) {
+                Some(connection) => drop(open.spawn(dispatch(connection, entrance.clone()))),
+                None => entrance.dropped.record(Cause::AddressLimit, from),
+            }
+        };
+        let mut open = JoinSet::new();
+        let mut stopped = pin!(entrance.endpoint.role.stop().stopped());
+        loop {
+            tokio::select! {
+                () = &mut stopped => break,
+                connection = acceptor.accept(&entrance.slots) => admit(connection, &mut open),
+                Some(_) = open.join_next(), if !open.is_empty() => {}
+            }
+        }
+        // Closing the socket resets the connections in its queue, whose clients could not tell whether a write was applied.
+        let queued = || unconstrained(acceptor.accept(&entrance.slots)).now_or_never();
+        for connection in std::iter::from_fn(queued).take(MAX_QUEUED) {
+            admit(connection, &mut open);
+        }
+        drop(acceptor);
+        while open.join_next().await.is_some() {}
+    }
+}
+
+impl Entrance {
+    async fn open(&self, mut connection: Connection) -> Result<Connection, Cause> {
+        let config = self.endpoint.role.config();
+        if !connection.slot().clone().wait_for_client_slot().await {
+            return Err(Cause::ConnectionLimit);
+        }
+        if let Some(tls) = &self.tls {
+            // A browser presents its certificate for any page, so it must not name a user.
+            let secured = timeout(
+                config.handshake_timeout,
+                connection.start_tls_after(&[], tls, false),
+            );
+            (connection, _) = secured.await.or(Err(Cause::Timeout))?.or(Err(Cause::Tls))?;
+        }
+        Ok(connection.with_write_timeout(config.unread_response_timeout))
+    }
+}

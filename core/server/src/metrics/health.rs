@@ -1,0 +1,138 @@
+//! The checks of `/livez` and `/readyz`, and the counts of their results.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::Page;
+
+/// A check that `/livez` or `/readyz` performs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Check {
+    DataCorruption,
+    SerializableRead,
+    LinearizableRead,
+    NonLearner,
+}
+
+const LIVEZ: &[Check] = &[Check::SerializableRead];
+const READYZ: &[Check] = &[
+    Check::DataCorruption,
+    Check::SerializableRead,
+    Check::LinearizableRead,
+    Check::NonLearner,
+];
+
+/// The two lists of checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Livez,
+    Readyz,
+}
+
+impl Check {
+    /// Every check, in the order of their discriminants.
+    pub const ALL: [Check; 4] = [
+        Check::DataCorruption,
+        Check::SerializableRead,
+        Check::LinearizableRead,
+        Check::NonLearner,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Check::DataCorruption => "data_corruption",
+            Check::SerializableRead => "serializable_read",
+            Check::LinearizableRead => "linearizable_read",
+            Check::NonLearner => "non_learner",
+        }
+    }
+}
+
+impl Kind {
+    /// Every kind, in the order of their discriminants.
+    pub const ALL: [Kind; 2] = [Kind::Livez, Kind::Readyz];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Livez => "livez",
+            Kind::Readyz => "readyz",
+        }
+    }
+
+    pub fn checks(self) -> &'static [Check] {
+        match self {
+            Kind::Livez => LIVEZ,
+            Kind::Readyz => READYZ,
+        }
+    }
+}
+
+/// The results of health checks.
+#[derive(Debug, Default)]
+pub(crate) struct Health {
+    successes: AtomicU64,
+    failures: AtomicU64,
+    checks: [[CheckCounts; Check::ALL.len()]; Kind::ALL.len()],
+}
+
+#[derive(Debug, Default)]
+struct CheckCounts {
+    successes: AtomicU64,
+    errors: AtomicU64,
+    /// 1 if the last check succeeded, otherwise 0.
+    last: AtomicU64,
+}
+
+impl Health {
+    /// Records one result of `/health`.
+    pub fn count(&self, healthy: bool) {
+        let counter = if healthy { &self.successes } else { &self.failures };
+        counter.fetch_add(1, Relaxed);
+    }
+
+    /// Counts one check of `/livez` or `/readyz`.
+    pub fn count_check(&self, kind: Kind, check: Check, healthy: bool) {
+        let counts = &self.checks[kind as usize][check as usize];
+        let counter = if healthy {
+            &counts.successes
+        } else {
+            &counts.errors
+        };
+        counter.fetch_add(1, Relaxed);
+        counts.last.store(healthy.into(), Relaxed);
+    }
+
+    pub fn write(&self, page: &mut Page) {
+        page.counter(
+            "etcd_server_health_success",
+            "Number of successful /health checks.",
+            self.successes.load(Relaxed),
+        );
+        page.counter(
+            "etcd_server_health_failures",
+            "Number of failed /health checks.",
+            self.failures.load(Relaxed),
+        );
+        let checks = || {
+            Kind::ALL
+                .into_iter()
+                .flat_map(|kind| kind.checks().iter().map(move |check| (kind, *check)))
+        };
+        let counts = |kind: Kind, check: Check| &self.checks[kind as usize][check as usize];
+        let name = "etcd_server_healthcheck";
+        page.family(name, "gauge", "Whether the last run of a health check succeeded.");
+        for (kind, check) in checks() {
+            let last = counts(kind, check).last.load(Relaxed);
+            page.sample(name, &[("type", kind.name()), ("name", check.name())], last);
+        }
+        let name = "etcd_server_healthchecks_total";
+        page.family(name, "counter", "Number of health checks, by result.");
+        for (kind, check) in checks() {
+            let counts = counts(kind, check);
+            for (status, count) in [("success", &counts.successes), ("error", &counts.errors)] {
+                let labels = [("type", kind.name()), ("name", check.name()), ("status", status)];
+                page.sample(name, &labels, count.load(Relaxed));
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The namespaces that only [`Command::ServerTxn`](crate::Command::ServerTxn) writes.
+//!
+//! They belong to the server from [`FeatureLevel::ServerKeys`] on, and every snapshot and backup has the level. A
+//! deletion or rollback reaches them only if its range lies within one namespace. A wider one skips them.
+
+use cfgstore_common::namespace::{NAMESPACES, Namespace, Writers};
+
+use crate::caller::Caller;
+use crate::error::CommandError;
+use crate::feature::FeatureLevel;
+use crate::key::{KeyRange, prefix_range_end};
+use crate::state::State;
+use crate::write::{Origin, Writer};
+
+/// Returns the prefix of the server's namespace that contains the whole range, if there is one.
+pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
+    let namespace = Namespace::of(keys.start()).filter(|row| row.writers == Writers::Server)?;
+    (!keys.contains(&prefix_range_end(namespace.prefix))).then_some(namespace.prefix)
+}
+
+impl State {
+    /// Returns whether only the server writes a key. Otherwise, a client may have written it.
+    pub fn is_server_key(&self, key: &[u8]) -> bool {
+        self.check_client_write(KeyRange::Single(key)).is_err()
+    }
+
+    /// Checks that a client's write is not aimed at the server's keys.
+    ///
+    /// # Errors
+    /// [`CommandError::ServerKeys`] if the range lies within one of the server's namespaces.
+    pub fn check_client_write(&self, keys: KeyRange<'_>) -> Result<(), CommandError> {
+        if self.feature_level >= FeatureLevel::ServerKeys
+            && let Some(prefix) = prefix_of(keys)
+        {
+            return Err(CommandError::ServerKeys { prefix });
+        }
+        Ok(())
+    }
+
+    /// Deletes what clients wrote to the server's namespaces, so that nobody mistakes it for the server's. This
+    /// precedes the rise of the level, so the history keeps these keys as it keeps ordinary ones.
+    pub(crate) fn clear_server_keys(&mut self, time_unix_ms: i64) {
+        let mut found = Vec::new();
+        for row in NAMESPACES.iter().filter(|row| row.writers == Writers::Server) {
+            let end = prefix_range_end(row.prefix);
+            found.extend(self.live.records(KeyRange::new(row.prefix, &end)).cloned());
+        }
+        let caller = &Caller {
+            comment: Some("from this revision on, only the server writes these keys".to_owned()),
+            ..Caller::internal()
+        };
+        Writer::new(self, Origin { time_unix_ms, caller }).delete(found);
+    }
+}

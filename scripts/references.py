@@ -1,0 +1,161 @@
+#!/usr/bin/env python3
+"""Writes the references of cfgstored and cfgctl in docs/ from the programs' help. With --check, only compares.
+
+CFGSTORE_BUILD_DIR names the folder of the programs (default: build). The text above a page's marker is written by hand.
+"""
+
+import difflib
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
+# The help shows neither the flags that only etcd implements nor the environment, so they are read from the source.
+FLAGS = ROOT / "core/server/src/flags"
+MARKER = "<!-- scripts/references.py writes the rest of this page. Change the help in the program's source. -->\n"
+ARGUMENT = re.compile(r"^ {2,6}([-<\[].*)\n((?: {10}.*\n|\n)*)", re.MULTILINE)
+NOTE = re.compile(r" ?\[(default|env|possible values|alias|aliases): (.*?)\](?= |$)")
+
+
+@dataclass(frozen=True)
+class Argument:
+    name: str
+    text: str
+
+
+@dataclass
+class Help:
+    about: str
+    usage: str
+    sections: dict[str, str]
+
+    def arguments(self, *headings: str) -> list[Argument]:
+        """Returns the arguments below these headings, or below all."""
+        found = [match for heading in headings or self.sections for match in ARGUMENT.findall(self.sections[heading])]
+        return [Argument(name, prose(text)) for name, text in found if not name.endswith(("--help", "--version"))]
+
+    def commands(self) -> list[str]:
+        names = re.findall(r"^  (\S+)", self.sections.get("Commands", ""), re.MULTILINE)
+        return [name for name in names if name != "help"]
+
+
+def read_help(program: str, *command: str) -> Help:
+    # The help shows the values of environment variables.
+    text = subprocess.check_output([BUILD / program, *command, "--help"], env={}, encoding="utf-8")
+    about, rest = text.split("\nUsage: ")
+    usage, *parts = re.split(r"^([A-Z][\w ]*):\n", rest, flags=re.MULTILINE)
+    return Help(prose(about), usage.strip().replace(" [OPTIONS]", ""), dict(zip(parts[::2], parts[1::2], strict=True)))
+
+
+def prose(text: str) -> str:
+    """Joins paragraphs into one line of Markdown."""
+    text = re.sub(r"(?<=[^.:\s])\n\s*\n(?= *[^\s\[])", ". ", text.strip())
+    # Indented lines are the items of a list.
+    text = " ".join(re.sub(r"(?<=[^:\s])\n+  (?=\S)", "; ", text).split())
+    return re.sub(r"(`.*?`)|([\\*<])", lambda match: match[1] or "\\" + match[2], text)
+
+
+def sentence(text: str) -> str:
+    return text if text.endswith((".", "]")) else f"{text}."
+
+
+def row(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
+
+
+def table(header: list[str], rows: list[str]) -> str:
+    return "\n".join([row(*header), "|---" * len(header) + "|", *rows])
+
+
+def constant(file: str, name: str) -> list[str]:
+    """Returns the strings in a constant of the server's source, including those of the constants that it names."""
+    source = re.sub(r"^ *//.*\n", "", (FLAGS / file).read_text("utf-8"), flags=re.MULTILINE)
+    (value,) = re.findall(rf"^const {name}: [^=]*=(.*?);$", source, re.MULTILINE | re.DOTALL)
+    found = re.findall(r'"(.*?)"|([A-Z][A-Z_\d]+)', value)
+    return [constant(file, other)[0] if other else text for text, other in found]
+
+
+def cfgstored() -> Iterator[str]:
+    program = read_help("cfgstored")
+    (prefix,), without_variable = constant("sources.rs", "ENVIRONMENT_PREFIX"), constant("sources.rs", "AGENT_ONLY")
+    for heading in program.sections:
+        rows = []
+        for flag in program.arguments(heading):
+            name = re.findall(r"--([\w-]+)", flag.name)[0]
+            variable = "" if name in without_variable else f"`{prefix}{name.upper().replace('-', '_')}`"
+            notes = dict(NOTE.findall(flag.text))
+            text = sentence(NOTE.sub(lambda note: note[0] if note[1].startswith("alias") else "", flag.text))
+            rows.append(row(f"`{flag.name}`", variable, notes.get("default", ""), text))
+        yield f"## {'General' if heading == 'Options' else heading}"
+        yield table(["flag", "variable", "default", "meaning"], rows)
+
+    yield "## Flags of etcd without effect"
+    yield "cfgstored accepts these flags, and names them in a warning at its start."
+    yield ", ".join(f"`--{name}`" for name in constant("etcd_only.rs", "WITHOUT_EFFECT"))
+    yield "## Flags of etcd that are refused"
+    yield "These flags ask for a missing feature, so cfgstored does not start unless the value is empty or harmless."
+    refused = constant("etcd_only.rs", "NOT_SUPPORTED")
+    rows = [
+        row(f"`--{name}`", "true" if harmless == "true" else f"{harmless}, false".lstrip(", "), reason)
+        for name, harmless, reason in zip(refused[::3], refused[1::3], refused[2::3], strict=True)
+    ]
+    yield table(["flag", "harmless", "reason"], rows)
+
+
+def listed(arguments: list[Argument]) -> Iterator[str]:
+    # A help such as "The key" only repeats the name in the usage.
+    lines = [f"- `{each.name}`: {each.text}" for each in arguments if not re.fullmatch(r"The \w+", each.text)]
+    if lines:
+        yield "\n".join(lines)
+
+
+def command(path: list[str], inherited: list[Argument]) -> Iterator[str]:
+    """Describes a command and its subcommands, without the options that a parent has described."""
+    described = read_help("cfgctl", *path)
+    own = [argument for argument in described.arguments() if argument not in inherited]
+    yield sentence(described.about) if described.commands() else f"**`{described.usage}`**: {sentence(described.about)}"
+    yield from listed(own)
+    for name in described.commands():
+        yield from command([*path, name], inherited + own)
+
+
+def cfgctl() -> Iterator[str]:
+    program = read_help("cfgctl")
+    yield " · ".join(f"[{name}](#{name})" for name in sorted(program.commands()))
+    yield "## Global options"
+    yield from listed(program.arguments())
+    yield "## Exit codes"
+    lines = program.sections["Exit codes"].splitlines()
+    codes = re.findall(r"  (\d+) +(.+?)(?=  |$)", "\n".join(line for line in lines if line[0] == " "), re.MULTILINE)
+    yield table(["code", "meaning"], [row(*code) for code in sorted(codes, key=lambda code: int(code[0]))])
+    yield "\n".join(f"- {line}" for line in lines if line[0] != " ")
+    yield "## Commands"
+    for name in program.commands():
+        yield f"### {name}"
+        yield from command([name], program.arguments())
+
+
+def main() -> int:
+    if sys.argv[1:] not in ([], ["--check"]):
+        sys.exit("usage: scripts/references.py [--check]")
+    stale = []
+    for name, blocks in (("docs/cfgstored.md", cfgstored()), ("docs/cfgctl-reference.md", cfgctl())):
+        old = (ROOT / name).read_text("utf-8")
+        new = "\n\n".join([old[: old.index(MARKER)] + MARKER.strip(), *blocks]) + "\n"
+        if not sys.argv[1:]:
+            (ROOT / name).write_text(new, "utf-8")
+        elif new != old:
+            sys.stdout.writelines(difflib.unified_diff(old.splitlines(True), new.splitlines(True), name, name, n=0))
+            stale.append(name)
+    for name in stale:
+        print(f"FAIL {name} is out of date: run `make build`, and then scripts/references.py")
+    return 1 if stale else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

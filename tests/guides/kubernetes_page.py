@@ -1,0 +1,94 @@
+"""Follows docs/kubernetes.md with the commands, variables, volumes and probes of the manifests. A host is a pod."""
+
+import shlex
+
+from hosts import PODS, Hosts
+from manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
+from pages import section
+
+PAGE = "docs/kubernetes.md"
+# The page's commands that need a control plane have their effect below, in Python.
+KUBECTL = """
+kubectl() {
+    case $1 in
+        exec) retry ssh "root@$2" /run/pod/enter "${@:4}" ;;
+        apply | rollout | delete) ;;
+        *) return 1 ;;
+    esac
+}
+"""
+
+
+class Pod:
+    def __init__(self, hosts: Hosts, workload: dict, name: str) -> None:
+        self.hosts, self.name, self.spec = hosts, name, workload["spec"]["template"]["spec"]
+        self.container = [*self.spec.get("initContainers", []), *self.spec["containers"]][0]
+        volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
+        for mount in self.container["volumeMounts"]:
+            path, volume = mount["mountPath"], volumes.get(mount["name"])
+            if not volume:
+                self.claim = path
+                self.run(f"install -d -m 2775 -g {self.spec['securityContext']['fsGroup']} {path} {path}/lost+found")
+            elif "secret" in volume:
+                secret = f"~/pods/secrets/{volume['secret']['secretName']}"
+                hosts.run(f"tar -C {secret} -c . | ssh root@{name} 'mkdir -p {path} && tar -C {path} -x'")
+            else:
+                self.run(f"install -d -m 777 {path}")
+
+    def run(self, commands: str, expected: str | None = None) -> None:
+        self.hosts.run(commands, expected, on=self.name)
+
+    def start(self, **changes: str) -> None:
+        command, env = process(self.container, self.name)
+        user = self.spec["securityContext"]
+        enter = ["setpriv", f"--reuid={user['runAsUser']}", f"--regid={user['runAsGroup']}", "--clear-groups"]
+        enter += ["env", "-i", "-C", "/", f"PATH={self.hosts.scratch}/source/build:/usr/bin"]
+        enter += [f"{name}={value}" for name, value in (env | changes).items()]
+        self.run(f"""mkdir -p /run/pod /run/units
+            install /dev/stdin /run/pod/enter <<<{shlex.quote(f'exec {shlex.join(enter)} "$@"')}
+            /run/pod/enter {shlex.join(command)} </dev/null &>>/run/units/pod.log & echo $! >/run/pod/pid""")
+
+    def stop(self) -> None:
+        self.run('pid=$(cat /run/pod/pid); kill "$pid" || true; tail -s 0.1 --pid "$pid" -f /dev/null')
+
+    def wait_for(self, *kinds: str) -> None:
+        for kind in kinds:
+            port, path = probe(self.container, kind)
+            self.hosts.run(f"retry curl -sSf http://{PODS[self.name]}:{port}{path}")
+
+
+def kubernetes(hosts: Hosts) -> str:
+    statefulset = manifests()["StatefulSet", "cfgstore"]
+    domain = f"{statefulset['spec']['serviceName']}.{NAMESPACE}.svc"
+    for address in PODS.values():
+        with hosts.path(address, "/etc/hosts").open("a") as file:
+            file.writelines(f"{other} {name}.{domain}\n" for name, other in PODS.items())
+
+    hosts.run(f"mkdir ~/pods; (cd ~/pods; {CREATE_SECRETS}\n{section(PAGE, 'Create the Secrets')[0]})")
+    members = [Pod(hosts, statefulset, f"cfgstore-{number}") for number in range(statefulset["spec"]["replicas"])]
+    for member in members:
+        member.start()
+    for member in members:
+        member.wait_for("startup", "liveness", "readiness")
+    hosts.run(KUBECTL + "".join(section(PAGE, "Start the members")))
+
+    shop = Pod(hosts, manifests()["Deployment", "shop"], "shop")
+    shop.start()
+    shop.wait_for("startup", "liveness")
+    (settings,) = manifests()["ConfigMap", "shop-cfgstore"]["data"].values()
+    settings += f"extension={hosts.scratch}/source/build/cfgstore.so"
+    hosts.path(PODS["shop"], "/run/pod/php.ini").write_text(settings)
+    script = """$config = new Cfgstore\\Client(timeout: 60.0);
+        $config->put("/shop/colour", "red"); echo $config->get("/shop/greeting");"""
+    shop.run(f"/run/pod/enter php8.2 -c /run/pod/php.ini -r '{script}'", "hello")
+
+    hosts.run(section(PAGE, "Replace a member")[0])
+    replaced = members[2]
+    replaced.stop()
+    replaced.run(f"rm -r {replaced.claim}/*")
+    replaced.start(ETCD_INITIAL_CLUSTER_STATE="existing")
+    replaced.wait_for("readiness")
+    replaced.run("/run/pod/enter cfgctl --no-start --timeout 60 get /shop/colour", '"red"')
+    for pod in shop, *members:
+        pod.stop()
+    return "followed"

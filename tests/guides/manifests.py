@@ -1,0 +1,47 @@
+"""Reads the manifests in deploy/kubernetes as a kubelet would."""
+
+import re
+
+import yaml  # Debian's python3-yaml
+from pages import ROOT
+
+NAMESPACE = "shop"
+
+
+def manifests() -> dict[tuple[str, str], dict]:
+    files = sorted((ROOT / "deploy/kubernetes").glob("*.yaml"))
+    found = [document for file in files for document in yaml.safe_load_all(file.read_text())]
+    return {(document["kind"], document["metadata"]["name"]): document for document in found}
+
+
+def process(container: dict, pod: str) -> tuple[list[str], dict[str, str]]:
+    """Returns the command and the variables of a container."""
+    fields, env = {"metadata.name": pod, "metadata.namespace": NAMESPACE}, {}
+
+    def expand(text: str) -> str:
+        return re.sub(r"\$\((\w+)\)", lambda reference: env[reference[1]], text)
+
+    for entry in container.get("env", []):
+        source = entry.get("valueFrom")
+        env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])
+    return [expand(word) for word in container.get("command", [])], env
+
+
+def probe(container: dict, kind: str) -> tuple[int, str]:
+    """Returns the port and the path of a probe."""
+    get = container[f"{kind}Probe"]["httpGet"]
+    (port,) = [port["containerPort"] for port in container["ports"] if port["name"] == get["port"]]
+    return port, get["path"]
+
+
+# Defines what the page's commands need of kubectl to create Secrets, as directories of ./secrets.
+CREATE_SECRETS = """
+kubectl() {
+    [ "$1 $2 $3" = "create secret generic" ]
+    local option file
+    for option in "${@:5}"; do
+        file=${option#--from-file=}
+        install -D -m 644 "${file#*=}" "secrets/$4/$(basename "${file%=*}")"
+    done
+}
+"""
