@@ -43,7 +43,7 @@ report() {
     else
         printf ' FAILED  %d passed, %d failed  %ds, %s:\n' "$p" "$f" "$seconds" "$log"
         # Print the failures in the log, then its last lines.
-        { grep -aE -A12 '(^|\t)(FAIL|---- |========DIFF|error(\[|:)|thread .* panicked|.*\.\.\. FAILED)' "$log" | head -n 60; echo …; tail -n 15 "$log"; } | sed 's/^/    /'
+        { grep -aE -A30 '(^|\t)(FAIL|---- |========DIFF|error(\[|:)|thread .* panicked|.*\.\.\. FAILED)' "$log" | head -n 90; echo …; tail -n 15 "$log"; } | sed 's/^/    /'
     fi
 }
 

@@ -96,13 +96,24 @@ def confine(service: dict[str, str], writable: list[str]) -> list[str]:
     return words
 
 
-def main_process(name: str) -> int | None:
-    file = STATE / f"{name}.pid"
-    return int(file.read_text()) if file.exists() and Path("/proc", file.read_text()).exists() else None
+def send(name: str, number: int) -> bool:
+    """Returns whether the service got the signal. It may end by itself at any moment, as a removed member does."""
+    try:
+        os.kill(int((STATE / f"{name}.pid").read_text()), number)
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    return True
+
+
+def is_active(name: str) -> bool:
+    try:
+        return send(name, 0)
+    except PermissionError:
+        return True
 
 
 def start(name: str) -> None:
-    if main_process(name):
+    if is_active(name):
         return
     service = read_service(name)
     environment = read_environment(service)
@@ -129,10 +140,9 @@ def start(name: str) -> None:
 
 def stop(name: str) -> None:
     service = read_service(name)
-    if pid := main_process(name):
-        os.kill(pid, signal.SIGTERM)
+    send(name, signal.SIGTERM)
     deadline = time.monotonic() + int(service.get("TimeoutStopSec", "90"))
-    while main_process(name):
+    while is_active(name):
         if time.monotonic() > deadline:
             sys.exit(f"{name}.service did not stop in time")
         time.sleep(0.05)
@@ -160,7 +170,7 @@ def main() -> None:
             stop(name)
             start(name)
         case ["systemctl", "is-active", name]:
-            sys.exit(0 if main_process(name) else 3)
+            sys.exit(0 if is_active(name) else 3)
         case ["systemctl", "is-enabled", name]:
             sys.exit(0 if Path(f"/run/{name}.enabled").exists() else 1)
         case ["systemctl", "is-failed", _]:
