@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 use crate::{metadata, response};
 
 /// Returns the response for an error that occurred before any message was sent.
-pub(super) fn refusal(status: &Status) -> Response<Body> {
+pub fn refusal(status: &Status) -> Response<Body> {
     with_body(status, body(status))
 }
 

@@ -39,7 +39,8 @@ use tower::{Service, ServiceExt};
 
 use codec::RawCodec;
 pub use discard::discard;
-use error::{refusal, too_large, unreadable};
+pub use error::refusal;
+use error::{too_large, unreadable};
 pub use metadata::metadata_of;
 pub use paths::client_methods;
 use response::{json, text};

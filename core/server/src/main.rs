@@ -10,7 +10,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_process::{Termination, TerminationSignals};
-use cfgstore_server::{Agent, AgentConfig, Config, Flags, Hook, Hooks, Logging, Server, WithTraceIds};
+use cfgstore_server::{
+    Agent, AgentConfig, Config, Flags, Hook, Hooks, Listener, Logging, Server, WithTraceIds,
+};
 use clap::CommandFactory;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -58,8 +60,8 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     match agent {
         Some(config) => runtime.block_on(serve_host(config, hooks))?,
         None => {
-            let config = flags.into_config()?;
-            runtime.block_on(serve(config, hooks))?;
+            let (listeners, config) = (flags.listeners()?, flags.into_config()?);
+            runtime.block_on(serve(config, listeners, hooks))?;
         }
     }
     // All required work is complete, so do not wait for background threads.
@@ -67,10 +69,14 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
+async fn serve(
+    config: Config,
+    listeners: Vec<Box<dyn Listener>>,
+    hooks: Vec<Hook>,
+) -> Result<(), Box<dyn Error>> {
     let mut signals = TerminationSignals::new()?;
     let server = tokio::select! {
-        server = Server::start(config) => server?,
+        server = Server::start_with(config, listeners) => server?,
         Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
@@ -80,6 +86,7 @@ async fn serve(config: Config, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
             server.data_dir(),
             server.socket(),
             &[
+                ("console", server.listening().of("console")),
                 ("zookeeper", server.listening().of("zookeeper")),
                 ("urls", server.urls()),
             ],

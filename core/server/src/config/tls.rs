@@ -142,6 +142,30 @@ impl Config {
         self.client_tls.start("client", &self.data_dir, &urls).map(Some)
     }
 
+    /// Like [`Config::start_client_tls`], but the handshakes ask for no client certificate.
+    pub(crate) fn start_browser_tls(
+        &self,
+        setting: &'static str,
+        addresses: &[ListenAddress],
+    ) -> Result<Option<ServerTls>, StartError> {
+        let Some(url) = addresses.iter().find(|address| address.is_tls()) else {
+            return Ok(None);
+        };
+        let own = &self.client_tls.settings;
+        // Nobody can verify the certificate of --auto-tls, so it would not protect a password.
+        if own.identity.is_none() {
+            let reason = format!("{url} needs a certificate: set --cert-file and --key-file");
+            return Err(StartError::config(setting, reason));
+        }
+        let settings = ServerSettings {
+            identity: own.identity.clone(),
+            protocol: own.protocol.clone(),
+            ..ServerSettings::default()
+        };
+        let tls = ServerTls::start("console", settings);
+        tls.map(Some).map_err(|error| StartError::Tls(error.into()))
+    }
+
     /// Loads the certificates for other members. During a change to TLS, a member needs them to connect even
     /// if it does not listen with TLS yet.
     pub(crate) fn start_peer_tls(&self) -> Result<Option<ServerTls>, StartError> {

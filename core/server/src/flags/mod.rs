@@ -33,6 +33,8 @@ use crate::config::{Config, ListenAddress, MirrorUse};
 use crate::duration;
 use crate::hooks::Hook;
 use crate::host::data_dir;
+use crate::listeners::Listener;
+use crate::listeners::console::{self, ConsoleListener};
 use crate::start_error::StartError;
 
 /// Stores and serves configuration for this host or for a cluster.
@@ -70,6 +72,10 @@ pub struct Flags {
     /// Addresses that serve only HTTP; --listen-client-urls then serves only HTTP/2
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_http_urls: Vec<String>,
+    /// Addresses that serve the web console while authentication is enabled: https://host:port, or http:// on
+    /// loopback. Users log in with a password, and need no client certificate
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_console_urls: Vec<String>,
     /// Origins whose web pages may send requests, or * for all [default: none]
     #[arg(long, value_delimiter = ',', value_name = "ORIGINS")]
     cors: Vec<String>,
@@ -217,6 +223,15 @@ impl Flags {
         self.notifications.hooks()
     }
 
+    /// Returns the listeners that a member has besides the built-in ones. Fails if a flag is invalid.
+    pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
+        let urls = addresses(console::FLAG, &self.listen_console_urls)?;
+        if urls.is_empty() {
+            return Ok(Vec::new());
+        }
+        Ok(vec![Box::new(ConsoleListener::new(urls)?)])
+    }
+
     /// Returns the agent settings, or `None` without `--endpoints`. Fails if a flag is invalid.
     pub fn agent_config(&self) -> Result<Option<AgentConfig>, StartError> {
         let Some(endpoints) = &self.endpoints else {
@@ -231,6 +246,7 @@ impl Flags {
             ("--listen-client-urls", &self.listen_client_urls),
             ("--advertise-client-urls", &self.advertise_client_urls),
             ("--listen-client-http-urls", &self.listen_client_http_urls),
+            (console::FLAG, &self.listen_console_urls),
             ("--listen-peer-urls", &self.listen_peer_urls),
             ("--listen-zookeeper-urls", &self.zookeeper.listen_zookeeper_urls),
         ];

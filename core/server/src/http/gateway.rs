@@ -17,7 +17,7 @@ use crate::{admission, grpc};
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
 const AGENT_BODY_BYTES: usize = 16 << 20;
 
-pub(super) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
+pub(crate) fn new(role: &Role, grpc: Arc<grpc::Server>) -> Gateway {
     let (workers, max_body_bytes) = match role {
         // Allow for base64 encoding and field names.
         Role::Member(ctx) => (ctx.short_work.clone(), 2 * ctx.config.max_wire_bytes()),

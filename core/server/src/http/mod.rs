@@ -4,7 +4,7 @@
 //! and status codes match etcd.
 
 mod access;
-mod gateway;
+pub(crate) mod gateway;
 mod health;
 mod metrics;
 mod vars;

@@ -4,6 +4,7 @@
 //! listeners to the server, so that the libraries which embed a member do not contain them.
 
 mod accept;
+pub(crate) mod console;
 mod endpoint;
 mod socket;
 

@@ -1,0 +1,41 @@
+//! Opens a secret address in the user's browser.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use tempfile::NamedTempFile;
+
+/// Returns the program that opens a page, if the user has named one or has a desktop.
+pub fn find() -> Option<OsString> {
+    let given = |name| env::var_os(name).filter(|value| !value.is_empty());
+    let desktop = given("DISPLAY").or_else(|| given("WAYLAND_DISPLAY"));
+    given("BROWSER").or_else(|| desktop.map(|_| "xdg-open".into()))
+}
+
+/// Every local user can read a program's arguments, so the browser gets a file with mode 0600 that leads to
+/// `address`. Dropping the result removes that file.
+pub fn open(program: &OsStr, address: &str) -> io::Result<NamedTempFile> {
+    let mut link = tempfile::Builder::new()
+        .prefix("cfgctl-ui-")
+        .suffix(".html")
+        .tempfile()?;
+    writeln!(
+        link,
+        "<!doctype html><title>cfgstore</title><meta http-equiv=\"refresh\" content=\"0;url={address}\">\
+         <a href=\"{address}\">Open the console</a>"
+    )?;
+    let mut browser = Command::new(program)
+        .arg(link.path())
+        .env_remove(cfgstore_client::PASSWORD_VARIABLE)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        // Ctrl-C must not close the user's other windows.
+        .process_group(0)
+        .spawn()?;
+    std::thread::Builder::new().spawn(move || browser.wait())?;
+    Ok(link)
+}

@@ -1,0 +1,91 @@
+//! Keeps other web pages from calling, embedding or scripting the console.
+
+use std::net::IpAddr;
+
+use cfgstore_gateway::response::text;
+use hyper::header::{HOST, HeaderMap, HeaderValue, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
+use hyper::{Method, Response, StatusCode};
+use tonic::body::Body;
+
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+     base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
+     trusted-types 'none'";
+
+const HEADERS: [(&str, &str); 7] = [
+    ("content-security-policy", POLICY),
+    ("cache-control", "no-store"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    // With `no-referrer`, some browsers would send `Origin: null` for the page's own calls.
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+/// How browsers reach a console. It decides which host names they may use.
+#[derive(Clone, Debug)]
+pub enum Transport {
+    /// Plain text on a loopback port. Unknown names are refused, because the owner of any domain can point it at
+    /// this port (DNS rebinding).
+    Loopback {
+        /// The names that are accepted besides `localhost` and loopback addresses, such as that of a proxy.
+        other_hosts: Vec<String>,
+    },
+    /// The browser compares the name with the certificate.
+    Tls,
+}
+
+impl Transport {
+    /// Any port is accepted, because a tunnel may have another one.
+    fn accepts_host(&self, name: &str) -> bool {
+        let Transport::Loopback { other_hosts } = self else {
+            return true;
+        };
+        let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
+        address.is_ok_and(|address| address.is_loopback())
+            || name.eq_ignore_ascii_case("localhost")
+            || other_hosts.iter().any(|host| host.eq_ignore_ascii_case(name))
+    }
+
+    /// A proxy may add TLS, but none removes it.
+    fn is_own_origin(&self, origin: &HeaderValue, host: &Authority) -> bool {
+        match (origin.to_str().unwrap_or_default().split_once("://"), self) {
+            (Some(("https", rest)), _) | (Some(("http", rest)), Transport::Loopback { .. }) => *host == *rest,
+            _ => false,
+        }
+    }
+}
+
+/// Returns the refusal for a request that names another host, or that another page has caused.
+pub(crate) fn refuse(head: &Parts, transport: &Transport) -> Option<Response<Body>> {
+    let host = head
+        .headers
+        .get(HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let Some(host) = host.filter(|host| transport.accepts_host(host.host())) else {
+        let refusal = "the console is not served under this host name: use localhost or 127.0.0.1\n";
+        return Some(text(StatusCode::MISDIRECTED_REQUEST, refusal));
+    };
+    let is = |name, value| head.headers.get::<&str>(name).is_some_and(|found| found == value);
+    let follows_link = head.method == Method::GET && is("sec-fetch-dest", "document");
+    // Another port of this host counts as the same site.
+    let is_foreign = is("sec-fetch-site", "cross-site") || is("sec-fetch-site", "same-site");
+    let mut origins = head.headers.get_all(ORIGIN).iter();
+    let is_allowed =
+        origins.all(|origin| transport.is_own_origin(origin, &host)) && (follows_link || !is_foreign);
+    (!is_allowed).then(|| {
+        text(
+            StatusCode::FORBIDDEN,
+            "the console accepts requests only from its own page\n",
+        )
+    })
+}
+
+/// Adds the headers that every response has.
+pub(crate) fn protect(headers: &mut HeaderMap) {
+    for (name, value) in HEADERS {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+}

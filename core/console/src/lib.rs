@@ -1,0 +1,17 @@
+//! The web console: a [`Page`], whose source is in `web/`, and the HTTP server that guards it.
+//!
+//! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies
+//! nor client certificates count, because a browser adds those to the requests of other pages too. An [`Entrance`]
+//! decides what a token permits. [`Local`] is the entrance of `cfgctl ui`, and the server has that of a member.
+
+#![forbid(unsafe_code)]
+
+mod guard;
+mod local;
+mod page;
+mod server;
+
+pub use guard::Transport;
+pub use local::Local;
+pub use page::{Page, PageError};
+pub use server::{Console, Entrance, Login, Stream};

@@ -1,0 +1,163 @@
+//! The entrance of `cfgctl ui`: a loopback port that lends its user's rights to whoever has a one-time code.
+
+mod relay;
+mod sealing;
+mod sessions;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_client::{LiveKeyring, Options};
+use cfgstore_common::IgnorePoison;
+use cfgstore_gateway::{Gateway, response};
+use futures_util::future::{BoxFuture, pending};
+use http_body_util::{BodyExt, Limited};
+use hyper::header::AUTHORIZATION;
+use hyper::http::request::Parts;
+use hyper::{Response, StatusCode};
+use serde_json::{Value, json};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::{Console, Entrance, Login, Page, Transport};
+use sessions::Sessions;
+
+/// Further connections wait until one ends.
+const MAX_CONNECTIONS: usize = 128;
+const MAX_BODY_BYTES: usize = 16 << 20;
+const MAX_LOGIN_BYTES: usize = 1 << 10;
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after `accept` has failed, for example for lack of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+const NEW_ADDRESS: &str = "press Enter in the terminal of `cfgctl ui` for a new address, or start it again";
+
+/// A console on a loopback port.
+pub struct Local {
+    listener: TcpListener,
+    page: Page,
+    gateway: Gateway,
+    keyring: Option<Arc<LiveKeyring>>,
+    sessions: Mutex<Sessions>,
+}
+
+impl Local {
+    /// Binds `port`, or a free one for 0. The page uses the store, the credentials and the keyring of `options`.
+    pub async fn bind(port: u16, page: Page, options: &Options) -> io::Result<Arc<Local>> {
+        Ok(Arc::new(Local {
+            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?,
+            page,
+            gateway: relay::gateway(options),
+            keyring: options.keyring.clone(),
+            sessions: Mutex::default(),
+        }))
+    }
+
+    /// Returns a secret address that starts one session within an hour.
+    pub fn new_address(&self) -> io::Result<String> {
+        let code = self.sessions.lock().ignore_poison().new_code()?;
+        Ok(format!("http://{}/#code={code}", self.listener.local_addr()?))
+    }
+
+    /// Serves browsers until the future is dropped.
+    pub async fn serve(self: Arc<Local>) -> Infallible {
+        let mut open = JoinSet::new();
+        loop {
+            tokio::select! {
+                accepted = self.listener.accept(), if open.len() < MAX_CONNECTIONS => match accepted {
+                    Ok((stream, _)) => drop(open.spawn(self.clone().serve_connection(stream))),
+                    Err(_) => sleep(ACCEPT_PAUSE).await,
+                },
+                Some(_) = open.join_next() => {}
+            }
+        }
+    }
+
+    async fn serve_connection(self: Arc<Local>, stream: TcpStream) {
+        // Without this option, events only arrive later.
+        let _ = stream.set_nodelay(true);
+        let console = Console {
+            page: &self.page,
+            entrance: &*self,
+            transport: &Transport::Loopback {
+                other_hosts: Vec::new(),
+            },
+            head_timeout: READ_TIMEOUT,
+        };
+        console.serve(Box::new(stream), Box::pin(pending())).await;
+    }
+
+    fn start_session(&self, request: &Value) -> Result<Value, Status> {
+        let code = request["code"].as_str().unwrap_or_default();
+        match self.sessions.lock().ignore_poison().redeem(code.as_bytes())? {
+            Some(token) => Ok(json!({ "token": token })),
+            None => Err(Status::unauthenticated(format!(
+                "this address was used before, or has expired: {NEW_ADDRESS}"
+            ))),
+        }
+    }
+
+    fn check_session(&self, head: &Parts) -> Result<(), Status> {
+        let token = head
+            .headers
+            .get(AUTHORIZATION)
+            .map(|token| token.as_bytes())
+            .unwrap_or_default();
+        let token = token.strip_prefix(b"Bearer ").unwrap_or(token);
+        match self.sessions.lock().ignore_poison().has_token(token) {
+            true => Ok(()),
+            false => Err(Status::unauthenticated(format!(
+                "the request belongs to no session: {NEW_ADDRESS}"
+            ))),
+        }
+    }
+}
+
+impl Entrance for Local {
+    fn login(&self) -> Login {
+        Login::Code {
+            has_keyring: self.keyring.is_some(),
+        }
+    }
+
+    fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>> {
+        let ok = |value: Value| response::json(StatusCode::OK, value.to_string());
+        Box::pin(async move {
+            if head.uri.path() == "/console/session" {
+                return self
+                    .start_session(&read_json(body, MAX_LOGIN_BYTES).await?)
+                    .map(ok);
+            }
+            self.check_session(&head)?;
+            let (operation, keyring): (sealing::Operation, _) = match (head.uri.path(), &self.keyring) {
+                ("/console/open", Some(keyring)) => (LiveKeyring::open, keyring),
+                ("/console/seal", Some(keyring)) => (LiveKeyring::seal, keyring),
+                _ => return Ok(self.gateway.respond(&head, body).await),
+            };
+            let request = read_json(body, MAX_BODY_BYTES).await?;
+            sealing::apply(operation, keyring.clone(), &request).await.map(ok)
+        })
+    }
+}
+
+async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
+    let reading: BoxFuture<'_, _> = Box::pin(Limited::new(body, max_bytes).collect());
+    let whole = timeout(READ_TIMEOUT, reading).await.ok().and_then(Result::ok);
+    let value = whole.and_then(|whole| serde_json::from_slice(&whole.to_bytes()).ok());
+    value.ok_or_else(|| {
+        Status::invalid_argument(format!(
+            "the request must be JSON of at most {max_bytes} bytes, and arrive within {READ_TIMEOUT:?}"
+        ))
+    })
+}
+
+async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| Status::internal(error.to_string()))
+}

@@ -1,0 +1,93 @@
+//! Makes the page's calls with the credentials of the user who runs `cfgctl ui`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_client::upstream::{Forwarder, NOTHING_SENT};
+use cfgstore_client::{ClusterPin, Options};
+use cfgstore_gateway::{Gateway, Reservation, Resources};
+use cfgstore_proto::rpc::{self, Rpc};
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::AUTHORIZATION;
+use hyper::http::uri::PathAndQuery;
+use hyper::{Request, Response};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+use tonic::body::Body;
+
+use super::{MAX_BODY_BYTES, off_thread};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Exceeds the time after which a member gives up on a call, because its error says more than ours.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) fn gateway(options: &Options) -> Gateway {
+    let (forwarder, patience) = (
+        Forwarder::new(options, &ClusterPin::default()),
+        options.call_timeout,
+    );
+    let channel = tower::service_fn(move |request| relay(forwarder.clone(), patience, request));
+    Gateway::new(channel, Arc::new(OwnProcess), MAX_BODY_BYTES)
+}
+
+/// The forwarder renews its token and tries each member once. This also waits for a server that is restarting.
+async fn relay(
+    forwarder: Forwarder,
+    patience: Duration,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (mut head, body) = request.into_parts();
+    // The session's token stays in this process.
+    head.headers.remove(AUTHORIZATION);
+    head.headers.remove("token");
+    let rpc = rpc::properties(head.uri.path());
+    let (path, headers) = (&PathAndQuery::from_static(rpc.path), &head.headers);
+    // A browser sends its whole request before it reads, even for a stream.
+    let messages = Limited::new(body, MAX_BODY_BYTES).collect().await;
+    let messages = messages.map_err(Status::from_error)?.to_bytes();
+    let began = Instant::now();
+    loop {
+        let response = if rpc.long_running {
+            forwarder
+                .stream((path, headers), Full::new(messages.clone()))
+                .await
+        } else {
+            let call = forwarder.call(path, headers, messages.clone(), rpc.retryable);
+            timeout(patience.max(RESPONSE_TIMEOUT), call)
+                .await
+                .map_err(|_| no_response(rpc))?
+        };
+        let status = Status::from_header_map(response.headers());
+        let Some(reason) = status
+            .as_ref()
+            .and_then(|status| status.message().strip_prefix(NOTHING_SENT))
+        else {
+            return Ok(response);
+        };
+        if began.elapsed() >= patience {
+            return Err(Status::unavailable(format!("nothing was sent: {reason}")));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+fn no_response(rpc: &Rpc) -> Status {
+    Status::deadline_exceeded(match rpc.retryable {
+        true => "the server did not respond; it is overloaded, stuck, or has no leader",
+        false => "the server did not respond; the change may have happened: read before you write again",
+    })
+}
+
+struct OwnProcess;
+
+impl Resources for OwnProcess {
+    /// Only the user's own sessions get this far, and the limits on connections and bodies bound their memory.
+    fn reserve(&self, _: &'static Rpc, _: &tonic::Request<()>) -> Reservation {
+        Box::new(|_| Ok(()))
+    }
+
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(off_thread(work))
+    }
+}

@@ -1,0 +1,116 @@
+//! Serves the console on one connection.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+use cfgstore_gateway::{discard, refusal, response};
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use serde_json::json;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::guard::{self, Transport};
+use crate::page::Page;
+
+/// A browser also sends the cookies of other servers on the same host.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+
+/// How the page gets its token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Login {
+    /// It sends the one-time code in its address to `/console/session`.
+    Code {
+        /// Whether `/console/open` and `/console/seal` exist.
+        has_keyring: bool,
+    },
+    /// It asks for a user and a password.
+    Password,
+}
+
+/// The part of a console that checks tokens and reaches the store.
+pub trait Entrance: Sync {
+    /// Returns how the page gets its token.
+    fn login(&self) -> Login;
+
+    /// Handles a POST request whose `Host` and `Origin` have been checked.
+    fn call<'a>(&'a self, head: Parts, body: &'a mut Body) -> BoxFuture<'a, Result<Response<Body>, Status>>;
+}
+
+/// The bytes of a connection. The trait object keeps HTTP from being compiled for each kind of socket.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The console as one connection sees it.
+pub struct Console<'a> {
+    /// The files, which need no token.
+    pub page: &'a Page,
+    /// Handles the calls.
+    pub entrance: &'a dyn Entrance,
+    /// The kind of the listening port.
+    pub transport: &'a Transport,
+    /// The time for the head of a request to arrive. It also ends an idle connection.
+    pub head_timeout: Duration,
+}
+
+impl<'a> Console<'a> {
+    /// Serves HTTP/1 until the connection ends. After `stopped`, it only completes the current request.
+    pub fn serve(self, stream: Box<dyn Stream>, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let serving = http1::Builder::new()
+                .timer(TokioTimer::new())
+                .header_read_timeout(self.head_timeout)
+                .max_buf_size(MAX_HEAD_BYTES)
+                .serve_connection(TokioIo::new(stream), service_fn(|request| self.respond(request)));
+            let mut serving = pin!(serving);
+            // Browsers close connections at any time, so an error is not worth a report.
+            tokio::select! {
+                _ = &mut serving => return,
+                () = stopped => serving.as_mut().graceful_shutdown(),
+            }
+            let _ = serving.await;
+        })
+    }
+
+    async fn respond(&self, request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+        let (head, mut body) = request.map(Body::new).into_parts();
+        let mut response = match guard::refuse(&head, self.transport) {
+            Some(refusal) => refusal,
+            None => self.route(head, &mut body).await,
+        };
+        // A page that sends a large value with an expired token must see the refusal.
+        discard(&mut body).await;
+        guard::protect(response.headers_mut());
+        Ok(response)
+    }
+
+    async fn route(&self, head: Parts, body: &mut Body) -> Response<Body> {
+        match head.method {
+            Method::POST => self
+                .entrance
+                .call(head, body)
+                .await
+                .unwrap_or_else(|status| refusal(&status)),
+            Method::GET if head.uri.path() == "/console/info" => self.info(),
+            Method::GET | Method::HEAD => self.page.respond(&head),
+            _ => response::text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"),
+        }
+    }
+
+    fn info(&self) -> Response<Body> {
+        let (login, keyring) = match self.entrance.login() {
+            Login::Code { has_keyring } => ("code", has_keyring),
+            Login::Password => ("password", false),
+        };
+        let info = json!({ "login": login, "keyring": keyring, "version": cfgstore_client::VERSION });
+        response::json(StatusCode::OK, info.to_string())
+    }
+}
