@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -15,6 +15,7 @@ const FILES: [&str; 15] = [
     "grpc/health/v1.proto",
     "cfgstore/v1/access.proto",
     "cfgstore/v1/agent.proto",
+    "cfgstore/v1/change_sets.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
     "cfgstore/v1/keys.proto",

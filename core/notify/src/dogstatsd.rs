@@ -106,10 +106,11 @@ impl Dogstatsd {
 
     /// Formats the event for a notification.
     pub(crate) fn event(&self, message: &Message) -> String {
-        let title = "configuration changed";
+        let title = message.event.as_ref().map(crate::Event::title);
+        let title = title.as_deref().unwrap_or("configuration changed");
         let mut text = prose(&message.author.name(), MAX_AUTHOR_BYTES);
-        if !message.comment.is_empty() {
-            text = format!("{text}: {}", prose(&message.comment, MAX_COMMENT_BYTES));
+        if !message.reason().is_empty() {
+            text = format!("{text}: {}", prose(message.reason(), MAX_COMMENT_BYTES));
         }
         let text = format!("{text}, revision {}", message.revision);
         let time = message.time_unix_ms / 1000;

@@ -14,6 +14,7 @@
 mod allowed;
 mod dogstatsd;
 mod email;
+mod event;
 mod failure;
 mod http;
 mod message;
@@ -32,6 +33,7 @@ mod webhook;
 
 pub use allowed::{AllowedTargets, InvalidEntry, TargetNotAllowed};
 pub use dogstatsd::{Dogstatsd, DogstatsdAddress, Dropped};
+pub use event::{Event, EventKind};
 pub use failure::Failure;
 pub use message::{Author, Change, MAX_CHANGES, Message};
 pub use redact::RedactedValue;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::event::Event;
 use crate::rule::Kind;
 
 /// Maximum number of changes in a message. Further changes are only counted.
@@ -26,6 +27,8 @@ pub struct Message {
     pub changes: Vec<Change>,
     /// Number of matching changes omitted from `changes`.
     pub more_changes: u64,
+    /// The event of the revision, if the rule selects it. `changes` may then be empty.
+    pub event: Option<Event>,
 }
 
 /// The author of a change.
@@ -60,6 +63,14 @@ impl Message {
     /// Returns a unique id that stays the same across retries and leader changes.
     pub fn id(&self) -> String {
         format!("{}.{}.{:x}", self.rule, self.revision, self.cluster_id)
+    }
+
+    /// Returns the comment of the event, or else that of the revision.
+    pub(crate) fn reason(&self) -> &str {
+        let of_event = self.event.as_ref().map(|event| &event.comment);
+        of_event
+            .filter(|comment| !comment.is_empty())
+            .unwrap_or(&self.comment)
     }
 
     /// Returns the number of matching changes, including omitted ones.
@@ -104,6 +115,7 @@ pub(crate) mod tests {
                 previous_value: Some(r#"{"host":"db1"}"#.into()),
             }],
             more_changes: 0,
+            event: None,
         }
     }
 

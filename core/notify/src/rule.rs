@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::event::EventKind;
+
 /// A notification rule. Use [`Rule::check`] to validate it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
@@ -14,8 +16,11 @@ pub struct Rule {
     /// See `key`.
     #[serde(with = "base64_bytes")]
     pub range_end: Vec<u8>,
-    /// The kinds of change to report. An empty list selects all kinds.
+    /// The kinds of change to report. If neither this nor `events` names any, all are selected.
     pub kinds: Vec<Kind>,
+    /// The kinds of event to report. Only a store with change sets may have a rule that names some.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<EventKind>,
     /// The destination of the notifications.
     pub target: Target,
     /// Whether to include the old and new values. Sealed values are always redacted.
@@ -109,7 +114,12 @@ impl Rule {
             [0] => key >= self.key.as_slice(),
             end => key >= self.key.as_slice() && key < end,
         };
-        within && (self.kinds.is_empty() || self.kinds.contains(&kind))
+        within && (self.kinds.is_empty() && self.events.is_empty() || self.kinds.contains(&kind))
+    }
+
+    /// Returns whether the rule selects this kind of event. Every rule reports the two ways around an approval.
+    pub fn reports(&self, kind: EventKind) -> bool {
+        matches!(kind, EventKind::Emergency | EventKind::Protection) || self.events.contains(&kind)
     }
 
     /// Encodes the rule as JSON for storage. [`Rule::check`] limits its size.
@@ -149,6 +159,7 @@ pub(crate) mod tests {
             key: b"app/".to_vec(),
             range_end: b"app0".to_vec(),
             kinds: Vec::new(),
+            events: Vec::new(),
             target,
             values: false,
         }

@@ -35,6 +35,9 @@ pub(crate) fn defuse(text: &str, markup: &str) -> String {
 
 /// Returns a summary such as `put app/database` or `5 changes`.
 pub(crate) fn title(message: &Message) -> String {
+    if let Some(event) = &message.event {
+        return event.title();
+    }
     match (message.changes.as_slice(), message.count()) {
         ([change], 1) => format!("{} {}", verb(change), key(change, 200)),
         (_, count) => format!("{count} changes"),
@@ -50,8 +53,15 @@ pub(crate) fn lines(message: &Message, max_changes: usize, max_value_chars: usiz
         one_line(&message.author.name(), 200),
         rfc3339(message.time_unix_ms)
     )];
-    if !message.comment.is_empty() {
-        lines.push(format!("reason: {}", one_line(&message.comment, 500)));
+    if let Some(event) = &message.event {
+        lines.push(format!(
+            "for {}: {}",
+            one_line(&event.prefix, 200),
+            one_line(&event.description, 500)
+        ));
+    }
+    if !message.reason().is_empty() {
+        lines.push(format!("reason: {}", one_line(message.reason(), 500)));
     }
     let listed = message.changes.iter().take(max_changes);
     let more = message.count() - listed.len() as u64;

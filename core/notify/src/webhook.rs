@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use sha2::Sha256;
 
+use crate::event::Event;
 use crate::message::{Author, Change, Message};
 use crate::redact::RedactedValue;
 use crate::rule::Kind;
@@ -30,6 +31,8 @@ struct Body<'a> {
     time_unix_ms: i64,
     author: &'a Author,
     comment: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    event: Option<&'a Event>,
     changes: Vec<ChangeBody<'a>>,
     more_changes: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -87,6 +90,7 @@ fn write(message: &Message, listed: &[Change], values: bool) -> Vec<u8> {
         time_unix_ms: message.time_unix_ms,
         author: &message.author,
         comment: &message.comment,
+        event: message.event.as_ref(),
         changes: listed.iter().map(|change| change_body(change, values)).collect(),
         more_changes: message.count() - listed.len() as u64,
         values_too_large: !values,

@@ -21,6 +21,7 @@ fn rule(target: Target) -> Rule {
         key: b"app/".to_vec(),
         range_end: b"app0".to_vec(),
         kinds: Vec::new(),
+        events: Vec::new(),
         target,
         values: true,
     }
@@ -61,6 +62,7 @@ fn message() -> Message {
             previous_value: None,
         }],
         more_changes: 0,
+        event: None,
     }
 }
 

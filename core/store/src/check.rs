@@ -1,6 +1,6 @@
 //! Command checks that do not depend on the state.
 
-use crate::command::{Command, DeleteRange, LeaseGrant, Put, Range, Txn, TxnOp};
+use crate::command::{Command, DeleteRange, LeaseGrant, Publication, Put, Range, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::key::MAX_KEY_BYTES;
 use crate::write_set::WriteSet;
@@ -42,10 +42,16 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
     match command {
         Command::Put(put) => check_put(put),
         Command::DeleteRange(delete) => check_delete_range(delete),
-        Command::Txn(txn) | Command::ServerTxn(txn) => check_txn(txn, limits),
+        Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+            check_txn(txn, limits)
+        }
         Command::LeaseGrant(grant) => check_lease_grant(grant),
         Command::Validated(validated) => match &*validated.command {
-            command @ (Command::Put(_) | Command::Txn(_) | Command::ServerTxn(_) | Command::Rollback(_))
+            command @ (Command::Put(_)
+            | Command::Txn(_)
+            | Command::ServerTxn(_)
+            | Command::Publish(_)
+            | Command::Rollback(_))
                 if command.has_puts() =>
             {
                 check(command, limits)

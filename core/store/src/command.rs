@@ -50,6 +50,29 @@ pub enum Command {
     /// [namespaces](cfgstore_common::namespace). The caller needs permissions only for the other keys. The first
     /// one deletes what clients wrote to these namespaces, in a revision of its own and even if it fails.
     ServerTxn(Txn),
+    /// Publishes a change set. No other command writes [protected](crate::Protection) keys.
+    Publish(Publication),
+}
+
+/// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Publication {
+    /// The changes, with the comparisons that tie them to what was approved.
+    pub txn: Txn,
+    /// Who agreed to them.
+    pub consent: Box<Consent>,
+}
+
+/// The users behind a publication. The store decides which approvals count, with the roles and rules that it has when
+/// it applies the command.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Consent {
+    /// The user who proposed the changes, or empty.
+    pub author: String,
+    /// The users who approved them.
+    pub approvers: Vec<String>,
+    /// Whether no approval is needed. The caller must be root.
+    pub emergency: bool,
 }
 
 /// A put, transaction, rollback or tree command together with the result of its schema validation.
@@ -133,9 +156,11 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
-            Command::Put(_) | Command::Txn(_) | Command::ServerTxn(_) | Command::Rollback(_) => {
-                self.has_puts()
-            }
+            Command::Put(_)
+            | Command::Txn(_)
+            | Command::ServerTxn(_)
+            | Command::Publish(_)
+            | Command::Rollback(_) => self.has_puts(),
             Command::DeleteRange(_)
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
@@ -150,7 +175,9 @@ impl Command {
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) | Command::Rollback(_) => true,
-            Command::Txn(txn) | Command::ServerTxn(txn) => txn.has_puts(),
+            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+                txn.has_puts()
+            }
             Command::Validated(validated) => validated.command.has_puts(),
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)

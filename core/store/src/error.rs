@@ -4,6 +4,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::auth::AuthError;
+use crate::protection::ProtectionError;
 use crate::tree::TreeError;
 
 /// The reason a command or read failed. The server maps each variant to etcd's exact text and code.
@@ -165,6 +166,18 @@ pub enum CommandError {
     ServerKeys {
         /// The prefix of their namespace.
         prefix: &'static [u8],
+    },
+    /// A write is aimed at protected keys.
+    #[error("protected: {0}")]
+    Protected(#[from] ProtectionError),
+    /// A prefix has a key that disappears without a writer.
+    #[error(
+        "the prefix cannot be protected, because {} has a lease or is a container or TTL node, and would disappear without a change set; move it, or choose a longer prefix",
+        key[..key.len().min(200)].escape_ascii()
+    )]
+    CannotProtect {
+        /// The first such key.
+        key: Bytes,
     },
     /// The caller lacks a right, or a change of users or roles is invalid.
     #[error(transparent)]

@@ -12,7 +12,7 @@
 use crate::alarm::AlarmKind;
 use crate::auth::AuthCommand;
 use crate::caller::Caller;
-use crate::command::{Command, Txn, TxnOp};
+use crate::command::{Command, Publication, Txn, TxnOp};
 use crate::tree::{Op, TreeCommand};
 
 /// A set of commands and encodings. Each level includes the levels below it.
@@ -28,7 +28,7 @@ pub enum FeatureLevel {
     Tree = 2,
     /// Schemas that the validator of the lower levels cannot compile, such as those of drafts before 2020-12.
     Drafts = 3,
-    /// The server's transactions, and the namespaces that only they write.
+    /// The server's transactions, the namespaces that only they write, publications and protection.
     ServerKeys = 4,
 }
 
@@ -115,7 +115,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
-        Command::ServerTxn(txn) => of_txn(txn).max(FeatureLevel::ServerKeys),
+        Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+            of_txn(txn).max(FeatureLevel::ServerKeys)
+        }
         Command::Alarm(change) => FeatureLevel::of_alarm(change.alarm.kind),
         Command::Validated(validated) => of_command(&validated.command),
         Command::Auth(command) => of_auth(command),

@@ -47,6 +47,7 @@ mod log;
 mod map;
 mod outcome;
 mod prefetch;
+mod protection;
 mod queues;
 mod range;
 mod record;
@@ -77,9 +78,9 @@ pub use change_log::{
 };
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{
-    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
-    SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
+    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Rollback, SetNotification,
+    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 pub use error::CommandError;
 pub use events::{Changes, Event, Events};
@@ -93,6 +94,7 @@ pub use outcome::{
     DeleteRangeOutcome, Outcome, PutOutcome, RangeOutcome, RangeView, TxnOpOutcome, TxnOutcome,
 };
 pub use prefetch::Prefetch;
+pub use protection::{MAX_PROTECTIONS, PROTECT_PREFIX, Protection, ProtectionError};
 pub use record::{MAX_RECORDS_PER_REVISION, Record, RecordMeta};
 pub use relocate::Relocation;
 pub use rollback::RollbackPlan;

@@ -456,6 +456,7 @@ impl StateLoader {
         if let Some(tree) = &state.tree {
             tree.check_loaded(&state.live)?;
         }
+        state.load_protections();
         Ok(Store { state })
     }
 }

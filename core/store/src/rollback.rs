@@ -57,6 +57,9 @@ impl State {
             return Err(CommandError::ValuesChanged);
         }
         let plan = self.rollback_plan(keys, rollback.revision)?;
+        for record in plan.puts.iter().chain(&plan.deletes) {
+            self.check_unprotected(KeyRange::Single(record.key()))?;
+        }
         let mut writer = Writer::new(self, by);
         writer.restore(plan.puts);
         writer.delete(plan.deletes);

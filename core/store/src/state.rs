@@ -14,6 +14,7 @@ use crate::lease::Lease;
 use crate::lineage::Lineage;
 use crate::log::Log;
 use crate::map::Map;
+use crate::protection::Protections;
 use crate::queues::Queues;
 use crate::record::{Record, RecordMap};
 use crate::rules::{NotificationRule, Rules, SchemaRule};
@@ -42,6 +43,8 @@ pub struct State {
     pub(crate) alarms: Alarms,
     pub(crate) change_log: ChangeLog,
     pub(crate) rules: Rules,
+    /// Derived from the keys that hold the rules.
+    pub(crate) protections: Option<Arc<Protections>>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
@@ -69,6 +72,7 @@ impl State {
             alarms: Alarms::default(),
             change_log: ChangeLog::new(0),
             rules: Rules::default(),
+            protections: None,
             auth: Arc::default(),
             feature_level: FeatureLevel::default(),
             lineage: Lineage::default(),

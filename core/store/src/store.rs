@@ -5,7 +5,7 @@ use crate::caller::Caller;
 use crate::change_log::{MAX_RETENTION_RULES, Retention};
 use crate::check::{CheckLimits, check, check_txn};
 use crate::command::{
-    AlarmChange, Command, LeaseGrant, LeaseRevoke, PutViolation, SetRetention, SetSchema, Txn,
+    AlarmChange, Command, LeaseGrant, LeaseRevoke, Publication, PutViolation, SetRetention, SetSchema, Txn,
 };
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
@@ -14,7 +14,7 @@ use crate::lease::Lease;
 use crate::outcome::{Outcome, TxnOutcome};
 use crate::rules::{not_found, pattern_range};
 use crate::state::State;
-use crate::txn;
+use crate::txn::{self, Authority};
 use crate::write::{Origin, Writer};
 
 /// The single writer of the state. The same commands in the same order produce the same outcomes and the same
@@ -85,6 +85,7 @@ impl Store {
             Command::Put(_)
             | Command::Txn(_)
             | Command::ServerTxn(_)
+            | Command::Publish(_)
             | Command::DeleteRange(_)
             | Command::Rollback(_)
             | Command::Tree(_) => {
@@ -135,7 +136,7 @@ impl Store {
     ) -> Result<Outcome, CommandError> {
         match command {
             Command::Put(put) => {
-                txn::check_put_can_run(&self.state, put, false)?;
+                txn::check_put_can_run(&self.state, put, Authority::Client)?;
                 if let Some(violation) = violations.iter().find(|violation| violation.put == 0) {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
@@ -144,19 +145,23 @@ impl Store {
             }
             Command::DeleteRange(delete) => {
                 let state = &mut self.state;
-                state.check_client_write(KeyRange::new(&delete.key, &delete.range_end))?;
+                Authority::Client.check_write(state, KeyRange::new(&delete.key, &delete.range_end))?;
                 Ok(Outcome::DeleteRange(Writer::new(state, by).delete_range(delete)))
             }
-            Command::Txn(txn) | Command::ServerTxn(txn) => {
-                let path = txn::plan(&self.state, txn, matches!(command, Command::ServerTxn(_)))?;
+            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+                let authority = Authority::of(command);
+                let path = txn::plan(&self.state, txn, authority)?;
                 if !violations.is_empty()
                     && let Some(violation) = txn::first_violation(txn, &path, violations)
                 {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
                 }
-                let mut writer = Writer::new(&mut self.state, by);
-                Ok(Outcome::Txn(txn::execute(&mut writer, txn, &path)))
+                let outcome = txn::execute(&mut Writer::new(&mut self.state, by), txn, &path);
+                if !matches!(authority, Authority::Client) {
+                    self.state.load_protections();
+                }
+                Ok(Outcome::Txn(outcome))
             }
             Command::Rollback(rollback) => {
                 if let Some(violation) = violations.first() {
@@ -283,7 +288,7 @@ impl State {
         check_txn(txn, &CheckLimits::NONE)?;
         // The writer needs a mutable state. It writes nothing, so the clone copies no nodes.
         let mut state = self.clone();
-        let path = txn::plan(&state, txn, false)?;
+        let path = txn::plan(&state, txn, Authority::Client)?;
         let anonymous = Origin {
             time_unix_ms: 0,
             caller: &Caller::default(),

@@ -7,7 +7,9 @@
 use std::ops::ControlFlow;
 
 use crate::auth::AuthError;
-use crate::command::{Compare, CompareResult, CompareTarget, Put, PutViolation, Txn, TxnOp};
+use crate::command::{
+    Command, Compare, CompareResult, CompareTarget, Consent, Put, PutViolation, Txn, TxnOp,
+};
 use crate::error::CommandError;
 use crate::key::KeyRange;
 use crate::outcome::{RangeView, TxnOpOutcome, TxnOutcome};
@@ -18,29 +20,58 @@ use crate::write::Writer;
 /// The comparison result of each transaction on the path, in depth-first order.
 pub(crate) type Path = Vec<bool>;
 
+/// Decides whether a command may write the server's keys and protected keys. The caller does not matter for that.
+#[derive(Clone, Copy)]
+pub(crate) enum Authority<'a> {
+    Client,
+    Server,
+    Publication(&'a Consent),
+}
+
+impl Authority<'_> {
+    pub fn of(command: &Command) -> Authority<'_> {
+        match command {
+            Command::ServerTxn(_) => Authority::Server,
+            Command::Publish(publication) => Authority::Publication(&publication.consent),
+            _ => Authority::Client,
+        }
+    }
+
+    #[inline]
+    pub fn check_write(self, state: &State, keys: KeyRange<'_>) -> Result<(), CommandError> {
+        match (self, keys) {
+            (Authority::Client, _) => state.check_client_write(keys)?,
+            (Authority::Publication(consent), KeyRange::Single(key)) => {
+                return Ok(state.check_approved(key, consent)?);
+            }
+            (Authority::Server | Authority::Publication(_), _) => {}
+        }
+        Ok(state.check_unprotected(keys)?)
+    }
+}
+
 fn ops(txn: &Txn, succeeded: bool) -> &[TxnOp] {
     if succeeded { &txn.success } else { &txn.failure }
 }
 
-/// Decides the path and checks that everything on it can run. `by_server` is true for the server's transaction.
-pub(crate) fn plan(state: &State, txn: &Txn, by_server: bool) -> Result<Path, CommandError> {
+/// Decides the path and checks that everything on it can run.
+pub(crate) fn plan(state: &State, txn: &Txn, by: Authority<'_>) -> Result<Path, CommandError> {
     let mut path = Path::new();
-    plan_into(state, txn, by_server, &mut path)?;
+    plan_into(state, txn, by, &mut path)?;
     Ok(path)
 }
 
-fn plan_into(state: &State, txn: &Txn, by_server: bool, path: &mut Path) -> Result<(), CommandError> {
+fn plan_into(state: &State, txn: &Txn, by: Authority<'_>, path: &mut Path) -> Result<(), CommandError> {
     let succeeded = txn.compare.iter().all(|compare| holds(state, compare));
     path.push(succeeded);
     for op in ops(txn, succeeded) {
         match op {
             TxnOp::Range(range) => state.check_readable(range.revision)?,
-            TxnOp::Put(put) => check_put_can_run(state, put, by_server)?,
-            TxnOp::DeleteRange(_) if by_server => {}
+            TxnOp::Put(put) => check_put_can_run(state, put, by)?,
             TxnOp::DeleteRange(delete) => {
-                state.check_client_write(KeyRange::new(&delete.key, &delete.range_end))?
+                by.check_write(state, KeyRange::new(&delete.key, &delete.range_end))?
             }
-            TxnOp::Txn(nested) => plan_into(state, nested, by_server, path)?,
+            TxnOp::Txn(nested) => plan_into(state, nested, by, path)?,
         }
     }
     Ok(())
@@ -49,10 +80,12 @@ fn plan_into(state: &State, txn: &Txn, by_server: bool, path: &mut Path) -> Resu
 /// Checks that a put can use its lease, and that its key exists if the put keeps the value or lease. Checking
 /// the state before a transaction is enough, because no other operation on the path can change the key or a
 /// lease.
-pub(crate) fn check_put_can_run(state: &State, put: &Put, by_server: bool) -> Result<(), CommandError> {
-    // A client could delete a key of the server by revoking its lease.
-    if !by_server || put.lease != 0 {
-        state.check_client_write(KeyRange::Single(&put.key))?;
+pub(crate) fn check_put_can_run(state: &State, put: &Put, by: Authority<'_>) -> Result<(), CommandError> {
+    // A client could delete a key with a lease by revoking that lease.
+    let by = if put.lease == 0 { by } else { Authority::Client };
+    by.check_write(state, KeyRange::Single(&put.key))?;
+    if !matches!(by, Authority::Client) {
+        state.check_new_protection(&put.key, &put.value)?;
     }
     if put.lease != 0 {
         let id = put.lease;

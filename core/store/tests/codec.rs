@@ -146,6 +146,19 @@ fn command_encoding_is_stable() {
         hex(&encoded(&anonymous, &Command::ServerTxn(rich_txn()))),
         txn.replacen("01 00 03", "01 00 12", 1)
     );
+    assert_eq!(
+        hex(&encoded(&anonymous, &publish(rich_txn()))),
+        txn.replacen("01 00 03", "01 00 13", 1) + " 01 00 00 00 61 01 00 00 00 01 00 00 00 62 01"
+    );
+}
+
+fn publish(txn: Txn) -> Command {
+    let consent = Box::new(Consent {
+        author: "a".into(),
+        approvers: vec!["b".into()],
+        emergency: true,
+    });
+    Command::Publish(Publication { txn, consent })
 }
 
 #[test]
@@ -364,6 +377,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
         generate::txn().prop_map(Command::ServerTxn),
+        generate::txn().prop_map(publish),
         validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
             Command::Validated(Validated {

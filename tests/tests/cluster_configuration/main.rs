@@ -1,5 +1,6 @@
 //! Schemas and the steps of `examples/php/config-manager` keep working when members are killed.
 
+mod change_sets;
 mod users;
 
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ use cfgstore_tests::{Calls, Cluster, Kind, build_dir, etcdctl_command, wait_for,
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-fn call<T>(url: &str, call: impl AsyncFnOnce(Channel) -> T) -> T {
+pub fn call<T>(url: &str, call: impl AsyncFnOnce(Channel) -> T) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -20,7 +20,7 @@ fn call<T>(url: &str, call: impl AsyncFnOnce(Channel) -> T) -> T {
 }
 
 /// Returns the result of a call, or `None` if the cluster was unavailable or the connection broke.
-fn decided<T>(result: Result<T, Status>) -> Option<Result<T, Code>> {
+pub fn decided<T>(result: Result<T, Status>) -> Option<Result<T, Code>> {
     match result.map_err(|status| status.code()) {
         Err(Code::Unavailable | Code::Unknown | Code::Cancelled) => None,
         result => Some(result),

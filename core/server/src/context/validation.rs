@@ -12,7 +12,9 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
-use cfgstore_store::{Command, KeyRange, Put, PutViolation, Rollback, State, Txn, TxnOp, Validated};
+use cfgstore_store::{
+    Command, KeyRange, Publication, Put, PutViolation, Rollback, State, Txn, TxnOp, Validated,
+};
 use tonic::Status;
 
 use crate::errors;
@@ -104,6 +106,19 @@ impl Validator {
         self.short_work.run(validate).await
     }
 
+    /// Returns the violations of all puts in `command`. The caller must be on a worker.
+    pub fn violations(&self, state: &State, command: &Command) -> pb::Violations {
+        let schemas = &self.compiled(state).schemas;
+        let (mut all, mut steps) = (pb::Violations::default(), Steps::new(Steps::PER_WRITE));
+        for (_, key, value) in Puts::of(state, command).under(schemas).0 {
+            let found = violations(&key, schemas.validate(&key, &value, &mut steps));
+            all.count += found.count;
+            all.violations.extend(found.violations);
+            all.violations.truncate(cfgstore_schema::MAX_VIOLATIONS);
+        }
+        all
+    }
+
     /// Returns the schemas of `state`. New schemas are compiled on first use.
     fn compiled(&self, state: &State) -> Arc<Compiled> {
         let mut compiled = self.compiled.lock().ignore_poison();
@@ -132,7 +147,9 @@ impl Puts {
         let mut next = 0;
         match command {
             Command::Put(put) => puts.add(put, &mut next),
-            Command::Txn(txn) | Command::ServerTxn(txn) => puts.add_all(txn, &mut next),
+            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+                puts.add_all(txn, &mut next)
+            }
             Command::Tree(command) => puts
                 .0
                 .extend(state.tree().into_iter().flat_map(|tree| tree.values(command))),

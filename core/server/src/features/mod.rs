@@ -3,11 +3,13 @@
 //! A feature is a folder with its state, service, tasks and metrics, and one function `start`. It uses the
 //! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
 
+mod change_sets;
 mod history;
 pub(crate) mod hosts;
 mod keys;
 mod monitoring;
 mod notifications;
+mod protection;
 mod schemas;
 
 use std::sync::Arc;
@@ -18,20 +20,24 @@ use crate::tasks::Tasks;
 
 /// The services of the features.
 pub(crate) struct Features {
+    pub change_sets: change_sets::ChangeSets,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
     pub keys: keys::KeysService,
     pub notifications: Arc<notifications::Notifier>,
+    pub protection: protection::ProtectionService,
     pub schemas: schemas::SchemaService,
 }
 
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
     monitoring::start(ctx, tasks);
     Arc::new(Features {
+        change_sets: change_sets::start(ctx, mirror),
         history: history::start(ctx, mirror),
         hosts: hosts::start(ctx, mirror, tasks),
         keys: keys::start(ctx),
         notifications: notifications::start(ctx, tasks),
+        protection: protection::start(ctx),
         schemas: schemas::start(ctx),
     })
 }

@@ -1,14 +1,14 @@
-//! The `cfgstore.v1.Access` service, which reports the keys that a caller may read.
+//! The `cfgstore.v1.Access` service, which reports who a caller is and which keys it may use.
 
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Auth, AuthError, Caller};
+use cfgstore_store::{Auth, AuthError, Caller, KeySet};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
-use crate::auth::Call;
+use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Request, Streaming};
@@ -21,6 +21,31 @@ pub(super) struct AccessService(pub Arc<Context>);
 
 /// The gRPC methods.
 impl AccessService {
+    pub async fn identity(
+        &self,
+        request: Request<pb::IdentityRequest>,
+    ) -> Result<Response<pb::IdentityResponse>, Status> {
+        // A console must also open while there is no leader, to show what is wrong.
+        if self.0.member.has_leader() {
+            let _ = self.0.linearizable().await;
+        }
+        let (state, caller) = (self.0.member.state(), request.caller());
+        let identify = move || {
+            let auth_enabled = state.auth().is_enabled();
+            auth::check(&state, &caller, |access| {
+                Ok(Response::new(pb::IdentityResponse {
+                    auth_enabled,
+                    user: caller.user.clone().filter(|_| auth_enabled).unwrap_or_default(),
+                    root: access.is_root(),
+                    roles: access.roles().to_vec(),
+                    readable: ranges(&access.readable()),
+                    writable: ranges(&access.writable()),
+                }))
+            })
+        };
+        self.0.short_work.run(identify).await?
+    }
+
     pub async fn watch(
         &self,
         request: Request<pb::WatchAccessRequest>,
@@ -98,8 +123,10 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
 }
 
 fn readable(auth: &Auth, caller: &Caller) -> Result<Vec<pb::ReadableRange>, AuthError> {
-    let ranges = auth.access(caller)?.readable().to_pairs().into_iter();
-    Ok(ranges
-        .map(|(key, range_end)| pb::ReadableRange { key, range_end })
-        .collect())
+    Ok(ranges(&auth.access(caller)?.readable()))
+}
+
+fn ranges(keys: &KeySet) -> Vec<pb::ReadableRange> {
+    let range = |(key, range_end)| pb::ReadableRange { key, range_end };
+    keys.to_pairs().into_iter().map(range).collect()
 }

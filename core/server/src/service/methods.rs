@@ -180,8 +180,15 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/grpc.health.v1.Health/List" => method!(health.list, single => single),
         "/grpc.health.v1.Health/Watch" => method!(health.watch, single => stream),
         "/cfgstore.v1.Access/Watch" => method!(access.watch, single => stream),
+        "/cfgstore.v1.Access/Identity" => method!(access.identity, single => single),
         "/cfgstore.v1.Agent/Status" => method!(agent.status, single => single),
         "/cfgstore.v1.Agent/Hold" => method!(agent.hold, stream => stream),
+        "/cfgstore.v1.ChangeSets/Propose" => method!(features.change_sets.propose, single => single),
+        "/cfgstore.v1.ChangeSets/Get" => method!(features.change_sets.get, single => single),
+        "/cfgstore.v1.ChangeSets/List" => method!(features.change_sets.list, single => single),
+        "/cfgstore.v1.ChangeSets/Review" => method!(features.change_sets.review, single => single),
+        "/cfgstore.v1.ChangeSets/Publish" => method!(features.change_sets.publish, single => single),
+        "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
         "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),
         "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
         "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),
@@ -202,6 +209,9 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Notifications/RetryDeadLetters" => {
             method!(features.notifications.retry_dead_letters, single => single)
         }
+        "/cfgstore.v1.Protection/Set" => method!(features.protection.set, single => single),
+        "/cfgstore.v1.Protection/Remove" => method!(features.protection.remove, single => single),
+        "/cfgstore.v1.Protection/List" => method!(features.protection.list, single => single),
         "/cfgstore.v1.Schemas/Bind" => method!(features.schemas.bind, single => single),
         "/cfgstore.v1.Schemas/Unbind" => method!(features.schemas.unbind, single => single),
         "/cfgstore.v1.Schemas/List" => method!(features.schemas.list, single => single),

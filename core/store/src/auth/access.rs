@@ -94,6 +94,11 @@ impl<'a> Access<'a> {
         self.kind == Kind::Root
     }
 
+    /// Returns the roles with which the caller acts.
+    pub fn roles(&self) -> &'a [String] {
+        self.roles
+    }
+
     /// Returns whether the caller acts with this role.
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.iter().any(|own| own == role)
@@ -106,10 +111,19 @@ impl<'a> Access<'a> {
 
     /// Returns all keys that the caller may read. The call copies and sorts the ranges of all its roles.
     pub fn readable(&self) -> KeySet {
+        self.keys(Role::readable)
+    }
+
+    /// Like [`Access::readable`], for the keys that the caller may write.
+    pub fn writable(&self) -> KeySet {
+        self.keys(Role::writable)
+    }
+
+    fn keys(&self, right: Right) -> KeySet {
         if self.is_root() {
             return KeySet::all();
         }
-        self.key_sets(Role::readable).flat_map(KeySet::ranges).collect()
+        self.key_sets(right).flat_map(KeySet::ranges).collect()
     }
 
     /// Checks that the caller may administer the cluster.
@@ -194,6 +208,11 @@ impl<'a> Access<'a> {
     /// Returns whether the caller has a right to at least one key of a range that is not empty.
     pub(crate) fn reaches(&self, right: Right, keys: KeyRange<'_>) -> bool {
         self.is_root() || self.key_sets(right).any(|set| set.intersects(keys))
+    }
+
+    /// Returns whether the caller may read or write at least one key of a range that is not empty.
+    pub fn reaches_any(&self, keys: KeyRange<'_>) -> bool {
+        self.reaches(Role::readable, keys) || self.reaches(Role::writable, keys)
     }
 
     fn covers(&self, right: Right, keys: KeyRange<'_>) -> bool {

@@ -6,6 +6,7 @@ use super::{Access, AuthError};
 use crate::caller::Caller;
 use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
 use crate::key::KeyRange;
+use crate::protection::PROTECT_PREFIX;
 use crate::server_keys;
 use crate::state::State;
 use crate::tree::TreeCommand;
@@ -57,6 +58,11 @@ impl<'a> Checker<'a> {
             Command::Txn(txn) | Command::ServerTxn(txn) => {
                 self.by_server = matches!(command, Command::ServerTxn(_));
                 self.txn(txn)
+            }
+            Command::Publish(publication) if publication.consent.emergency => self.access.check_root(),
+            Command::Publish(publication) => {
+                self.by_server = true;
+                self.txn(&publication.txn)
             }
             Command::Validated(validated) => self.command(&validated.command),
             // The result of a rollback shows which keys differed.
@@ -113,8 +119,15 @@ impl<'a> Checker<'a> {
     }
 
     fn write(&self, keys: KeyRange<'_>, also_reads: bool) -> Result<(), AuthError> {
-        if self.by_server && server_keys::prefix_of(keys).is_some() {
-            return Ok(());
+        if self.by_server
+            && let Some(prefix) = server_keys::prefix_of(keys)
+        {
+            // Like the other rules, protection is for root to set.
+            return if prefix == PROTECT_PREFIX {
+                self.access.check_root()
+            } else {
+                Ok(())
+            };
         }
         if also_reads {
             self.access.check_read(keys)?;

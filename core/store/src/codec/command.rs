@@ -12,9 +12,9 @@ use crate::caller::Caller;
 use crate::change_log::Retention;
 use crate::check::MAX_TXN_DEPTH;
 use crate::command::{
-    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Put, PutViolation, Range, Rollback, SetNotification, SetRetention,
-    SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
+    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Rollback, SetNotification,
+    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 use crate::rules::SchemaRule;
 
@@ -35,6 +35,7 @@ const KIND_ROLLBACK: u8 = 15;
 const KIND_AUTH: u8 = 16;
 const KIND_TREE: u8 = 17;
 const KIND_SERVER_TXN: u8 = 18;
+const KIND_PUBLISH: u8 = 19;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -71,6 +72,15 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         Command::DeleteRange(delete) => encode_delete_range(delete, out),
         Command::Txn(txn) => encode_txn(KIND_TXN, txn, out),
         Command::ServerTxn(txn) => encode_txn(KIND_SERVER_TXN, txn, out),
+        Command::Publish(Publication { txn, consent }) => {
+            encode_txn(KIND_PUBLISH, txn, out);
+            put_bytes(out, consent.author.as_bytes());
+            put_count(out, consent.approvers.len());
+            for approver in &consent.approvers {
+                put_bytes(out, approver.as_bytes());
+            }
+            out.push(flags([consent.emergency]));
+        }
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
             put_i64(out, compact.revision);
@@ -294,6 +304,14 @@ impl Decoder<'_> {
             KIND_DELETE_RANGE => Command::DeleteRange(self.delete_range()?),
             KIND_TXN => Command::Txn(self.txn(1)?),
             KIND_SERVER_TXN => Command::ServerTxn(self.txn(1)?),
+            KIND_PUBLISH => Command::Publish(Publication {
+                txn: self.txn(1)?,
+                consent: Box::new(Consent {
+                    author: self.input.string()?,
+                    approvers: self.list(|decoder| decoder.input.string())?,
+                    emergency: self.input.flags::<1>()?[0],
+                }),
+            }),
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),

@@ -11,7 +11,7 @@
 //!
 //! Bits 4 to 7 of a caller, command kinds 15 and 16, alarm kind 3 and rule kinds 5 to 11 need
 //! [`FeatureLevel::Users`](crate::FeatureLevel::Users). Command kind 17, rule kinds 12 to 14 and nodes need
-//! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree). Command kind 18 needs
+//! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree). Command kinds 18 and 19 need
 //! [`FeatureLevel::ServerKeys`](crate::FeatureLevel::ServerKeys).
 //!
 //! # Command
@@ -20,7 +20,7 @@
 //! |--------------|----------|-----------------------------------------------------------------------|
 //! | version      | `u8`     | 1                                                                     |
 //! | caller       |          | see below                                                             |
-//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction |
+//! | kind         | `u8`     | 1 put, 2 delete range, 3 transaction, 4 compact, 5 lease grant, 6 lease revoke, 8 alarm, 9 validated, 10 set schema, 11 set retention, 12 set notification, 13 notification progress, 15 rollback, 16 auth, 17 tree, 18 the server's transaction, 19 publish |
 //! | body         |          | by kind, see below                                                    |
 //!
 //! Caller: `u8` flags, then a `string` for each that is set, in this order: bit 0 user, bit 1 client name,
@@ -35,6 +35,8 @@
 //!
 //! Transaction, also the server's: three lists, each a `u32` count, then its elements: comparisons, success
 //! operations, failure operations.
+//!
+//! Publish: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

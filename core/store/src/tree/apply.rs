@@ -6,6 +6,7 @@ use super::table::Source;
 use super::{MAX_IDS, TreeCommand, TreeError, TreeOutcome, is_valid_prefix};
 use crate::command::{LeaseRevoke, PutViolation};
 use crate::error::CommandError;
+use crate::key::KeyRange;
 use crate::outcome::Outcome;
 use crate::store::Store;
 use crate::write::Origin;
@@ -60,6 +61,11 @@ impl Store {
                 if let Some(violation) = violations.first() {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
+                }
+                if let Some(tree) = &state.tree {
+                    for path in import.nodes.iter().map(|node| &node.path).chain(&import.remove) {
+                        state.check_unprotected(KeyRange::Single(&tree.prefix.key_of(path.as_bytes())))?;
+                    }
                 }
                 state.edit_tree(by, Source::Import, |edit| edit.import(import))?;
             }

@@ -11,7 +11,7 @@ use cfgstore_common::namespace::TREE_KEY;
 use super::path::shared;
 use super::table::{Source, Stamp};
 use super::{Node, Tree};
-use crate::key::Key;
+use crate::key::{Key, KeyRange};
 use crate::record::Record;
 use crate::state::State;
 use crate::write::{Origin, Writer};
@@ -62,6 +62,15 @@ impl Edit<'_> {
     pub fn has_schema(&self, path: &[u8], tail_bytes: usize) -> bool {
         let key = self.tree.prefix.key_of(path);
         self.state.rules.has_schema_for(&key, tail_bytes)
+    }
+
+    /// Returns whether only a publication may change a node.
+    pub fn is_protected(&self, path: &[u8]) -> bool {
+        let check = || {
+            self.state
+                .check_unprotected(KeyRange::Single(&self.tree.prefix.key_of(path)))
+        };
+        self.state.protections.is_some() && check().is_err()
     }
 
     /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an

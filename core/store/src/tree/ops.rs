@@ -120,7 +120,7 @@ impl Request<'_, '_> {
         };
         let path = name.as_bytes();
         let (exists, rights) = (self.edit.tree.nodes.contains(path), self.rights());
-        if !rights.may_write(path) {
+        if !self.may_write(path) {
             let is_known = (exists && rights.sees(path)) || rights.presumes(path);
             return Err(if is_known {
                 TreeError::NodeExists
@@ -157,7 +157,7 @@ impl Request<'_, '_> {
     fn delete(&mut self, path: &[u8], version: i32) -> Result<OpOutcome, TreeError> {
         let parent_path = checked_parent(path)?;
         require(!BUILT_IN.contains(&path), TreeError::BadArguments)?;
-        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        require(self.may_write(path), TreeError::NoAuth)?;
         let parent = self
             .edit
             .tree
@@ -178,7 +178,7 @@ impl Request<'_, '_> {
     }
 
     fn set_data(&mut self, path: &[u8], data: Option<&Bytes>, version: i32) -> Result<OpOutcome, TreeError> {
-        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        require(self.may_write(path), TreeError::NoAuth)?;
         let draft = self.edit.tree.nodes.draft(path);
         let mut draft = draft.ok_or_else(|| self.missing(path))?;
         let node = &mut draft.node;
@@ -198,7 +198,7 @@ impl Request<'_, '_> {
     }
 
     fn set_acl(&mut self, path: &[u8], acl: &Acl, version: i32) -> Result<OpOutcome, TreeError> {
-        require(self.rights().may_write(path), TreeError::NoAuth)?;
+        require(self.may_write(path), TreeError::NoAuth)?;
         let acl = self.checker.resolve(acl)?;
         let (shared, mut node) = self.target(path, ADMIN)?;
         check_version(node.aversion, version)?;
@@ -228,9 +228,9 @@ impl Request<'_, '_> {
         }
     }
 
-    /// Gives a node an empty key, or pins it if that key would bypass a role or a schema.
+    /// Gives a node an empty key, or pins it if that key would bypass a role, protection or a schema.
     fn make_explicit(&mut self, path: &Key, node: &mut Node) {
-        if self.rights().may_write(path.as_bytes()) {
+        if self.may_write(path.as_bytes()) {
             self.edit.set_first_data(path.as_bytes(), node, Some(b""));
         } else {
             node.pin();
@@ -259,6 +259,10 @@ impl Request<'_, '_> {
         } else {
             TreeError::BadArguments
         }
+    }
+
+    fn may_write(&self, path: &[u8]) -> bool {
+        self.rights().may_write(path) && !self.edit.is_protected(path)
     }
 
     fn rights(&self) -> Rights<'_> {

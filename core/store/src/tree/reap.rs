@@ -3,9 +3,11 @@
 
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 use super::edit::Edit;
 use super::path::as_text;
-use super::{Node, NodeKind, TreeView};
+use super::{Node, NodeKind, Tree, TreeView};
 
 /// A container that never had a child is kept for this many milliseconds.
 pub const UNUSED_CONTAINER_MS: i64 = 5 * 60 * 1000;
@@ -31,6 +33,18 @@ impl Node {
             NodeKind::Ttl { ttl_ms } => age_ms > ttl_ms,
             NodeKind::Persistent | NodeKind::Ephemeral { .. } => false,
         }
+    }
+}
+
+impl Tree {
+    /// Returns the key of a container or TTL node with this prefix, if there is one.
+    pub(crate) fn reapable_key(&self, prefix: &[u8]) -> Option<Bytes> {
+        let mut keys = self
+            .reapable
+            .iter()
+            .map(|(path, ())| self.prefix.key_of(path.as_bytes()));
+        keys.find(|key| key.starts_with(prefix))
+            .map(|key| Bytes::copy_from_slice(&key))
     }
 }
 

@@ -39,8 +39,7 @@ impl Rights<'_> {
             return true;
         }
         let (start, end) = self.prefix.keys_below(path);
-        let below = KeyRange::new(&start, &end);
-        self.access.reaches(Role::readable, below) || self.access.reaches(Role::writable, below)
+        self.access.reaches_any(KeyRange::new(&start, &end))
     }
 
     /// Returns whether a node exists for this caller even if the tree does not have it.

@@ -28,7 +28,7 @@ pub(super) const MAX_ENTRIES: usize = 100_000;
 const MAX_ROLLBACK_ENTRIES: usize = 10_000;
 
 /// Each entry needs at most one put, and each gap around the entries at most one range deletion.
-pub(super) const LIMITS: CheckLimits = CheckLimits {
+pub(crate) const LIMITS: CheckLimits = CheckLimits {
     max_txn_ops: 2 * MAX_ENTRIES + 1,
 };
 
@@ -36,10 +36,10 @@ pub(super) const LIMITS: CheckLimits = CheckLimits {
 const MAX_LISTED_BYTES: usize = 64 << 20;
 
 /// The planned changes and the command that performs them.
-pub(super) struct Edit {
+pub(crate) struct Edit {
     command: Command,
     /// Sorted by key.
-    changes: Vec<pb::Change>,
+    pub changes: Vec<pb::Change>,
 }
 
 impl Edit {
@@ -115,7 +115,7 @@ fn before(present: Option<&Record>) -> pb::Change {
 }
 
 /// Returns whether the conditions of the plan still held, so that it was applied.
-pub(super) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
+pub(crate) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     match outcome {
         Outcome::Txn(outcome) => Ok(outcome.succeeded),
         Outcome::Rollback => Ok(true),
@@ -123,7 +123,7 @@ pub(super) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     }
 }
 
-pub(super) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, Status> {
+pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, Status> {
     let wanted = wanted(request)?;
     let (mut compare, mut success, mut changes) = (Vec::new(), Vec::new(), Vec::new());
     if !request.key.is_empty() {
@@ -216,7 +216,13 @@ fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) 
             extends_run = false;
             return ControlFlow::Continue(());
         }
-        match runs.last_mut().filter(|_| extends_run) {
+        // The store refuses a range that spans a protected prefix, even an empty one.
+        let is_free = |run: &[Record]| {
+            state
+                .check_unprotected(KeyRange::Between(run[0].key(), record.key()))
+                .is_ok()
+        };
+        match runs.last_mut().filter(|run| extends_run && is_free(run)) {
             Some(run) => run.push(record.clone()),
             None => runs.push(vec![record.clone()]),
         }
@@ -283,7 +289,7 @@ fn as_apply(state: &State, request: &pb::RollbackRequest, max_bytes: usize) -> O
 }
 
 /// Plans a rollback. `max_bytes` is the size limit of a request.
-pub(super) fn rollback(
+pub(crate) fn rollback(
     state: &State,
     request: &pb::RollbackRequest,
     max_bytes: usize,

@@ -1,7 +1,7 @@
 //! The `cfgstore.v1.History` service: the change log, reads of past revisions, apply, rollback and retention.
 
 mod changes;
-mod edit;
+pub(super) mod edit;
 
 use std::sync::Arc;
 
@@ -99,10 +99,10 @@ fn keys_at(
     })
 }
 
-fn author(caller: &Caller) -> pb::Author {
+pub(super) fn author(caller: &Caller) -> pb::Author {
     let text = |text: &Option<String>| text.clone().unwrap_or_default();
     pb::Author {
-        user: text(&caller.user),
+        user: caller.author().unwrap_or_default().into_owned(),
         client: text(&caller.client),
         address: text(&caller.address),
     }

@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cfgstore_notify::{Author, Change, Kind, LOST, MAX_CHANGES, Message, Rule};
-use cfgstore_store::{ChangeFilter, KeyRange, LoggedChange, State};
+use cfgstore_notify::{Author, Change, Event, Kind, LOST, MAX_CHANGES, Message, Rule};
+use cfgstore_store::{ChangeFilter, FeatureLevel, KeyRange, LoggedChange, State};
+
+use super::events;
 
 /// Maximum number of messages in a window.
 const MAX_MESSAGES: usize = 256;
@@ -58,9 +60,9 @@ impl WindowQuery {
         let mut messages = VecDeque::new();
         let (mut bytes, mut is_full) = (0, false);
         let mut building: Option<Message> = None;
-        for change in state.logged_changes(filter(&self.rule, self.after + 1, 0), false) {
+        for (change, event) in concerning(state, &self.rule, self.after + 1, 0) {
             lost.visit(state, change);
-            if is_full || !self.rule.matches(change.record.key(), kind(change)) {
+            if is_full || !selects(&self.rule, change, event.as_ref()) {
                 continue;
             }
             let revision = change.record.mod_revision();
@@ -76,7 +78,7 @@ impl WindowQuery {
                 building = Some(begin(self.cluster_id, &self.rule, change));
             }
             if let Some(message) = &mut building {
-                bytes += add(message, &self.rule, state, change);
+                bytes += add(message, &self.rule, state, change, event);
             }
         }
         messages.extend(building);
@@ -105,8 +107,8 @@ pub(crate) fn messages_between(
     limit: usize,
 ) -> Vec<Message> {
     let mut messages: Vec<Message> = Vec::new();
-    for change in state.logged_changes(filter(rule, from, to), false) {
-        if !rule.matches(change.record.key(), kind(change)) {
+    for (change, event) in concerning(state, rule, from, to) {
+        if !selects(rule, change, event.as_ref()) {
             continue;
         }
         let revision = change.record.mod_revision();
@@ -117,17 +119,38 @@ pub(crate) fn messages_between(
             messages.push(begin(cluster_id, rule, change));
         }
         if let Some(message) = messages.last_mut() {
-            add(message, rule, state, change);
+            add(message, rule, state, change, event);
         }
     }
     messages
 }
 
-fn filter(rule: &Rule, from_revision: i64, to_revision: i64) -> ChangeFilter<'_> {
-    ChangeFilter {
+/// Returns the changes of the rule's keys, and those of the server's keys that stand for an event on them.
+fn concerning<'a>(
+    state: &'a State,
+    rule: &'a Rule,
+    from_revision: i64,
+    to_revision: i64,
+) -> impl Iterator<Item = (&'a LoggedChange, Option<Event>)> {
+    let keys = KeyRange::new(&rule.key, &rule.range_end);
+    let has_events = state.feature_level() >= FeatureLevel::ServerKeys;
+    let filter = ChangeFilter {
         from_revision,
         to_revision,
-        ..ChangeFilter::of(KeyRange::new(&rule.key, &rule.range_end))
+        ..ChangeFilter::of(if has_events { KeyRange::From(b"\0") } else { keys })
+    };
+    state
+        .logged_changes(filter, false)
+        .filter_map(move |change| match change.record.key() {
+            key if state.is_server_key(key) => Some((change, Some(events::of(state, rule, &change.record)?))),
+            key => keys.contains(key).then_some((change, None)),
+        })
+}
+
+fn selects(rule: &Rule, change: &LoggedChange, event: Option<&Event>) -> bool {
+    match event {
+        Some(event) => rule.reports(event.kind),
+        None => rule.matches(change.record.key(), kind(change)),
     }
 }
 
@@ -154,11 +177,22 @@ fn begin(cluster_id: u64, rule: &Rule, change: &LoggedChange) -> Message {
         comment: text(&caller.comment),
         changes: Vec::new(),
         more_changes: 0,
+        event: None,
     }
 }
 
 /// Adds a change to the message of its revision, and returns the size of the added key and values.
-fn add(message: &mut Message, rule: &Rule, state: &State, change: &LoggedChange) -> usize {
+fn add(
+    message: &mut Message,
+    rule: &Rule,
+    state: &State,
+    change: &LoggedChange,
+    event: Option<Event>,
+) -> usize {
+    if event.is_some() {
+        message.event = event;
+        return change.record.value().len();
+    }
     if message.changes.len() >= MAX_CHANGES {
         message.more_changes += 1;
         return 0;
@@ -261,6 +295,7 @@ mod tests {
                 key: b"app/".to_vec(),
                 range_end: b"app0".to_vec(),
                 kinds: kinds.to_vec(),
+                events: Vec::new(),
                 target: Target::Slack(Slack::default()),
                 values,
             };

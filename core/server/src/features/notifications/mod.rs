@@ -4,6 +4,7 @@
 //! part of the replicated state. An unreachable target therefore uses no memory, and a new leader resumes
 //! without losing a notification. Deliveries that were not yet recorded are repeated.
 
+mod events;
 mod history;
 mod metrics;
 mod service;

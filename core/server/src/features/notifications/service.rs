@@ -10,13 +10,13 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_store::{
-    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification,
+    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification, Txn,
 };
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use super::Notifier;
 use super::history::messages_between;
+use super::{Notifier, events};
 use crate::auth;
 use crate::grpc::Request;
 
@@ -41,6 +41,12 @@ impl Notifier {
         allowed
             .check(&rule.target)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if !rule.events.is_empty() {
+            // An older leader would misread the rule, so this raises the feature level first.
+            self.ctx
+                .propose(caller.clone(), Command::ServerTxn(Txn::default()))
+                .await?;
+        }
         let command = Command::SetNotification(SetNotification {
             name: rule.name.clone(),
             rule: Some(rule.to_bytes().into()),
@@ -218,7 +224,13 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
             "{number} is not a valid kind of change for a notification"
         ))),
     };
-    let mut kinds = wire.kinds.into_iter().map(kind).collect::<Result<Vec<_>, _>>()?;
+    let events = events::KINDS.iter().filter(|row| wire.kinds.contains(&row.1));
+    let events = events.map(|row| row.0).collect();
+    let others = wire
+        .kinds
+        .into_iter()
+        .filter(|number| events::kind_of(*number).is_none());
+    let mut kinds = others.map(kind).collect::<Result<Vec<_>, _>>()?;
     kinds.sort_by_key(|kind| *kind == Kind::Delete);
     kinds.dedup();
     let target = match wire.target {
@@ -249,6 +261,7 @@ fn from_wire(wire: pb::Notification) -> Result<Rule, Status> {
         key: wire.key.to_vec(),
         range_end: wire.range_end.to_vec(),
         kinds,
+        events,
         target,
         values: wire.values,
     })
@@ -260,6 +273,7 @@ fn to_wire(rule: Rule) -> pb::Notification {
         Kind::Put => WireKind::Put.into(),
         Kind::Delete => WireKind::Delete.into(),
     };
+    let events = events::KINDS.iter().filter(|row| rule.events.contains(&row.0));
     let shown = rule.target.without_secrets();
     let target = match shown {
         Target::Webhook(Webhook { url, secret }) => WireTarget::Webhook(pb::Webhook { url, secret }),
@@ -277,7 +291,12 @@ fn to_wire(rule: Rule) -> pb::Notification {
         name: rule.name,
         key: Bytes::from(rule.key),
         range_end: Bytes::from(rule.range_end),
-        kinds: rule.kinds.iter().map(kind).collect(),
+        kinds: rule
+            .kinds
+            .iter()
+            .map(kind)
+            .chain(events.map(|row| row.1))
+            .collect(),
         target: Some(target),
         values: rule.values,
     }
@@ -293,7 +312,7 @@ mod tests {
             name: "ops".into(),
             key: "a".into(),
             range_end: "b".into(),
-            kinds: vec![1, 0, 1],
+            kinds: vec![1, 3, 0, 1],
             target: Some(WireTarget::Slack(pb::Slack {
                 url: "https://hooks.slack.com/services/T/B/SECRET".into(),
                 channel: "#ops".into(),
@@ -301,12 +320,12 @@ mod tests {
             values: true,
         };
         let back = to_wire(from_wire(wire.clone()).unwrap());
-        assert_eq!(back.kinds, [0, 1]);
+        assert_eq!(back.kinds, [0, 1, 3]);
         let Some(WireTarget::Slack(slack)) = &back.target else {
             panic!("{back:?}");
         };
         assert_eq!(slack.url, "https://hooks.slack.com/…");
-        wire.kinds = vec![7];
+        wire.kinds = vec![99];
         assert_eq!(
             from_wire(wire.clone()).unwrap_err().code(),
             tonic::Code::InvalidArgument

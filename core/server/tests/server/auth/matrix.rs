@@ -32,6 +32,14 @@ const LOCK_OWNER: Refusals = [
     None,
 ];
 
+/// User `a` proposes the change sets 1 and 3.
+const fn change_set(hidden: &'static str, author: Option<&'static str>) -> Refusals {
+    [Some(NO_USER), Some(BAD_TOKEN), Some(hidden), author]
+}
+
+const HIDDEN_1: &str = "NotFound: cfgstore: there is no change set 1 whose keys you may read";
+const HIDDEN_3: &str = "NotFound: cfgstore: there is no change set 3 whose keys you may read";
+const OWN_CHANGE_SET: &str = "PermissionDenied: cfgstore: the author of a change set cannot review it; ask another user, or discard it";
 const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not enabled; start a member with \
                        --listen-zookeeper-urls";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
@@ -92,8 +100,15 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Health/List", "", OPEN, OK),
     ("Health/Watch", "", OPEN, OK),
     ("Access/Watch", "", ANY_USER, OK),
+    ("Access/Identity", "", ANY_USER, OK),
     ("Agent/Status", "", OPEN, OK),
     ("Agent/Hold", "'acquire':{'name':<a/h>}", OWNER, OK),
+    ("ChangeSets/Propose", "'description':'d','apply':{'entries':[{'key':<a/c>}]}", OWNER, OK),
+    ("ChangeSets/Get", "'id':1", change_set(HIDDEN_1, None), OK),
+    ("ChangeSets/List", "", ANY_USER, OK),
+    ("ChangeSets/Review", "'id':1,'verdict':'APPROVE'", change_set(HIDDEN_1, Some(OWN_CHANGE_SET)), OK),
+    ("ChangeSets/Publish", "'id':1", change_set(HIDDEN_1, None), OK),
+    ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
     ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
@@ -110,6 +125,9 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Notifications/DeadLetters", "", ROOT, OK),
     ("Notifications/RetryDeadLetters", "'name':'n'", ROOT, OK),
     ("Notifications/Remove", "'name':'n'", ROOT, OK),
+    ("Protection/Set", "'rule':{'prefix':<a/p/>}", ROOT, OK),
+    ("Protection/List", "", ANY_USER, OK),
+    ("Protection/Remove", "'prefix':<a/p/>", ROOT, OK),
     ("Schemas/Bind", "'schema':{'pattern':'a/s','schema':<{}>}", ROOT, OK),
     ("Schemas/List", "", ANY_USER, OK),
     ("Schemas/Check", "'key':<a/s>", OWNER, OK),
@@ -231,6 +249,7 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                     ("Auth/AuthDisable", OK) => drop(anonymous.ok("Auth/AuthEnable", "").await),
                     ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
                     ("Notifications/Remove", OK) => repeat(anonymous, "Notifications/Set").await,
+                    ("Protection/Remove", OK) => repeat(anonymous, "Protection/Set").await,
                     ("Schemas/Unbind", OK) => repeat(anonymous, "Schemas/Bind").await,
                     _ => {}
                 }

@@ -3,6 +3,7 @@
 mod administration;
 mod audit;
 mod certificates;
+mod change_sets;
 mod gateway;
 mod lagging;
 mod matrix;

@@ -7,6 +7,7 @@ mod import;
 mod keys;
 mod limits;
 mod model;
+mod protection;
 mod server_keys;
 mod sessions;
 mod transcript;

@@ -18,7 +18,7 @@ const KEYS: [&str; 5] = [
     "/_cfgstore/release/7",
 ];
 
-fn server_txn(commands: impl IntoIterator<Item = Command>) -> Command {
+pub fn server_txn(commands: impl IntoIterator<Item = Command>) -> Command {
     let op = |command| match command {
         Command::Put(put) => TxnOp::Put(put),
         Command::DeleteRange(delete) => TxnOp::DeleteRange(delete),
@@ -57,12 +57,12 @@ fn kind(command: &Command) -> usize {
         Command::Rollback(_) => 12,
         Command::Auth(_) => 13,
         Command::Tree(_) => 14,
-        Command::ServerTxn(_) => unreachable!("no client sends it"),
+        Command::ServerTxn(_) | Command::Publish(_) => unreachable!("no client sends it"),
     }
 }
 
 /// Returns a command of every kind, aimed at `key` or at the range up to `end` wherever it names keys.
-fn every_kind(key: &str, end: &str, revision: i64, auth: AuthCommand) -> Vec<Command> {
+pub fn every_kind(key: &str, end: &str, revision: i64, auth: AuthCommand) -> Vec<Command> {
     let Command::ServerTxn(txn) = server_txn([delete_keys(key, end)]) else {
         unreachable!()
     };

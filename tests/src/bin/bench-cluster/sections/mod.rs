@@ -7,6 +7,7 @@ mod floor;
 mod growth;
 mod keys;
 mod overwrites;
+mod protection;
 mod secure;
 mod watch;
 mod zookeeper;
@@ -17,11 +18,12 @@ use crate::report::Report;
 type Section = fn(&Bench, &mut Report);
 
 /// The sections that write gigabytes come last, so that the disk is quiet for the others.
-pub const ALL: [(&str, Section); 10] = [
+pub const ALL: [(&str, Section); 11] = [
     ("floor", floor::run),
     ("calls", calls::run),
     ("watch", watch::run),
     ("secure", secure::run),
+    ("protection", protection::run),
     ("failover", failover::run),
     ("zookeeper", zookeeper::run),
     ("growth", growth::run),

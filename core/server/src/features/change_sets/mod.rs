@@ -1,0 +1,186 @@
+//! The `cfgstore.v1.ChangeSets` service: proposals, their review and their publication.
+//!
+//! Each step is one command, so a member can fail at any moment without leaving a step half done.
+
+mod proposal;
+pub(super) mod records;
+mod steps;
+mod view;
+
+use std::sync::Arc;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, Command, State, Txn};
+use pb::change_set_step::Kind;
+use pb::review_change_set_request::Verdict;
+use tokio::sync::Mutex;
+use tonic::{Response, Status};
+
+use super::history::edit;
+use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::grpc::Request;
+use crate::grpc::unread::bounded;
+use crate::host::mirror::Mirror;
+use view::View;
+
+type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
+
+pub(crate) struct ChangeSets {
+    ctx: Arc<Context>,
+    mirror: Mirror,
+    /// Proposals compete for the next id, so those of one member take turns.
+    proposing: Mutex<()>,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> ChangeSets {
+    ChangeSets {
+        ctx: ctx.clone(),
+        mirror: mirror.clone(),
+        proposing: Mutex::default(),
+    }
+}
+
+/// One step of a change set.
+struct Plan {
+    id: i64,
+    /// `None` if the step has been taken already.
+    command: Option<Command>,
+    cost_bytes: usize,
+    /// Replaces the caller's comment in the history.
+    comment: Option<String>,
+}
+
+/// The gRPC methods.
+impl ChangeSets {
+    pub async fn propose(&self, request: Request<pb::ProposeChangeSetRequest>) -> Reply {
+        let caller = request.caller();
+        let max_bytes = 2 * self.ctx.config.max_request_bytes;
+        let turn = self.proposing.lock().await;
+        let plan =
+            move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), max_bytes);
+        let id = self.run(&caller, plan).await?;
+        drop(turn);
+        self.respond(caller, id, false).await
+    }
+
+    pub async fn get(&self, request: Request<pb::GetChangeSetRequest>) -> Reply {
+        self.ctx.linearizable().await?;
+        self.respond(request.caller(), request.get_ref().id, true).await
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListChangeSetsRequest>,
+    ) -> Result<Response<pb::ListChangeSetsResponse>, Status> {
+        self.ctx.linearizable().await?;
+        let state = self.ctx.member.state();
+        let list = move || bounded(view::list(&state, &request.caller(), request.get_ref())?, true);
+        self.ctx.short_work.run(list).await?
+    }
+
+    pub async fn review(&self, request: Request<pb::ReviewChangeSetRequest>) -> Reply {
+        let review = request.get_ref();
+        let kind = match review.verdict() {
+            Verdict::Approve => Kind::Approved,
+            Verdict::Reject => Kind::Rejected,
+            Verdict::Unspecified => Kind::Unspecified,
+        };
+        self.step(&request, review.id, kind, &review.comment).await
+    }
+
+    pub async fn publish(&self, request: Request<pb::PublishChangeSetRequest>) -> Reply {
+        let pb::PublishChangeSetRequest { id, emergency_reason } = request.get_ref();
+        let kind = if emergency_reason.is_empty() {
+            Kind::Published
+        } else {
+            Kind::Emergency
+        };
+        let response = self.step(&request, *id, kind, emergency_reason).await?;
+        // A host reads its own writes.
+        if let Some(header) = response
+            .get_ref()
+            .header
+            .as_ref()
+            .filter(|_| request.peer.is_unix)
+        {
+            self.mirror.wait_for_write(header).await;
+        }
+        Ok(response)
+    }
+
+    pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
+        let pb::DiscardChangeSetRequest { id, comment } = request.get_ref();
+        self.step(&request, *id, Kind::Discarded, comment).await
+    }
+}
+
+impl ChangeSets {
+    async fn step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
+        request.describe(|_| format!("change set {id}, {}", kind.as_str_name().to_lowercase()));
+        let (caller, comment) = (request.caller(), comment.to_owned());
+        let plan = move |state: &State, caller: &Caller| {
+            steps::plan(&View::find(state, caller, id)?, kind, &comment)
+        };
+        self.run(&caller, plan).await?;
+        self.respond(caller, id, false).await
+    }
+
+    /// Plans and proposes a step until no other write comes between the two. Returns the id of its change set.
+    async fn run(
+        &self,
+        caller: &Caller,
+        plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
+    ) -> Result<i64, Status> {
+        let plan = Arc::new(plan);
+        for _ in 0..MAX_PROPOSAL_ATTEMPTS {
+            self.ctx.linearizable().await?;
+            let (plan, state, planner) = (plan.clone(), self.ctx.member.state(), caller.clone());
+            let plan = self.ctx.short_work.run(move || plan(&state, &planner)).await??;
+            let Some(command) = &plan.command else {
+                return Ok(plan.id);
+            };
+            self.ctx.check_quota(plan.cost_bytes).await?;
+            let caller = Caller {
+                comment: plan.comment.or_else(|| caller.comment.clone()),
+                ..caller.clone()
+            };
+            let done = self
+                .ctx
+                .propose_authorized(edit::LIMITS, &caller, command)
+                .await?;
+            if edit::was_applied(&done.outcome)? {
+                return Ok(plan.id);
+            }
+        }
+        Err(Status::aborted(
+            "cfgstore: other writes came first in each attempt; nothing was changed, try again",
+        ))
+    }
+
+    /// After a write, this waits for a free worker, because a refusal would make the client repeat the write.
+    async fn respond(&self, caller: Caller, id: i64, is_read: bool) -> Reply {
+        let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
+        let respond = move || {
+            let mut set = View::find(&state, &caller, id)?.into_message();
+            if set.state() == pb::change_set::State::Open {
+                let txn = Txn {
+                    success: steps::writes(&set.differences),
+                    ..Txn::default()
+                };
+                set.violations = Some(ctx.validator.violations(&state, &Command::Txn(txn)));
+            }
+            let header = Some(ctx.header(state.revision()));
+            bounded(
+                pb::ChangeSetResponse {
+                    header,
+                    change_set: Some(set),
+                },
+                is_read,
+            )
+        };
+        match is_read {
+            true => self.ctx.short_work.run(respond).await?,
+            false => self.ctx.short_work.run_when_free(respond).await?,
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! Plans a proposal: its differences, its id, and the removal of old change sets.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_schema::{Rule, Schemas, Steps};
+use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn, TxnOp};
+use pb::change_set_step::Kind;
+use prost::Message;
+use tonic::Status;
+
+use super::{Plan, records, steps};
+use crate::features::history::edit;
+use crate::violations::{refusal, violations};
+use crate::{auth, errors};
+
+const MAX_DESCRIPTION_BYTES: usize = 4_096;
+const MAX_KEYS: usize = 10_000;
+/// Maximum number of open change sets, and of the closed ones that a proposal keeps.
+const MAX_SETS: usize = 1_000;
+const MAX_OPEN_BYTES: usize = 32 << 20;
+const MAX_CLOSED_BYTES: usize = 16 << 20;
+
+fn invalid(text: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!("cfgstore: {text}"))
+}
+
+/// `max_bytes` limits the keys with their old and new values.
+pub fn plan(
+    state: &State,
+    caller: &Caller,
+    request: &pb::ProposeChangeSetRequest,
+    max_bytes: usize,
+) -> Result<Plan, Status> {
+    check_request(state, caller, request)?;
+    let differences = differences(state, request)?;
+    let Some((first, last)) = differences.first().zip(differences.last()) else {
+        return Err(invalid("nothing would change, so there is nothing to propose"));
+    };
+    let shared = first
+        .key
+        .iter()
+        .zip(&last.key)
+        .take_while(|(a, b)| a == b)
+        .count();
+    let existing: Vec<_> = records::newest_first(state).collect();
+    let id = existing.first().map_or(1, |newest| newest.id + 1);
+    let set = pb::ChangeSet {
+        id,
+        description: request.description.clone(),
+        steps: vec![steps::step(Kind::Proposed, caller, "")],
+        keys: differences.len() as u64,
+        prefix: first.key.slice(..shared),
+        ..pb::ChangeSet::default()
+    };
+    check_sealed(state, &differences)?;
+    check_confidential(state, id, &differences)?;
+    let entries = pb::ChangeSet {
+        differences,
+        ..pb::ChangeSet::default()
+    };
+    if entries.encoded_len() > max_bytes {
+        return Err(invalid(format_args!(
+            "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
+        )));
+    }
+    let entries = Bytes::from(entries.encode_to_vec());
+    let cost_bytes = records::cost_bytes(&set, &entries);
+    let mut success = make_room(state, existing, cost_bytes)?;
+    success.extend([
+        records::write(records::entries_key(id), Some(entries)),
+        records::put_state(set),
+    ]);
+    let txn = Txn {
+        compare: vec![records::unused_from(id)],
+        success,
+        failure: Vec::new(),
+    };
+    Ok(Plan {
+        id,
+        command: Some(Command::ServerTxn(txn)),
+        cost_bytes,
+        comment: None,
+    })
+}
+
+fn check_request(
+    state: &State,
+    caller: &Caller,
+    request: &pb::ProposeChangeSetRequest,
+) -> Result<(), Status> {
+    let pb::ProposeChangeSetRequest {
+        description,
+        apply,
+        rollback,
+        deletions,
+        bases,
+    } = request;
+    let entries = apply.iter().flat_map(|apply| &apply.entries);
+    let pruned = apply.iter().filter(|apply| !apply.key.is_empty());
+    let written = entries
+        .map(|entry| KeyRange::Single(&entry.key))
+        .chain(pruned.map(|apply| KeyRange::new(&apply.key, &apply.range_end)))
+        .chain(
+            rollback
+                .iter()
+                .map(|range| KeyRange::new(&range.key, &range.range_end)),
+        )
+        .chain(
+            deletions
+                .iter()
+                .map(|range| KeyRange::new(&range.key, &range.range_end)),
+        );
+    for keys in written {
+        if keys.start().is_empty() {
+            return Err(errors::empty_key());
+        }
+        auth::check(state, caller, |access| {
+            access.check_read(keys).and(access.check_write(keys))
+        })?;
+        if is_reserved(keys.start()) {
+            return Err(invalid(
+                "the keys below /_cfgstore/ are cfgstore's own, and cannot be in a change set",
+            ));
+        }
+    }
+    if description.trim().is_empty() || description.len() > MAX_DESCRIPTION_BYTES {
+        return Err(invalid(format_args!(
+            "a change set needs a description of at most {MAX_DESCRIPTION_BYTES} bytes"
+        )));
+    }
+    if apply.iter().any(|apply| apply.dry_run) || rollback.iter().any(|rollback| rollback.dry_run) {
+        return Err(invalid("a proposal cannot be a dry run"));
+    }
+    for base in bases {
+        auth::check(state, caller, |access| {
+            access.check_read(KeyRange::Single(&base.key))
+        })?;
+        if state.get(&base.key).map_or(0, Record::mod_revision) != base.mod_revision {
+            return Err(steps::conflict(
+                &base.key,
+                base.mod_revision,
+                "nothing was proposed",
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<Vec<pb::Difference>, Status> {
+    let mut proposed = BTreeMap::new();
+    let mut add = |key: Bytes, value: Option<Bytes>| match proposed.insert(key.clone(), value) {
+        Some(_) => Err(invalid(format_args!(
+            "the proposal changes {} twice",
+            auth::keys_text(KeyRange::Single(&key))
+        ))),
+        None if proposed.len() > MAX_KEYS => Err(invalid(format_args!(
+            "a change set has at most {MAX_KEYS} keys; propose fewer at a time"
+        ))),
+        None => Ok(()),
+    };
+    let applies = request.apply.iter().map(|apply| edit::apply(state, apply));
+    for edit in applies.chain(
+        request
+            .rollback
+            .iter()
+            .map(|range| edit::rollback(state, range, 0)),
+    ) {
+        let edit = edit?;
+        // A key that the store would refuse must not wait for its publication to be refused.
+        cfgstore_store::check(&edit.command(), &edit::LIMITS).map_err(errors::of_command)?;
+        for change in edit
+            .changes
+            .into_iter()
+            .filter(|change| !is_reserved(&change.key))
+        {
+            let is_put = change.kind() == pb::change::Kind::Put;
+            add(change.key, is_put.then_some(change.value))?;
+        }
+    }
+    let mut deletions: Vec<_> = request
+        .deletions
+        .iter()
+        .map(|range| KeyRange::new(&range.key, &range.range_end))
+        .collect();
+    deletions.sort_by_key(KeyRange::start);
+    // Repeated ranges would multiply the work of skipping reserved keys.
+    if deletions.windows(2).any(|pair| pair[0].contains(pair[1].start())) {
+        return Err(invalid("the deletions of a proposal must not overlap"));
+    }
+    for keys in deletions {
+        let mut result = Ok(());
+        state.each_key(keys, |record| {
+            if !is_reserved(record.key()) {
+                result = add(record.key_bytes(), None);
+            }
+            if result.is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        });
+        result?;
+    }
+    let difference = |(key, proposed): (Bytes, _)| {
+        let base = state.get(&key);
+        pb::Difference {
+            base: base.map(Record::value_bytes),
+            base_revision: base.map_or(0, Record::mod_revision),
+            key,
+            proposed,
+            ..pb::Difference::default()
+        }
+    };
+    Ok(proposed.into_iter().map(difference).collect())
+}
+
+/// Other violations wait for the publication, but a secret must not be stored in plain text even until then.
+fn check_sealed(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
+    let rules = state.schemas().map(|(pattern, rule)| Rule {
+        pattern,
+        schema: b"",
+        sealed: rule.sealed,
+    });
+    let (seals, mut steps) = (
+        Schemas::new(rules, &Schemas::default()),
+        Steps::new(Steps::PER_WRITE),
+    );
+    for pb::Difference { key, proposed, .. } in differences {
+        let refusals = proposed
+            .as_ref()
+            .map(|value| seals.validate(key, value, &mut steps));
+        if let Some(refusals) = refusals.filter(|refusals| !refusals.is_empty()) {
+            return Err(refusal(violations(key, refusals)));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to store values where a role could read them that may not read their keys.
+fn check_confidential(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
+    let stored = [records::entries_key(id), records::state_key(id)];
+    for (role, _) in state.auth().roles() {
+        let narrowed = Caller {
+            roles: Some(vec![role.to_owned()]),
+            ..Caller::internal()
+        };
+        let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
+        let may_read = |key: &Bytes| access.may_read(KeyRange::Single(key));
+        if stored.iter().any(may_read)
+            && let Some(hidden) = differences.iter().find(|difference| !may_read(&difference.key))
+        {
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: the role {role:?} may read the proposals below /_cfgstore/change/, but not {}; ask an administrator to narrow the role, or to let it read that key",
+                auth::keys_text(KeyRange::Single(&hidden.key))
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
+fn make_room(state: &State, existing: Vec<pb::ChangeSet>, new_bytes: usize) -> Result<Vec<TxnOp>, Status> {
+    let cost = |set: &pb::ChangeSet| {
+        records::cost_bytes(
+            set,
+            state
+                .get(&records::entries_key(set.id))
+                .map_or(&[], Record::value),
+        )
+    };
+    let (open, mut closed): (Vec<_>, Vec<_>) = existing
+        .into_iter()
+        .partition(|set| set.state() == pb::change_set::State::Open);
+    if open.len() >= MAX_SETS || open.iter().map(cost).sum::<usize>() + new_bytes > MAX_OPEN_BYTES {
+        return Err(Status::resource_exhausted(format!(
+            "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first",
+            MAX_OPEN_BYTES >> 20
+        )));
+    }
+    closed.sort_by_key(|set| Reverse(set.revision));
+    let mut bytes = 0;
+    let fits = |set: &&pb::ChangeSet| {
+        bytes += cost(set);
+        bytes <= MAX_CLOSED_BYTES
+    };
+    let kept = closed.iter().take(MAX_SETS).take_while(fits).count();
+    let keys = closed[kept..]
+        .iter()
+        .flat_map(|set| [records::entries_key(set.id), records::state_key(set.id)]);
+    Ok(keys.map(|key| records::write(key, None)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_store::Store;
+    use pb::change_set::State::{Open, Published};
+
+    use super::*;
+
+    fn deleted(count: usize, state: pb::change_set::State, keys: u64) -> Result<Vec<TxnOp>, Status> {
+        // The newest proposal was closed first.
+        let set = |id| pb::ChangeSet {
+            id,
+            revision: 9_999 - id,
+            state: state.into(),
+            keys,
+            ..pb::ChangeSet::default()
+        };
+        make_room(&Store::new().state(), (1..=count as i64).map(set).collect(), 100)
+    }
+
+    #[test]
+    fn open_change_sets_are_limited_and_never_deleted() {
+        for (allowed, keys) in [(MAX_SETS - 1, 1), (13, 10_000)] {
+            assert_eq!(deleted(allowed, Open, keys).unwrap(), []);
+            assert_eq!(
+                deleted(allowed + 1, Open, keys).unwrap_err().code(),
+                tonic::Code::ResourceExhausted
+            );
+        }
+    }
+
+    #[test]
+    fn those_that_were_closed_first_make_room() {
+        for (kept, keys) in [(MAX_SETS, 1), (6, 10_000)] {
+            let id = kept as i64 + 1;
+            let expected =
+                [records::entries_key(id), records::state_key(id)].map(|key| records::write(key, None));
+            assert_eq!(deleted(kept + 1, Published, keys).unwrap(), expected);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The two keys of a change set.
+//!
+//! Both hold an encoded `ChangeSet` message. `/_cfgstore/change/ID/entries` has only the differences, and never
+//! changes. `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it. ID has 19 digits, so
+//! that the keys are in the order of the proposals.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{
+    Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Put, Record, State, TxnOp,
+};
+use prost::Message;
+
+use crate::context::PUT_COST_BYTES;
+
+const PREFIX: &str = "/_cfgstore/change/";
+const END: &str = "/_cfgstore/change0";
+
+pub fn state_key(id: i64) -> Bytes {
+    format!("{PREFIX}{id:019}/state").into()
+}
+
+pub fn entries_key(id: i64) -> Bytes {
+    format!("{PREFIX}{id:019}/entries").into()
+}
+
+/// Decodes a change set without its differences, if the record is the state of one.
+pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
+    let key = record.key();
+    if !(key.starts_with(PREFIX.as_bytes()) && key.ends_with(b"/state") && state.is_server_key(key)) {
+        return None;
+    }
+    let mut set = pb::ChangeSet::decode(record.value_bytes()).ok()?;
+    set.revision = record.mod_revision();
+    (!set.steps.is_empty()).then_some(set)
+}
+
+pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
+    decode(state, state.get(&state_key(id))?)
+}
+
+pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
+    let mut records = Vec::new();
+    state.each_key(KeyRange::new(PREFIX.as_bytes(), END.as_bytes()), |record| {
+        records.push(record);
+        ControlFlow::Continue(())
+    });
+    records
+        .into_iter()
+        .rev()
+        .filter_map(|record| decode(state, record))
+}
+
+pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
+    let entries = pb::ChangeSet::decode(state.get(&entries_key(id))?.value_bytes());
+    Some(entries.ok()?.differences)
+}
+
+/// Returns the size that counts towards the limits. Each key adds to it, because each costs a listing some work.
+pub fn cost_bytes(set: &pb::ChangeSet, entries: &[u8]) -> usize {
+    set.encoded_len() + entries.len() + set.keys as usize * PUT_COST_BYTES
+}
+
+/// Puts a key, or deletes it.
+pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
+    match value {
+        Some(value) => TxnOp::Put(Put {
+            key,
+            value,
+            ..Put::default()
+        }),
+        None => TxnOp::DeleteRange(DeleteRange {
+            key,
+            ..DeleteRange::default()
+        }),
+    }
+}
+
+/// Stores a change set that has no differences.
+pub fn put_state(set: pb::ChangeSet) -> TxnOp {
+    let stored = pb::ChangeSet { revision: 0, ..set };
+    write(state_key(stored.id), Some(stored.encode_to_vec().into()))
+}
+
+/// Requires a key's revision, where 0 means that the key does not exist.
+pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
+    Compare {
+        key,
+        range_end: Bytes::new(),
+        result: CompareResult::Equal,
+        target: CompareTarget::Mod(mod_revision),
+    }
+}
+
+/// Requires that no change set has this id or a higher one.
+pub fn unused_from(id: i64) -> Compare {
+    Compare {
+        range_end: END.into(),
+        ..unchanged(entries_key(id), 0)
+    }
+}

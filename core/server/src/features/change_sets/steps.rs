@@ -1,0 +1,149 @@
+//! Plans the steps after a proposal. Each command requires the state that its plan has seen.
+
+use cfgstore_os::now_unix_ms;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, Command, Consent, KeyRange, Publication, Txn, TxnOp};
+use pb::change_set::State;
+use pb::change_set_step::Kind;
+use prost::Message;
+use tonic::Status;
+
+use super::view::View;
+use super::{Plan, records};
+use crate::context::PUT_COST_BYTES;
+use crate::features::history;
+use crate::{auth, errors};
+
+const MAX_COMMENT_BYTES: usize = 1_024;
+const MAX_APPROVERS: usize = 32;
+
+pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
+    pb::ChangeSetStep {
+        kind: kind.into(),
+        author: Some(history::author(caller)),
+        time_unix_ms: now_unix_ms() as i64,
+        comment: comment.to_owned(),
+        user: caller.user.clone().unwrap_or_default(),
+    }
+}
+
+/// Clients recognise a conflict by the beginning of this message, as for an apply.
+pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
+    Status::failed_precondition(format!(
+        "cfgstore: changed since revision {base_revision}: {} was {} meanwhile; {effect}, compare the values and propose again",
+        auth::keys_text(KeyRange::Single(key)),
+        if base_revision == 0 { "created" } else { "modified" },
+    ))
+}
+
+pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {
+    let write =
+        |difference: &pb::Difference| records::write(difference.key.clone(), difference.proposed.clone());
+    differences.iter().map(write).collect()
+}
+
+pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
+    let next = check_caller(view, kind)?;
+    if comment.len() > MAX_COMMENT_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "cfgstore: a comment or reason has at most {MAX_COMMENT_BYTES} bytes"
+        )));
+    }
+    if kind == Kind::Emergency && comment.trim().is_empty() {
+        return Err(Status::invalid_argument("cfgstore: an emergency needs a reason"));
+    }
+    let (mut set, id) = (view.set.clone(), view.set.id);
+    let mut plan = Plan {
+        id,
+        command: None,
+        cost_bytes: PUT_COST_BYTES + set.encoded_len(),
+        comment: None,
+    };
+    if set.state() == next && (kind != Kind::Approved || view.has_approved()) {
+        return Ok(plan);
+    }
+    if set.state() != State::Open {
+        let state = set.state().as_str_name().to_lowercase();
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: change set {id} was {state}; propose a new one"
+        )));
+    }
+    if kind == Kind::Approved && set.steps.len() > MAX_APPROVERS {
+        return Err(Status::resource_exhausted(format!(
+            "cfgstore: a change set takes at most {MAX_APPROVERS} approvals"
+        )));
+    }
+    set.set_state(next);
+    set.steps.push(step(kind, view.caller, comment));
+    let txn = Txn {
+        compare: vec![records::unchanged(records::state_key(id), set.revision)],
+        success: vec![records::put_state(set)],
+        failure: Vec::new(),
+    };
+    plan.command = Some(if next == State::Published {
+        let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
+        plan.cost_bytes += view.differences.iter().map(cost).sum::<usize>();
+        let description = &view.set.description;
+        plan.comment = Some(match kind {
+            Kind::Emergency => format!("change set {id}, emergency: {comment}"),
+            _ => format!(
+                "change set {id}: {}",
+                description.chars().take(200).collect::<String>()
+            ),
+        });
+        publication(view, txn, kind == Kind::Emergency)?
+    } else {
+        Command::ServerTxn(txn)
+    });
+    Ok(plan)
+}
+
+/// Checks that the caller may take a step, and returns the state after it.
+fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
+    let (allowed, next) = match kind {
+        Kind::Approved => (view.check_approver(), State::Open),
+        Kind::Rejected => (view.check_rejecter(), State::Rejected),
+        Kind::Discarded => (view.check_discarder(), State::Discarded),
+        Kind::Published => (view.check_writer(), State::Published),
+        Kind::Emergency => (
+            view.access.check_root().map_err(errors::of_auth),
+            State::Published,
+        ),
+        Kind::Unspecified | Kind::Proposed => {
+            return Err(Status::invalid_argument(
+                "cfgstore: a review needs the verdict APPROVE or REJECT",
+            ));
+        }
+    };
+    allowed.map(|()| next)
+}
+
+/// The store checks the bases and approvals again when it applies the command.
+fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
+    for difference in &view.differences {
+        if View::has_changed(view.state, difference) {
+            return Err(conflict(
+                &difference.key,
+                difference.base_revision,
+                "nothing was published",
+            ));
+        }
+        txn.compare.push(records::unchanged(
+            difference.key.clone(),
+            difference.base_revision,
+        ));
+    }
+    let consent = Consent {
+        emergency,
+        ..view.consent()
+    };
+    let approved = view
+        .keys()
+        .try_for_each(|key| view.state.check_approved(key, &consent));
+    approved.map_err(|error| errors::of_command(error.into()))?;
+    txn.success.extend(writes(&view.differences));
+    Ok(Command::Publish(Publication {
+        txn,
+        consent: Box::new(consent),
+    }))
+}

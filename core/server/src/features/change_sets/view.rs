@@ -1,0 +1,195 @@
+//! A change set as one caller finds it in one state: its conflicts, its rules, and what the caller may do.
+
+use std::collections::BTreeSet;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Access, Caller, Consent, KeyRange, Protection, Record, State};
+use pb::change_set_step::Kind;
+use tonic::Status;
+
+use super::records;
+use crate::errors;
+use crate::features::protection;
+
+const MAX_LISTED: usize = 100;
+
+pub struct View<'a> {
+    pub state: &'a State,
+    pub caller: &'a Caller,
+    pub access: Access<'a>,
+    /// The stored state, without the differences.
+    pub set: pb::ChangeSet,
+    pub differences: Vec<pb::Difference>,
+}
+
+fn denied(text: impl std::fmt::Display) -> Result<(), Status> {
+    Err(Status::permission_denied(format!("cfgstore: {text}")))
+}
+
+impl<'a> View<'a> {
+    pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<View<'a>, Status> {
+        let access = state.auth().access(caller).map_err(errors::of_auth)?;
+        let found = records::get(state, id).and_then(|set| View::of(state, caller, access, set));
+        found.ok_or_else(|| {
+            Status::not_found(format!(
+                "cfgstore: there is no change set {id} whose keys you may read"
+            ))
+        })
+    }
+
+    fn of(state: &'a State, caller: &'a Caller, access: Access<'a>, set: pb::ChangeSet) -> Option<View<'a>> {
+        let differences = records::differences(state, set.id)?;
+        let view = View {
+            state,
+            caller,
+            access,
+            set,
+            differences,
+        };
+        let is_visible = view.keys().all(|key| access.may_read(KeyRange::Single(key)));
+        is_visible.then_some(view)
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.differences.iter().map(|difference| difference.key.as_ref())
+    }
+
+    fn rules(&self) -> BTreeSet<&Protection> {
+        self.keys()
+            .flat_map(|key| self.state.protections_of(key))
+            .collect()
+    }
+
+    pub fn has_changed(state: &State, difference: &pb::Difference) -> bool {
+        state.get(&difference.key).map_or(0, Record::mod_revision) != difference.base_revision
+    }
+
+    pub fn consent(&self) -> Consent {
+        let approvals = self.set.steps.iter().filter(|step| step.kind() == Kind::Approved);
+        Consent {
+            author: self.set.steps[0].user.clone(),
+            approvers: approvals.map(|step| step.user.clone()).collect(),
+            emergency: false,
+        }
+    }
+
+    fn user(&self) -> Option<&String> {
+        self.caller
+            .user
+            .as_ref()
+            .filter(|_| self.state.auth().is_enabled())
+    }
+
+    pub fn has_approved(&self) -> bool {
+        self.user()
+            .is_some_and(|user| self.consent().approvers.contains(user))
+    }
+
+    pub fn check_writer(&self) -> Result<(), Status> {
+        let check = |key| self.access.check_write(KeyRange::Single(key));
+        self.keys().try_for_each(check).map_err(errors::of_auth)
+    }
+
+    pub fn check_approver(&self) -> Result<(), Status> {
+        let Some(name) = self.user() else {
+            return Err(Status::failed_precondition(
+                "cfgstore: an approval needs an authenticated user; enable authentication, and log in as the approver",
+            ));
+        };
+        if *name == self.set.steps[0].user {
+            return denied("the author of a change set cannot review it; ask another user, or discard it");
+        }
+        let mut rules = self.rules();
+        rules.retain(|rule| rule.approvals > 0);
+        // Root can narrow itself to a role that it does not have, and an agent's processes have only some of its roles.
+        let user = self.state.auth().user(name);
+        let holds = |role: &str| self.access.has_role(role) && user.is_some_and(|user| user.has_role(role));
+        match rules.first() {
+            None => self.check_writer(),
+            Some(_) if rules.iter().any(|rule| holds(&rule.role)) => Ok(()),
+            Some(rule) => denied(format_args!(
+                "a review of this change set needs the role {:?}",
+                rule.role
+            )),
+        }
+    }
+
+    pub fn check_rejecter(&self) -> Result<(), Status> {
+        if self.access.is_root() {
+            Ok(())
+        } else {
+            self.check_approver()
+        }
+    }
+
+    pub fn check_discarder(&self) -> Result<(), Status> {
+        let proposal = &self.set.steps[0];
+        let author = proposal.author.as_ref().map(|author| author.user.as_str());
+        // The processes of a host share its agent's user or have none, so a narrowed one must match the local name too.
+        let is_author = match self.caller.roles {
+            Some(_) => self.caller.author().as_deref() == author,
+            None => self.user() == Some(&proposal.user),
+        };
+        if is_author || self.access.is_root() {
+            return Ok(());
+        }
+        denied("only its author and root can discard a change set; a reviewer can reject it")
+    }
+
+    /// Returns the message for the caller, without the violations.
+    pub fn into_message(mut self) -> pb::ChangeSet {
+        let mut set = self.set.clone();
+        if set.state() == pb::change_set::State::Open {
+            let consent = self.consent();
+            let requirement = |rule: &Protection| pb::Requirement {
+                rule: Some(protection::to_wire(rule)),
+                approved_by: rule
+                    .approved_by(self.state.auth(), &consent)
+                    .into_iter()
+                    .map(Into::into)
+                    .collect(),
+            };
+            set.requirements = self.rules().into_iter().map(requirement).collect();
+            set.may_approve = self.check_approver().is_ok() && !self.has_approved();
+            set.may_reject = self.check_rejecter().is_ok();
+            set.may_publish = self.check_writer().is_ok();
+            set.may_discard = self.check_discarder().is_ok();
+            for difference in &mut self.differences {
+                if View::has_changed(self.state, difference) {
+                    difference.conflict = true;
+                    difference.current = self.state.get(&difference.key).map(Record::value_bytes);
+                    set.conflicts += 1;
+                }
+            }
+        }
+        pb::ChangeSet {
+            differences: self.differences,
+            ..set
+        }
+    }
+}
+
+pub fn list(
+    state: &State,
+    caller: &Caller,
+    request: &pb::ListChangeSetsRequest,
+) -> Result<pb::ListChangeSetsResponse, Status> {
+    let access = state.auth().access(caller).map_err(errors::of_auth)?;
+    let states: BTreeSet<_> = request.states.iter().collect();
+    let limit = match request.limit as usize {
+        0 => MAX_LISTED,
+        limit => limit.min(MAX_LISTED),
+    };
+    let mut views = records::newest_first(state)
+        .filter(|set| request.before_id == 0 || set.id < request.before_id)
+        .filter(|set| states.is_empty() || states.contains(&set.state))
+        .filter_map(|set| View::of(state, caller, access, set));
+    let summary = |view: View<'_>| pb::ChangeSet {
+        differences: Vec::new(),
+        ..view.into_message()
+    };
+    Ok(pb::ListChangeSetsResponse {
+        change_sets: views.by_ref().take(limit).map(summary).collect(),
+        more: views.next().is_some(),
+    })
+}

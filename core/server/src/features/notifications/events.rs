@@ -1,0 +1,56 @@
+//! Finds the steps of change sets and the changes of protection among the changes of the server's keys.
+
+use cfgstore_notify::{Event, EventKind, Rule};
+use cfgstore_proto::cfgstore::v1::change_set_step::Kind as Step;
+use cfgstore_store::{KeyRange, PROTECT_PREFIX, Record, State};
+
+use crate::features::change_sets::records;
+
+/// The kinds with their numbers in `Notification.kinds`.
+pub(super) const KINDS: [(EventKind, i32); 7] = [
+    (EventKind::Proposed, Step::Proposed as i32),
+    (EventKind::Approved, Step::Approved as i32),
+    (EventKind::Rejected, Step::Rejected as i32),
+    (EventKind::Published, Step::Published as i32),
+    (EventKind::Discarded, Step::Discarded as i32),
+    (EventKind::Emergency, Step::Emergency as i32),
+    (EventKind::Protection, 8),
+];
+
+pub(super) fn kind_of(number: i32) -> Option<EventKind> {
+    KINDS.iter().find(|row| row.1 == number).map(|row| row.0)
+}
+
+/// Returns the event that wrote a key of the server, if it concerns a key of the rule.
+pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
+    let keys = KeyRange::new(&rule.key, &rule.range_end);
+    let overlaps = |prefix: &[u8]| keys.contains(prefix) || rule.key.starts_with(prefix);
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if let Some(prefix) = record.key().strip_prefix(PROTECT_PREFIX) {
+        return overlaps(prefix).then(|| Event {
+            kind: EventKind::Protection,
+            change_set: None,
+            prefix: text(prefix),
+            description: text(if record.is_tombstone() {
+                b"removed"
+            } else {
+                record.value()
+            }),
+            comment: String::new(),
+        });
+    }
+    let mut set = records::decode(state, record).filter(|set| overlaps(&set.prefix))?;
+    // Of a change set that has been deleted, only the prefix is known.
+    let differences = records::differences(state, set.id);
+    if differences.is_some_and(|all| !all.iter().any(|difference| keys.contains(&difference.key))) {
+        return None;
+    }
+    let step = set.steps.pop()?;
+    Some(Event {
+        kind: kind_of(step.kind)?,
+        change_set: Some(set.id),
+        prefix: text(&set.prefix),
+        description: set.description,
+        comment: step.comment,
+    })
+}

@@ -1,0 +1,157 @@
+//! The `cfgstore.v1.Protection` service, which manages the rules that the store enforces.
+
+use std::sync::Arc;
+
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{
+    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Put, ROOT, Txn, TxnOp, prefix_range_end,
+};
+use tonic::{Response, Status};
+
+use crate::context::{Context, PUT_COST_BYTES};
+use crate::grpc::Request;
+use crate::{auth, errors};
+
+const MAX_APPROVALS: u32 = 5;
+/// Errors quote the prefix, and must fit into a header.
+const MAX_PREFIX_BYTES: usize = 1_024;
+
+pub(crate) struct ProtectionService(Arc<Context>);
+
+pub(super) fn start(ctx: &Arc<Context>) -> ProtectionService {
+    ProtectionService(ctx.clone())
+}
+
+pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
+    let Protection {
+        prefix,
+        approvals,
+        role,
+    } = rule.clone();
+    pb::ProtectionRule {
+        prefix,
+        approvals,
+        role,
+    }
+}
+
+/// Refuses a rule that protects nothing, or that nobody could satisfy.
+fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
+    let invalid = |text: &str| Err(Status::invalid_argument(format!("cfgstore: {text}")));
+    if !(1..=MAX_PREFIX_BYTES).contains(&rule.prefix.len()) {
+        return invalid(&format!("a protected prefix has 1 to {MAX_PREFIX_BYTES} bytes"));
+    }
+    if is_reserved(&rule.prefix) {
+        return invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be protected");
+    }
+    if rule.approvals > MAX_APPROVALS {
+        return invalid(&format!("a rule demands at most {MAX_APPROVALS} approvals"));
+    }
+    if rule.approvals > 0 && !auth.is_enabled() {
+        return Err(Status::failed_precondition(
+            "cfgstore: approvals need authentication; add users and enable it, or demand 0 approvals",
+        ));
+    }
+    match rule.role.as_str() {
+        "" if rule.approvals > 0 => invalid("a rule with approvals needs the role of the approvers"),
+        "" | ROOT => Ok(()),
+        role if auth.role(role).is_some() => Ok(()),
+        _ => invalid("the role of the approvers does not exist; add it first"),
+    }
+}
+
+/// The gRPC methods.
+impl ProtectionService {
+    pub async fn set(
+        &self,
+        request: Request<pb::SetProtectionRequest>,
+    ) -> Result<Response<pb::SetProtectionResponse>, Status> {
+        let pb::ProtectionRule {
+            prefix,
+            approvals,
+            role,
+        } = request.get_ref().rule.clone().unwrap_or_default();
+        let shown = auth::keys_text(KeyRange::Single(&prefix));
+        request.describe(|_| format!("prefix {shown}, {approvals} approvals"));
+        let rule = Protection {
+            prefix,
+            approvals,
+            role,
+        };
+        let state = self.0.read_as_root(&request.caller()).await?;
+        check(&rule, state.auth())?;
+        if !state.protections().contains(&rule) {
+            let put = Put {
+                key: Protection::key(&rule.prefix),
+                value: rule.value(),
+                ..Put::default()
+            };
+            // The store checks this again, but a command raises the feature level even if it fails.
+            let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
+            let put = self
+                .0
+                .short_work
+                .run(checked)
+                .await?
+                .map_err(errors::of_command)?;
+            self.0
+                .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
+                .await?;
+            self.write(request.caller(), TxnOp::Put(put)).await?;
+        }
+        Ok(Response::new(pb::SetProtectionResponse {}))
+    }
+
+    pub async fn remove(
+        &self,
+        request: Request<pb::RemoveProtectionRequest>,
+    ) -> Result<Response<pb::RemoveProtectionResponse>, Status> {
+        let prefix = &request.get_ref().prefix;
+        let shown = auth::keys_text(KeyRange::Single(prefix));
+        request.describe(|_| format!("prefix {shown}"));
+        let state = self.0.read_as_root(&request.caller()).await?;
+        if state.protections().iter().all(|rule| rule.prefix != prefix) {
+            return Err(Status::not_found(format!(
+                "cfgstore: there is no protection rule for the prefix {shown}"
+            )));
+        }
+        let delete = DeleteRange {
+            key: Protection::key(prefix),
+            ..DeleteRange::default()
+        };
+        self.write(request.caller(), TxnOp::DeleteRange(delete)).await?;
+        Ok(Response::new(pb::RemoveProtectionResponse {}))
+    }
+
+    pub async fn list(
+        &self,
+        request: Request<pb::ListProtectionRequest>,
+    ) -> Result<Response<pb::ListProtectionResponse>, Status> {
+        self.0.linearizable().await?;
+        let (state, caller) = (self.0.member.state(), request.caller());
+        let list = move || {
+            auth::check(&state, &caller, |access| {
+                let is_visible = |rule: &&Protection| {
+                    access.reaches_any(KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)))
+                };
+                let rules = state
+                    .protections()
+                    .iter()
+                    .filter(is_visible)
+                    .map(to_wire)
+                    .collect();
+                Ok(Response::new(pb::ListProtectionResponse { rules }))
+            })
+        };
+        self.0.short_work.run(list).await?
+    }
+
+    async fn write(&self, caller: Caller, op: TxnOp) -> Result<(), Status> {
+        let txn = Txn {
+            success: vec![op],
+            ..Txn::default()
+        };
+        self.0.propose(caller, Command::ServerTxn(txn)).await.map(drop)
+    }
+}

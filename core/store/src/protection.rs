@@ -1,0 +1,205 @@
+//! Protected prefixes, whose keys only [`Command::Publish`](crate::Command::Publish) writes.
+//!
+//! Each rule is a key of the server, so snapshots and backups need no code for it. The state keeps a sorted copy of
+//! the rules, which costs a write one binary search, and nothing in a store without rules. Reserved keys are never
+//! protected, so locks and queues work below a rule for `/`.
+
+use std::iter::successors;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
+use thiserror::Error;
+
+use crate::auth::Auth;
+use crate::command::Consent;
+use crate::error::CommandError;
+use crate::feature::FeatureLevel;
+use crate::key::{KeyRange, prefix_range_end};
+use crate::state::State;
+
+/// Followed by the protected prefix.
+pub const PROTECT_PREFIX: &[u8] = b"/_cfgstore/protect/";
+/// Maximum number of rules. A change needs a new feature level.
+pub const MAX_PROTECTIONS: usize = 2_000;
+
+/// The rule of one prefix.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Protection {
+    /// The beginning of the protected keys.
+    pub prefix: Bytes,
+    /// The number of users besides the author who must approve a change.
+    pub approvals: u32,
+    /// The role that those users must have.
+    pub role: String,
+}
+
+/// The reason why protection refuses a write.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum ProtectionError {
+    /// The write is not a publication. The field is the prefix.
+    #[error("the keys below {} change only through a change set; propose the change instead", .0.escape_ascii())]
+    NotPublished(Bytes),
+    /// A publication lacks approvals.
+    #[error(
+        "the keys below {} need approval by other users with the role {:?}, and the change set has {given} of {} approvals",
+        rule.prefix.escape_ascii(), rule.role, rule.approvals
+    )]
+    NotApproved {
+        /// The rule that is not satisfied.
+        rule: Box<Protection>,
+        /// The number of approvals that count.
+        given: usize,
+    },
+}
+
+impl Protection {
+    /// Returns the key that holds the rule of a prefix.
+    pub fn key(prefix: &[u8]) -> Bytes {
+        [PROTECT_PREFIX, prefix].concat().into()
+    }
+
+    /// Returns the value of that key. It is text, because people read it in the history.
+    pub fn value(&self) -> Bytes {
+        format!("approvals={} role={}", self.approvals, self.role).into()
+    }
+
+    fn decode(key: &[u8], value: &[u8]) -> Option<Protection> {
+        let prefix = key.strip_prefix(PROTECT_PREFIX)?;
+        let text = str::from_utf8(value).ok()?;
+        let (approvals, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
+        Some(Protection {
+            prefix: Bytes::copy_from_slice(prefix),
+            approvals: approvals.parse().ok()?,
+            role: role.to_owned(),
+        })
+    }
+
+    /// Returns the users whose approvals count for this rule now.
+    pub fn approved_by<'a>(&self, auth: &Auth, consent: &'a Consent) -> Vec<&'a str> {
+        let has_role = |name: &str| auth.user(name).is_some_and(|user| user.has_role(&self.role));
+        let mut users: Vec<_> = consent.approvers.iter().map(String::as_str).collect();
+        users.retain(|name| auth.is_enabled() && *name != consent.author && has_role(name));
+        users.sort_unstable();
+        users.dedup();
+        users
+    }
+}
+
+/// The rules of a state, in the order of their prefixes.
+pub(crate) struct Protections {
+    rules: Vec<Protection>,
+    /// For each rule, the index of the nearest rule that contains it.
+    parents: Vec<Option<usize>>,
+}
+
+impl Protections {
+    fn new(rules: Vec<Protection>) -> Protections {
+        let mut all = Protections {
+            rules,
+            parents: Vec::new(),
+        };
+        for index in 0..all.rules.len() {
+            let parent = all.covering(index, &all.rules[index].prefix).next();
+            all.parents.push(parent);
+        }
+        all
+    }
+
+    /// Returns the index of the first rule whose prefix sorts after `key`.
+    fn after(&self, key: &[u8]) -> usize {
+        self.rules.partition_point(|rule| rule.prefix.as_ref() <= key)
+    }
+
+    /// A prefix of `key` is also a prefix of the last rule before `key`, so only that rule and its parents can match.
+    fn covering(&self, after: usize, key: &[u8]) -> impl Iterator<Item = usize> {
+        successors(after.checked_sub(1), |index| self.parents[*index])
+            .filter(|index| key.starts_with(&self.rules[*index].prefix))
+    }
+
+    fn overlapping(&self, keys: KeyRange<'_>) -> Option<&Protection> {
+        let start = keys.start();
+        if keys.is_empty() || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX)) {
+            return None;
+        }
+        let after = self.after(start);
+        let covering = self.covering(after, start).next().map(|index| &self.rules[index]);
+        covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
+    }
+}
+
+impl State {
+    /// Returns all rules, sorted by prefix.
+    pub fn protections(&self) -> &[Protection] {
+        self.protections.as_ref().map_or(&[], |all| &all.rules)
+    }
+
+    /// Returns the rules that a change of `key` must satisfy, the longest prefix first.
+    pub fn protections_of<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Protection> {
+        let all = self.protections.iter().filter(|_| !is_reserved(key));
+        all.flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
+    }
+
+    /// Checks that a range overlaps no protected prefix. It does not matter which keys exist, so that the work does
+    /// not grow with them.
+    ///
+    /// # Errors
+    /// [`ProtectionError::NotPublished`].
+    #[inline]
+    pub fn check_unprotected(&self, keys: KeyRange<'_>) -> Result<(), ProtectionError> {
+        match self.protections.as_ref().and_then(|all| all.overlapping(keys)) {
+            Some(rule) => Err(ProtectionError::NotPublished(rule.prefix.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a publication may write `key`.
+    ///
+    /// # Errors
+    /// [`ProtectionError::NotApproved`].
+    pub fn check_approved(&self, key: &[u8], consent: &Consent) -> Result<(), ProtectionError> {
+        for rule in self.protections_of(key) {
+            let given = rule.approved_by(&self.auth, consent).len();
+            if given < rule.approvals as usize && !consent.emergency {
+                let rule = Box::new(rule.clone());
+                return Err(ProtectionError::NotApproved { rule, given });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a put of the server, if it sets a rule.
+    ///
+    /// # Errors
+    /// [`CommandError::TooManyRules`] and [`CommandError::CannotProtect`].
+    pub fn check_new_protection(&self, key: &[u8], value: &[u8]) -> Result<(), CommandError> {
+        let Some(Protection { prefix, .. }) = Protection::decode(key, value) else {
+            return Ok(());
+        };
+        if self.protections().len() >= MAX_PROTECTIONS && self.get(key).is_none() {
+            let (kind, limit) = ("protected prefixes", MAX_PROTECTIONS as u64);
+            return Err(CommandError::TooManyRules { kind, limit });
+        }
+        let end = prefix_range_end(&prefix);
+        let mut records = self.live.records(KeyRange::new(&prefix, &end));
+        let leased = records.find(|record| record.lease() != 0 && !is_reserved(record.key()));
+        let leased = leased.map(|record| record.key_bytes());
+        match leased.or_else(|| self.tree.as_ref()?.reapable_key(&prefix)) {
+            Some(key) => Err(CommandError::CannotProtect { key }),
+            None => Ok(()),
+        }
+    }
+
+    /// Reads the rules from their keys. Below the level of the server's keys, a client has written those.
+    pub(crate) fn load_protections(&mut self) {
+        if self.feature_level < FeatureLevel::ServerKeys {
+            return;
+        }
+        let end = prefix_range_end(PROTECT_PREFIX);
+        let records = self.live.records(KeyRange::new(PROTECT_PREFIX, &end));
+        let rules: Vec<_> = records
+            .filter_map(|record| Protection::decode(record.key(), record.value()))
+            .collect();
+        self.protections = (!rules.is_empty()).then(|| Arc::new(Protections::new(rules)));
+    }
+}
