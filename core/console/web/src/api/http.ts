@@ -1,0 +1,69 @@
+import { storedSignal } from "../state/stored";
+
+/** The codes of gRPC that the page tells apart. */
+export enum Code {
+  Unknown = 2,
+  InvalidArgument = 3,
+  NotFound = 5,
+  PermissionDenied = 7,
+  FailedPrecondition = 9,
+  OutOfRange = 11,
+  Unimplemented = 12,
+  Unavailable = 14,
+  Unauthenticated = 16,
+}
+
+export class ApiError extends Error {
+  constructor(
+    readonly code: Code,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export const hasCode = (error: unknown, code: Code): boolean => error instanceof ApiError && error.code === code;
+
+/** Empty while a login is needed. */
+export const token = storedSignal("token", "");
+
+export interface Options {
+  signal?: AbortSignal;
+  /** The reason for a write, which the history keeps. */
+  comment?: string;
+  headers?: Record<string, string>;
+}
+
+export function disconnected(): never {
+  throw new ApiError(Code.Unavailable, "The server does not respond. Check your connection, and that it still runs.");
+}
+
+export async function post(path: string, body: string, options: Options = {}): Promise<Response> {
+  const sentToken = token.peek();
+  const headers = new Headers({ "Content-Type": "application/json", ...options.headers });
+  if (sentToken) headers.set("Authorization", sentToken);
+  if (options.comment) headers.set("Cfgstore-Comment", encodeURIComponent(options.comment));
+  const response = await fetch(path, { method: "POST", headers, body, signal: options.signal }).catch(disconnected);
+  if (response.ok) return response;
+  const error = refusal(response.status, await response.text().catch(disconnected));
+  // A change of users or roles outdates a JSON Web Token.
+  const expired = response.status === 401 || error.message === "etcdserver: revision of auth store is old";
+  // A late response must not end a newer session.
+  if (expired && token.peek() === sentToken) token.value = "";
+  throw error;
+}
+
+export async function postJson<T>(path: string, body: unknown, options?: Options): Promise<T> {
+  return (await post(path, JSON.stringify(body), options)).json().catch(disconnected);
+}
+
+function refusal(status: number, body: string): ApiError {
+  try {
+    const json = JSON.parse(body);
+    const { code, message } = json.message ? json : json.error;
+    return new ApiError(code, message);
+  } catch {
+    const code = status >= 502 ? Code.Unavailable : Code.Unknown;
+    return new ApiError(code, `The server responded with status ${status}: ${body.slice(0, 200)}`);
+  }
+}

@@ -1,0 +1,51 @@
+// Values stay text. `JSON.parse` only tests them, because it changes numbers and the order of properties.
+import { type Bytes, hex, toText } from "./bytes";
+
+/** Without a limit, the indentation of a deeply nested document would grow with the square of its size. */
+const MAX_INDENT = 24;
+const LAYOUT = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
+
+export function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export const isSealed = (value: Bytes | undefined): boolean => /^\s*\{\s*"\$sealed"\s*:/.test(value ?? "");
+
+/** Removes the white space between the tokens of JSON. Other text is returned as it is. */
+export function compact(text: string): string {
+  return isJson(text) ? text.replace(LAYOUT, (token) => (token[0] === '"' ? token : token.replace(/\s+/, ""))) : text;
+}
+
+/** Indents JSON without changing a token. Other text is returned as it is. */
+export function pretty(text: string): string {
+  if (!isJson(text)) return text;
+  let depth = 0;
+  const line = (level: number) => `\n${"  ".repeat(Math.min(level, MAX_INDENT))}`;
+  return text.replace(LAYOUT, (token) => {
+    if (token === "{" || token === "[") return token + line(++depth);
+    if (token === "}" || token === "]") return line(--depth) + token;
+    if (token === ",") return token + line(depth);
+    return token === ":" ? ": " : token.trim();
+  });
+}
+
+/** Returns undefined for a binary value: one that is not UTF-8, or has control characters that no text has. */
+export function plainText(value: Bytes): string | undefined {
+  return /[^\t\n\r -\xff]/.test(value) ? undefined : toText(value);
+}
+
+export function hexLines(value: Bytes): string {
+  return value.replace(/./gs, (byte, at) => hex(byte) + (at % 16 === 15 ? "\n" : " ")).trimEnd();
+}
+
+/** Returns any value in the form in which people read and compare it. */
+export function readable(value: Bytes): string {
+  if (isSealed(value)) return "<sealed>";
+  const text = plainText(value);
+  return text === undefined ? hexLines(value) : pretty(text);
+}

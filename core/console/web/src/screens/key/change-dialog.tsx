@@ -1,0 +1,51 @@
+import { useState } from "preact/hooks";
+import type { Change } from "../../api";
+import { toStored } from "../../api/keyring";
+import { showKey } from "../../lib/bytes";
+import { addToDraft } from "../../state/draft";
+import { useLoad } from "../../state/load";
+import { Button, CommentField, Dialog, Diff, Loaded, toast } from "../../ui";
+import type { Subject } from "./subject";
+
+interface ChangeDialogProps {
+  subject: Subject;
+  /** The change whose value is to be restored. Without one, the key is deleted. */
+  restore?: Change;
+  onClose: () => void;
+}
+
+export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
+  const { key, secret, rules } = subject;
+  // The base is what the user saw when the dialog opened, so a later change is never overwritten.
+  const [seen] = useState(subject.stored);
+  const [comment, setComment] = useState(restore ? `Restore revision ${restore.revision}` : "");
+  const prepare = async () => ({
+    key,
+    value: restore && (await toStored(key, restore.value, secret)),
+    base: seen?.value,
+    baseRevision: seen?.mod_revision ?? 0n,
+  });
+  const load = useLoad(prepare, [], { live: false });
+  const entry = load.data;
+  function keep() {
+    if (entry) addToDraft(entry);
+    toast("Added to the draft");
+    onClose();
+  }
+  return (
+    <Dialog
+      wide
+      danger={!restore}
+      title={restore ? `Restore revision ${restore.revision}?` : `Delete ${showKey(key)}?`}
+      action={rules.length ? "Propose" : restore ? "Restore" : "Delete"}
+      disabled={!entry}
+      extra={entry && !seen?.lease && <Button onClick={keep}>Add to draft</Button>}
+      onSubmit={() => entry && subject.submit(entry, comment)}
+      onClose={onClose}
+    >
+      <p>{rules.length ? "The key is protected, so this becomes a change set." : "Programs see the change at once."}</p>
+      <CommentField proposal={rules.length > 0} value={comment} onChange={setComment} />
+      <Loaded load={load}>{({ base, value }) => <Diff before={base} after={value} />}</Loaded>
+    </Dialog>
+  );
+}

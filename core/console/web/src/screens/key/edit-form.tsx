@@ -1,0 +1,136 @@
+import { useRef, useState } from "preact/hooks";
+import { type Bytes, toBytes } from "../../lib/bytes";
+import { pretty } from "../../lib/values";
+import type { Edit } from "../../state/edits";
+import { useSettled } from "../../state/load";
+import { mayWrite } from "../../state/session";
+import {
+  Badge,
+  Button,
+  Card,
+  Checkbox,
+  CommentField,
+  Diff,
+  Editor,
+  ErrorNotice,
+  Form,
+  Notice,
+  type Problem,
+} from "../../ui";
+import { bytesOf, isJsonFormat } from "./text";
+import { type EditSource, useEdit } from "./use-edit";
+
+export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => void }) {
+  const { key, stored, rules, secret } = source.subject;
+  const { edit, comment, change, discard, finish, error, conflict, unsaved, pending, check, fitsSchemas } =
+    useEdit(source);
+  const [comparing, setComparing] = useState(false);
+  // The last problems stay until the next check ends, so that the form does not jump at each key.
+  const problems = useRef<Problem[] | undefined>(undefined);
+  problems.current = pending && !check.error ? (check.data ?? problems.current) : undefined;
+  const writable = mayWrite(key);
+  const blocked = conflict || finish.busy;
+  const json = isJsonFormat(edit.format);
+
+  const tools = (
+    <>
+      {unsaved && <Badge tone="warn">Unsaved</Badge>}
+      {fitsSchemas && <Badge tone="good">Fits the schema</Badge>}
+      {secret && writable && <Badge tone="info">Sealed before saving</Badge>}
+      {writable && edit.format !== "hex" && (
+        <Checkbox label="Plain text" checked={!json} onChange={(on) => change({ format: on ? "text" : "compact" })} />
+      )}
+      {writable && json && (
+        <Button small onClick={() => change({ text: pretty(edit.text) })}>
+          Indent
+        </Button>
+      )}
+      {writable && !secret && (
+        <Button small disabled={!pending} onClick={() => setComparing(!comparing)}>
+          {comparing ? "Hide changes" : "Show changes"}
+        </Button>
+      )}
+      {onHide && !unsaved && (
+        <Button small onClick={onHide}>
+          Hide
+        </Button>
+      )}
+    </>
+  );
+  const rebase = (
+    <Button small onClick={() => change({ baseRevision: stored?.mod_revision ?? 0n })}>
+      Keep my version
+    </Button>
+  );
+  return (
+    <>
+      {conflict && (
+        <Notice tone="warn" actions={rebase}>
+          {stored
+            ? "This key was changed while you were editing. Your version would replace that change."
+            : "This key was deleted, or has expired, while you were editing. Your version would create it without a lease."}
+        </Notice>
+      )}
+      {(conflict || (comparing && pending)) && !secret && !edit.secret && (
+        <Changes before={stored?.value} edit={edit} />
+      )}
+      <Card title={json ? "JSON" : edit.format === "hex" ? "Binary, in hexadecimal" : "Text"} actions={tools}>
+        <Editor
+          label="Value"
+          value={edit.text}
+          plain={!json}
+          problems={problems.current}
+          onChange={writable && !finish.busy ? (text) => change({ text }) : undefined}
+        />
+        <ErrorNotice error={error} />
+        {writable ? (
+          <Form class="toolbar" onSubmit={() => finish.run("store")}>
+            <CommentField
+              proposal={rules.length > 0}
+              value={comment.value}
+              onChange={(text) => {
+                comment.value = text;
+              }}
+            />
+            <div class="row">
+              <Button submit kind="primary" disabled={!pending || blocked || !!check.data?.length}>
+                {rules.length ? "Propose" : "Save"}
+              </Button>
+              {/* A publication would drop the lease. */}
+              {!stored?.lease && (
+                <Button disabled={!unsaved || blocked} onClick={() => finish.run("draft")}>
+                  Add to draft
+                </Button>
+              )}
+              <Button kind="quiet" disabled={!unsaved} onClick={discard}>
+                Discard
+              </Button>
+            </div>
+          </Form>
+        ) : (
+          unsaved && (
+            <Notice
+              tone="warn"
+              actions={
+                <Button small onClick={discard}>
+                  Discard
+                </Button>
+              }
+            >
+              You may no longer write this key.
+            </Notice>
+          )
+        )}
+      </Card>
+    </>
+  );
+}
+
+function Changes({ before, edit }: { before: Bytes | undefined; edit: Edit }) {
+  const settled = useSettled(edit, 250);
+  return (
+    <Card flush title="From the stored value to yours">
+      <Diff before={before} after={bytesOf(settled) ?? toBytes(settled.text)} />
+    </Card>
+  );
+}

@@ -1,0 +1,89 @@
+import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { toStored } from "../../api/keyring";
+import type { Bytes } from "../../lib/bytes";
+import { addToDraft, removeFromDraft } from "../../state/draft";
+import { dropEdit, type Edit, editOf, keepEdit } from "../../state/edits";
+import { useAction, useLoad, useSettled } from "../../state/load";
+import { storedSignal } from "../../state/stored";
+import { toast } from "../../ui";
+import { findProblems } from "./problems";
+import type { Subject } from "./subject";
+import { bytesOf, formatAdvice, textOf } from "./text";
+
+export interface EditSource {
+  subject: Subject;
+  /** The plain value with which an edit begins. */
+  start: Bytes | undefined;
+  /** If that value is from the draft, the revision on which it is based. */
+  draftRevision: bigint | undefined;
+}
+
+/** The editor follows the store until the user types. From then on, the edit keeps its text and its base. */
+export function useEdit({ subject, start, draftRevision }: EditSource) {
+  const { key, stored, secret, schemas } = subject;
+  const revision = stored?.mod_revision ?? 0n;
+  const baseRevision = draftRevision ?? revision;
+  const clean = useMemo(() => ({ ...textOf(start), key, baseRevision, secret }), [start, key, baseRevision, secret]);
+  const edit = editOf(key) ?? clean;
+  const pending = edit !== clean || draftRevision !== undefined;
+  const comment = storedSignal<string>(`comment ${key}`, "");
+
+  function change(fields: Partial<Edit>) {
+    const next = { ...edit, ...fields, secret: secret || edit.secret };
+    if (next.text === clean.text && next.format === clean.format && next.baseRevision === baseRevision) dropEdit(key);
+    else keepEdit(next);
+  }
+
+  function discard() {
+    dropEdit(key);
+    comment.value = "";
+  }
+
+  const attempted = useRef<Edit>(null);
+  const finish = useAction(async (target: "store" | "draft") => {
+    attempted.current = edit;
+    const plain = bytesOf(edit);
+    if (plain === undefined) throw new Error(formatAdvice(edit.format));
+    const value = await toStored(key, plain, secret || edit.secret);
+    const entry = { key, value, base: stored?.value, baseRevision: edit.baseRevision };
+    if (target === "draft") {
+      addToDraft(entry);
+      toast("Added to the draft");
+    } else {
+      await subject.submit(entry, comment.value);
+      removeFromDraft(key);
+    }
+    discard();
+  });
+
+  // A write whose response was lost is no conflict.
+  const conflict = edit.baseRevision !== revision && !finish.busy;
+  useLayoutEffect(() => {
+    if (conflict && edit !== clean && stored && bytesOf(edit) === stored.value) discard();
+  });
+
+  const settled = useSettled(edit, 250);
+  const askStore = schemas.length > 0 && !secret && !settled.secret;
+  const checked = pending && settled === edit;
+  const check = useLoad(
+    async (signal) => (checked ? findProblems(settled, askStore, signal) : undefined),
+    [settled, checked, askStore],
+    { live: false },
+  );
+
+  return {
+    edit,
+    comment,
+    change,
+    discard,
+    finish,
+    error: (attempted.current === edit && finish.error) || check.error,
+    conflict,
+    /** The text differs from the one with which the edit began. */
+    unsaved: edit !== clean,
+    /** There is something to write, which may also come from the draft. */
+    pending,
+    check,
+    fitsSchemas: askStore && check.data?.length === 0,
+  };
+}

@@ -1,0 +1,18 @@
+import { type Bytes, EMPTY, showKey } from "../../lib/bytes";
+import { prefixHref } from "../../state/router";
+
+const FOLDER = /\/*[^/]+\/(?!$)/g;
+
+/** Links to the folders above a key or a prefix. */
+export function Breadcrumbs({ name }: { name: Bytes }) {
+  return (
+    <nav class="breadcrumbs" aria-label="Folders">
+      <a href={prefixHref(EMPTY)}>All keys</a>
+      {[...name.matchAll(FOLDER)].map(({ 0: part, index }) => (
+        <a key={index} href={prefixHref(name.slice(0, index + part.length) as Bytes)}>
+          {showKey(part.replace(/^\/|\/$/g, "") as Bytes)}
+        </a>
+      ))}
+    </nav>
+  );
+}

@@ -1,0 +1,28 @@
+import { Code, call, hasCode, type ProtectionRule } from "../../api";
+import type { Bytes } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { Badge } from "../../ui";
+
+/** Few users may watch the rules, so the screens ask for them. */
+export const RULES_POLL_MS = 10_000;
+
+export async function loadProtection(signal: AbortSignal): Promise<ProtectionRule[]> {
+  try {
+    return (await call("protection/list", {}, { signal })).rules;
+  } catch (error) {
+    // An older store protects nothing.
+    if (hasCode(error, Code.Unimplemented)) return [];
+    throw error;
+  }
+}
+
+export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] =>
+  rules.filter(({ prefix }) => key.startsWith(prefix));
+
+export function ProtectionBadges({ rules }: { rules: ProtectionRule[] }) {
+  return rules.map(({ prefix, approvals, role }) => (
+    <Badge key={prefix} tone="warn">
+      Protected{approvals > 0 && `: ${count(approvals, "approval")} by ${role}`}
+    </Badge>
+  ));
+}

@@ -1,0 +1,62 @@
+import { type ApplyResponse, type Change, call } from "../../api";
+import { type Bytes, prefixRange, type Range } from "../../lib/bytes";
+import { checkedComment, unseals } from "../../ui";
+import { covering, loadProtection } from "./protection";
+
+export interface Plan {
+  request: Range & { revision: bigint };
+  preview: ApplyResponse;
+  /** A protected key would change. */
+  proposal: boolean;
+  /** The number of sealed values that would become plain text. */
+  unsealed: number;
+  /** The number of keys that would lose their lease. */
+  leased: number;
+}
+
+export const versionsOf = (change: Change): Record<"before" | "after", Bytes | undefined> => ({
+  before: change.has_previous_value ? change.previous_value : undefined,
+  after: change.kind === "PUT" ? change.value : undefined,
+});
+
+export async function planRollback(prefix: Bytes, revision: bigint, signal: AbortSignal): Promise<Plan> {
+  const request = { ...prefixRange(prefix), revision };
+  const preview = await call("history/rollback", { ...request, dry_run: true }, { signal });
+  if (preview.unlisted) throw new Error("This rollback is too large for a preview. Use cfgctl rollback.");
+  const [rules, newer] = await Promise.all([
+    loadProtection(signal),
+    call("kv/range", { ...prefixRange(prefix), keys_only: true, min_mod_revision: revision + 1n }, { signal }),
+  ]);
+  const leased = new Set(newer.kvs.filter(({ lease }) => lease).map(({ key }) => key));
+  return {
+    request,
+    preview,
+    proposal: preview.changes.some(({ key }) => covering(rules, key).length),
+    unsealed: preview.changes.map(versionsOf).filter(unseals).length,
+    leased: preview.changes.filter(({ key }) => leased.has(key)).length,
+  };
+}
+
+const outline = ({ changes }: ApplyResponse) => changes.map((each) => [btoa(each.key), each.previous_revision]).join();
+
+async function checkUnchanged({ request, preview }: Plan): Promise<void> {
+  if (outline(await call("history/rollback", { ...request, dry_run: true })) === outline(preview)) return;
+  throw new Error(
+    "The keys have changed since the preview, so nothing was written. Cancel, and check the new preview.",
+  );
+}
+
+/** Returns the new revision. The call has no condition, so the plan is compared both before and after it. */
+export async function rollBack(plan: Plan, comment: string): Promise<bigint | undefined> {
+  await checkUnchanged(plan);
+  const result = await call("history/rollback", plan.request, { comment: checkedComment(comment) });
+  const revision = result.header?.revision;
+  if (outline(result) === outline(plan.preview)) return revision;
+  throw new Error(`The rollback also undid a change of the same moment. Check revision ${revision} in Activity.`);
+}
+
+/** Returns the id of the change set. */
+export async function proposeRollback(plan: Plan, description: string): Promise<bigint | undefined> {
+  await checkUnchanged(plan);
+  return (await call("changesets/propose", { description, rollback: plan.request })).change_set?.id;
+}

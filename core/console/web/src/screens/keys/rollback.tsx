@@ -1,0 +1,137 @@
+import { useState } from "preact/hooks";
+import { readChanges } from "../../api/history";
+import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { useLoad } from "../../state/load";
+import { href, navigate, parseInteger, prefixHref, route } from "../../state/router";
+import { mayWrite } from "../../state/session";
+import {
+  Badge,
+  Button,
+  Card,
+  Checkbox,
+  CommentField,
+  Dialog,
+  Diff,
+  Empty,
+  Form,
+  KeyLink,
+  Loaded,
+  Notice,
+  PageHeader,
+  TextField,
+  toast,
+} from "../../ui";
+import { Breadcrumbs } from "./path";
+import { Revisions } from "./revisions";
+import { type Plan, planRollback, proposeRollback, rollBack, versionsOf } from "./rollback-plan";
+
+const RECENT_CHANGES = 200n;
+const PAGE_KEYS = 25;
+
+export function Rollback({ prefix }: { prefix: Bytes }) {
+  const revision = parseInteger(route.value.query.revision);
+  const [typed, setTyped] = useState("");
+  const request = { ...prefixRange(prefix), descending: true, keys_only: true, limit: RECENT_CHANGES };
+  const recent = useLoad((signal) => readChanges(request, signal), [prefix], { live: (key) => key.startsWith(prefix) });
+  const address = (revision: bigint | string) => prefixHref(prefix, { view: "rollback", revision });
+  return (
+    <>
+      <PageHeader title={`Roll back ${showKey(prefix)}`} above={<Breadcrumbs name={prefix} />}>
+        Restores all keys with this prefix in one new revision, which can itself be rolled back.
+      </PageHeader>
+      <div class="with-revisions">
+        <Card flush title="Go back to">
+          <Loaded load={recent}>
+            {(changes) => <Revisions changes={changes} current={revision} href={address} />}
+          </Loaded>
+          <Form class="toolbar card-body other-revision" onSubmit={() => navigate(address(typed))}>
+            <TextField required label="Another revision" pattern="[1-9][0-9]*" value={typed} onChange={setTyped} />
+            <Button submit>Preview</Button>
+          </Form>
+        </Card>
+        {revision ? (
+          <Preview key={String(revision)} prefix={prefix} revision={revision} />
+        ) : (
+          <Card>
+            <Empty icon="undo" title="Choose the last good revision">
+              You will see every difference before anything changes.
+            </Empty>
+          </Card>
+        )}
+      </div>
+    </>
+  );
+}
+
+function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
+  const load = useLoad((signal) => planRollback(prefix, revision, signal), [], {
+    live: (key) => key.startsWith(prefix),
+  });
+  const [shown, setShown] = useState(PAGE_KEYS);
+  // The dialog keeps the plan that the user has seen.
+  const [chosen, setChosen] = useState<Plan>();
+
+  function differences(plan: Plan) {
+    const { changes } = plan.preview;
+    if (!changes.length) return <Notice tone="good">All keys are as they were at revision {revision}.</Notice>;
+    const start = mayWrite(prefix) && (
+      <Button kind="primary" disabled={!!load.error} onClick={() => setChosen(plan)}>
+        {plan.proposal ? "Propose rollback…" : "Roll back…"}
+      </Button>
+    );
+    return (
+      <>
+        <Notice actions={start}>
+          Going back to revision {revision} changes {count(changes.length, "key")}.
+        </Notice>
+        {changes.slice(0, shown).map((change) => (
+          <Card
+            flush
+            key={change.key}
+            title={<KeyLink name={change.key} />}
+            actions={change.kind === "DELETE" && <Badge tone="bad">Will be deleted</Badge>}
+          >
+            <Diff {...versionsOf(change)} />
+          </Card>
+        ))}
+        {changes.length > shown && <Button onClick={() => setShown(2 * shown)}>Show more keys</Button>}
+      </>
+    );
+  }
+  return (
+    <div class="stack">
+      <Loaded load={load}>{differences}</Loaded>
+      {chosen && <Confirmation plan={chosen} onClose={() => setChosen(undefined)} />}
+    </div>
+  );
+}
+
+function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
+  const [comment, setComment] = useState(`Roll back to revision ${plan.request.revision}`);
+  const [accepted, setAccepted] = useState(false);
+  const risky = plan.unsealed + plan.leased > 0;
+  async function submit() {
+    if (plan.proposal) navigate(href("changes", { id: await proposeRollback(plan, comment) }));
+    else toast(`Rolled back as revision ${await rollBack(plan, comment)}`);
+  }
+  return (
+    <Dialog
+      title={`Roll back ${count(plan.preview.changes.length, "key")}?`}
+      action={plan.proposal ? "Propose" : "Roll back"}
+      disabled={risky && !accepted}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <p>
+        {plan.proposal
+          ? "Protected keys would change, so this becomes a change set."
+          : "Programs see the change at once."}
+      </p>
+      {plan.unsealed > 0 && <Notice tone="warn">{count(plan.unsealed, "sealed value")} will become plain text.</Notice>}
+      {plan.leased > 0 && <Notice tone="warn">{count(plan.leased, "key")} with a lease will no longer expire.</Notice>}
+      {risky && <Checkbox label="Roll back anyway" checked={accepted} onChange={setAccepted} />}
+      <CommentField proposal={plan.proposal} value={comment} onChange={setComment} />
+    </Dialog>
+  );
+}

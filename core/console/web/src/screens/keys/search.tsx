@@ -1,0 +1,83 @@
+import { useEffect } from "preact/hooks";
+import { call, type KeyMatch } from "../../api";
+import { type Bytes, showKey } from "../../lib/bytes";
+import { href, keyHref, route, setQuery } from "../../state/router";
+import { Checkbox, Empty, Form, Icon, Loaded, Select, TextField } from "../../ui";
+import { Total, usePages } from "./pages";
+import { VirtualList } from "./virtual-list";
+
+const SCOPES: [string, string][] = [
+  ["", "Names and values"],
+  ["names", "Names"],
+  ["values", "Values"],
+];
+
+const focus = (selector: string) => document.querySelector<HTMLElement>(selector)?.focus();
+
+function focusOnSlash(event: KeyboardEvent): void {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target instanceof HTMLInputElement) return;
+  event.preventDefault();
+  focus(".key-search input");
+}
+
+export function SearchBar() {
+  const { query } = route.value;
+  useEffect(() => {
+    addEventListener("keydown", focusOnSlash);
+    return () => removeEventListener("keydown", focusOnSlash);
+  }, []);
+  return (
+    <Form class="toolbar key-search" onSubmit={() => focus('.virtual-list [tabindex="0"]')}>
+      <TextField
+        type="search"
+        label="Search"
+        placeholder="Part of a name or value (press /)"
+        value={query.q ?? ""}
+        onChange={(q) => setQuery({ q })}
+      />
+      <Select label="Look in" value={query.in ?? ""} options={SCOPES} onChange={(scope) => setQuery({ in: scope })} />
+      <Checkbox label="Match case" checked={!!query.case} onChange={(on) => setQuery({ case: on ? "1" : "" })} />
+    </Form>
+  );
+}
+
+export function Matches({ prefix, text }: { prefix: Bytes; text: string }) {
+  const { query } = route.value;
+  const [load, onWindow] = usePages(prefix, async (position, signal) => {
+    const scope = query.in === "names" ? "NAMES" : query.in === "values" ? "VALUES" : "NAMES_AND_VALUES";
+    const request = { prefix, text, scope, case_sensitive: !!query.case, ...position } as const;
+    const { matches, cursor } = await call("keys/search", request, { signal });
+    return { rows: matches, cursor };
+  });
+  const pattern = new RegExp(`(${text.replace(/[$(-+.?[-^{-}]/g, "\\$&")})`, query.case ? "" : "i");
+  const marked = (line: string) => line.split(pattern).map((part, at) => (at % 2 ? <mark>{part}</mark> : part));
+  const row = ({ key, in_value }: KeyMatch) => (
+    <>
+      <Icon name="key" />
+      <span class="entry">
+        <span class="ellipsis">{marked(showKey(key))}</span>
+        <span class="ellipsis muted">{in_value && marked(in_value.excerpt.replace(/[\s\p{Cc}]+/gu, " "))}</span>
+      </span>
+      <small class="ellipsis match-path">{in_value?.path}</small>
+    </>
+  );
+  const everywhere = prefix && <a href={href("keys", { ...query, prefix: "" })}>Look in all keys</a>;
+  return (
+    <Loaded load={load}>
+      {(page) =>
+        page.rows.length ? (
+          <>
+            <VirtualList label="Matches" rows={page.rows} href={({ key }) => keyHref(key)} onWindow={onWindow}>
+              {row}
+            </VirtualList>
+            <Total page={page} one="match" many="matches" />
+          </>
+        ) : (
+          <Empty icon="search" title={`Nothing contains “${text}”`} actions={everywhere}>
+            The search covers the keys that you may read, but not the content of sealed values.
+          </Empty>
+        )
+      }
+    </Loaded>
+  );
+}

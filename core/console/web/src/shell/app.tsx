@@ -1,0 +1,85 @@
+import type { ComponentType } from "preact";
+import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
+import Access from "../screens/access";
+import Activity from "../screens/activity";
+import Changes from "../screens/changes";
+import Cluster from "../screens/cluster";
+import Key from "../screens/key";
+import Keys from "../screens/keys";
+import Overview from "../screens/overview";
+import Rules from "../screens/rules";
+import { connection } from "../state/live";
+import { href, route } from "../state/router";
+import { info, loggedIn, wasLoggedIn } from "../state/session";
+import { ErrorNotice, Notice, PageHeader, Toasts } from "../ui";
+import { Entrance } from "./login";
+import { Sidebar } from "./sidebar";
+import "./shell.css";
+
+const SCREENS = new Map<string, ComponentType>([
+  ["overview", Overview],
+  ["keys", Keys],
+  ["key", Key],
+  ["changes", Changes],
+  ["activity", Activity],
+  ["cluster", Cluster],
+  ["rules", Rules],
+  ["access", Access],
+]);
+
+export function App() {
+  return (
+    <>
+      <Entrance />
+      {wasLoggedIn.value && <Shell />}
+    </>
+  );
+}
+
+/** During a new login the shell is only hidden, so that every form keeps its content. */
+function Shell() {
+  const main = useRef<HTMLElement>(null);
+  const { screen, query } = route.value;
+  const place = [screen, query.key, query.id, screen === "keys" && query.prefix].join();
+  // The link that had the focus may be gone, so the keyboard starts again at the content.
+  useLayoutEffect(() => {
+    main.current?.focus();
+    scrollTo(0, 0);
+  }, [place]);
+  return (
+    <div class="shell" hidden={!loggedIn.value}>
+      <Sidebar onSkip={() => main.current?.focus()} />
+      <main ref={main} tabIndex={-1} class="stack">
+        {connection.value === "lost" && (
+          <Notice tone="warn">
+            The connection is lost, so this page may be out of date. It reconnects by itself, and keeps your edits.
+          </Notice>
+        )}
+        <Screen key={screen} name={screen} />
+        <Toasts />
+        <small class="about">
+          cfgstore {info.value?.version} ·{" "}
+          <a href="licenses.txt" target="_blank" rel="noopener">
+            Licences
+          </a>
+        </small>
+      </main>
+    </div>
+  );
+}
+
+function Screen({ name }: { name: string }) {
+  const [error, retry] = useErrorBoundary(reportError);
+  const Content = SCREENS.get(name) ?? NotFound;
+  return error ? <ErrorNotice error={error} onRetry={retry} /> : <Content />;
+}
+
+function NotFound() {
+  return (
+    <PageHeader title="Page not found">
+      <p>
+        Check the address, or go to the <a href={href("overview")}>overview</a>.
+      </p>
+    </PageHeader>
+  );
+}

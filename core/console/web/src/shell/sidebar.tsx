@@ -1,0 +1,84 @@
+import { useState } from "preact/hooks";
+import { draft } from "../state/draft";
+import { editedKeys } from "../state/edits";
+import { connection } from "../state/live";
+import { href, route } from "../state/router";
+import { identity } from "../state/session";
+import { restart } from "../state/stored";
+import { switchTheme, theme } from "../state/theme";
+import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
+
+const LINKS: [screen: string, label: string, icon: IconName][] = [
+  ["overview", "Overview", "overview"],
+  ["keys", "Keys", "folder"],
+  ["changes", "Change sets", "changes"],
+  ["activity", "Activity", "activity"],
+  ["cluster", "Cluster", "cluster"],
+  ["rules", "Rules", "rules"],
+  ["access", "Access", "access"],
+];
+const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Offline" };
+
+export function Sidebar({ onSkip }: { onSkip: () => void }) {
+  const { screen, query } = route.value;
+  const drafted = draft.value.length;
+  const section = screen === "key" ? "keys" : drafted && query.view === "draft" ? "draft" : screen;
+  const current = (name: string) => (name === section ? "page" : undefined);
+  return (
+    <header class="sidebar">
+      <button type="button" class="button skip" onClick={onSkip}>
+        Skip to the content
+      </button>
+      <div class="brand">
+        <img src="icon.svg" alt="" width="26" height="26" />
+        <strong>cfgstore</strong>
+        <span class="connection" data-state={connection.value} role="status" aria-label="Connection">
+          {CONNECTION[connection.value]}
+        </span>
+      </div>
+      <nav aria-label="Main">
+        {LINKS.map(([name, label, icon]) => (
+          <a key={name} href={href(name)} aria-current={current(name)}>
+            <Icon name={icon} />
+            {label}
+          </a>
+        ))}
+        {drafted > 0 && (
+          <a href={href("changes", { view: "draft" })} aria-current={current("draft")}>
+            <Icon name="edit" />
+            Draft <Badge tone="warn">{drafted}</Badge>
+          </a>
+        )}
+      </nav>
+      <Account />
+    </header>
+  );
+}
+
+function Account() {
+  const [asking, setAsking] = useState(false);
+  const logOut = () => (draft.value.length || editedKeys().length ? setAsking(true) : restart());
+  const { user, roles, auth_enabled } = identity.value;
+  const otherTheme = theme.value === "dark" ? "light" : "dark";
+  return (
+    <div class="account">
+      <div class="grow">
+        <strong class="ellipsis">{user || "Anonymous"}</strong>
+        <small class="ellipsis">{auth_enabled ? roles.join(", ") : "No authentication"}</small>
+      </div>
+      <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />
+      <Button small kind="quiet" icon="exit" label="Log out" onClick={logOut} />
+      {asking && (
+        <Dialog
+          danger
+          title="Log out?"
+          action="Discard and log out"
+          onSubmit={restart}
+          onClose={() => setAsking(false)}
+        >
+          <p>Your draft and your unsaved edits exist only in this tab, and will be lost.</p>
+        </Dialog>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,37 @@
+// The draft collects edits in this tab until they are proposed as one change set.
+import { call } from "../api";
+import type { Bytes } from "../lib/bytes";
+import { storedSignal } from "./stored";
+
+/** Values are as the store holds them, so a secret is sealed. A missing value means that the key does not exist. */
+export interface DraftEntry {
+  key: Bytes;
+  value?: Bytes;
+  base?: Bytes;
+  /** 0 if the key did not exist. */
+  baseRevision: bigint;
+}
+
+/** Sorted by key. */
+export const draft = storedSignal<DraftEntry[]>("draft", []);
+
+export function removeFromDraft(key: Bytes): void {
+  draft.value = draft.value.filter((entry) => entry.key !== key);
+}
+
+/** Replaces an earlier entry for the same key. */
+export function addToDraft(entry: DraftEntry): void {
+  draft.value = [...draft.value.filter(({ key }) => key !== entry.key), entry].sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+/** Returns the id of the new change set. It fails if a key has changed since its entry was made. */
+export async function propose(entries: DraftEntry[], description: string): Promise<bigint | undefined> {
+  const puts = entries.filter(({ value }) => value !== undefined);
+  const { change_set } = await call("changesets/propose", {
+    description,
+    apply: puts.length ? { entries: puts } : undefined,
+    deletions: entries.filter(({ value }) => value === undefined),
+    bases: entries.map(({ key, baseRevision }) => ({ key, mod_revision: baseRevision })),
+  });
+  return change_set?.id;
+}

@@ -1,0 +1,36 @@
+// The unsaved edit of each key.
+import { signal } from "@preact/signals";
+import type { Bytes } from "../lib/bytes";
+import { storedSignal, volatile } from "./stored";
+
+/** How an editor's text becomes a value. "compact" is JSON that is edited with indentation and stored without. */
+export type Format = "compact" | "json" | "text" | "hex";
+
+export interface Edit {
+  key: Bytes;
+  text: string;
+  format: Format;
+  /** The revision of the key at which the edit began, or 0 for a new key. */
+  baseRevision: bigint;
+  /** The text is sealed before it goes to the store, and never enters the browser's storage. */
+  secret: boolean;
+}
+
+const plainEdits = storedSignal<Edit[]>("edits", []);
+const secretEdits = signal<Edit[]>([]);
+secretEdits.subscribe((edits) => (edits.length ? volatile.add("secrets") : volatile.delete("secrets")));
+
+const allEdits = () => [...plainEdits.value, ...secretEdits.value];
+
+export const editedKeys = (): Bytes[] => allEdits().map(({ key }) => key);
+export const editOf = (key: Bytes): Edit | undefined => allEdits().find((edit) => edit.key === key);
+
+export function dropEdit(key: Bytes): void {
+  for (const edits of [plainEdits, secretEdits]) edits.value = edits.value.filter((edit) => edit.key !== key);
+}
+
+export function keepEdit(edit: Edit): void {
+  dropEdit(edit.key);
+  const edits = edit.secret ? secretEdits : plainEdits;
+  edits.value = [...edits.value, edit];
+}

@@ -1,0 +1,50 @@
+import { computed, signal } from "@preact/signals";
+import { call, type IdentityResponse } from "../api";
+import { disconnected, postJson, token } from "../api/http";
+import { type Bytes, contains } from "../lib/bytes";
+import { restart, storedSignal } from "./stored";
+
+interface Info {
+  login: "code" | "password";
+  keyring: boolean;
+  version: string;
+}
+
+const NOBODY: IdentityResponse = { auth_enabled: true, user: "", root: false, roles: [], readable: [], writable: [] };
+
+export const info = signal<Info | undefined>(undefined);
+export const identity = signal(NOBODY);
+/** The user whose unsaved work this tab holds. */
+export const owner = storedSignal<string>("owner", "");
+const identifiedToken = signal<string | undefined>(undefined);
+export const loggedIn = computed(() => token.value === identifiedToken.value);
+export const wasLoggedIn = computed(() => identifiedToken.value !== undefined);
+
+export const mayRead = (key: Bytes): boolean => identity.value.readable.some((range) => contains(range, key));
+export const mayWrite = (key: Bytes): boolean => identity.value.writable.some((range) => contains(range, key));
+
+export async function loadInfo(): Promise<void> {
+  info.value = await fetch("/console/info")
+    .then((response) => (response.ok ? response.json() : disconnected()))
+    .catch(disconnected);
+}
+
+/** Asks for the current rights. Like any call, this keeps a simple token alive. */
+export async function identify(): Promise<void> {
+  const sentToken = token.peek();
+  const found = await call("access/identity", {}, { signal: AbortSignal.timeout(30_000) });
+  if (token.peek() !== sentToken) return;
+  // Another user must not see what the previous one has read or written.
+  if (owner.value && owner.value !== found.user) return restart("token");
+  owner.value = found.user;
+  if (JSON.stringify(found) !== JSON.stringify(identity.value)) identity.value = found;
+  identifiedToken.value = sentToken;
+}
+
+export async function logInWithPassword(name: string, password: string): Promise<void> {
+  token.value = (await call("auth/authenticate", { name, password })).token;
+}
+
+export async function logInWithCode(code: string): Promise<void> {
+  token.value = (await postJson<{ token: string }>("/console/session", { code })).token;
+}

@@ -1,0 +1,50 @@
+// State that lasts as long as the tab: it survives navigation, a reload and a new login.
+import { type Signal, signal } from "@preact/signals";
+
+const signals = new Map<string, Signal<unknown>>();
+
+/** The names of unsaved work that exists only in memory. The browser asks before it leaves the page with any. */
+export const volatile = new Set<string>();
+
+addEventListener("beforeunload", (event) => {
+  if (volatile.size) event.preventDefault();
+});
+
+function read(name: string): unknown {
+  try {
+    return JSON.parse(sessionStorage.getItem(name) ?? "null", (_, item) => (item?.$int ? BigInt(item.$int) : item));
+  } catch {
+    return undefined;
+  }
+}
+
+function write(name: string, value: unknown): void {
+  try {
+    // If the new value does not fit, a reload must not bring back an older one.
+    sessionStorage.removeItem(name);
+    const json = JSON.stringify(value, (_, item) => (typeof item === "bigint" ? { $int: String(item) } : item));
+    if (json) sessionStorage.setItem(name, json);
+    volatile.delete(name);
+  } catch {
+    volatile.add(name);
+  }
+}
+
+/** Returns the same signal for the same name, so a component may call it while it renders. */
+export function storedSignal<T>(name: string, initial: T): Signal<T> {
+  let stored = signals.get(name);
+  if (!stored) {
+    stored = signal(read(name) ?? initial);
+    stored.subscribe((value) => write(name, value === initial ? undefined : value));
+    signals.set(name, stored);
+  }
+  return stored as Signal<T>;
+}
+
+/** Forgets everything but the named values. The reload also clears the page's memory. */
+export function restart(...kept: string[]): void {
+  sessionStorage.clear();
+  for (const name of kept) write(name, signals.get(name)?.peek());
+  volatile.clear();
+  location.reload();
+}

@@ -1,0 +1,56 @@
+import type { ComponentChildren } from "preact";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
+import { useAction } from "../state/load";
+import { loggedIn } from "../state/session";
+import { Button, Form } from "./form";
+import { ErrorNotice } from "./states";
+
+interface DialogProps {
+  title: string;
+  /** The label of the button that submits. */
+  action: string;
+  /** The dialog closes if this succeeds, and shows the error otherwise. */
+  onSubmit: () => unknown;
+  onClose: () => void;
+  danger?: boolean;
+  disabled?: boolean;
+  wide?: boolean;
+  /** Further buttons. */
+  extra?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+/** A modal form, which is open as long as it is rendered. It gives way to a new login, and keeps its content. */
+export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wide, extra, children }: DialogProps) {
+  const element = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  const shown = loggedIn.value;
+  const submit = useAction(async () => {
+    await onSubmit();
+    onClose();
+  });
+  useLayoutEffect(() => {
+    const dialog = element.current;
+    if (shown) dialog?.showModal();
+    // A suggested text is continued at its end.
+    const input = dialog?.querySelector<HTMLInputElement>("input:focus");
+    if (input?.type === "text") input.setSelectionRange(input.value.length, input.value.length);
+    return () => dialog?.close();
+  }, [shown]);
+  return (
+    <dialog ref={element} class={wide ? "dialog wide" : "dialog"} aria-labelledby={id} onCancel={onClose}>
+      <Form onSubmit={submit.run}>
+        <h2 id={id}>{title}</h2>
+        {children}
+        <ErrorNotice error={submit.error} />
+        <div class="row end">
+          <Button onClick={onClose}>Cancel</Button>
+          {extra}
+          <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
+            {action}
+          </Button>
+        </div>
+      </Form>
+    </dialog>
+  );
+}

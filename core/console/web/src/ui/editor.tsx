@@ -1,0 +1,92 @@
+import { json } from "@codemirror/lang-json";
+import { setDiagnostics } from "@codemirror/lint";
+import { Compartment, EditorState, Transaction } from "@codemirror/state";
+import { EditorView } from "@codemirror/view";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { setup } from "./editor-setup";
+import { Icon } from "./icon";
+
+/** A fault between two offsets of the text. */
+export interface Problem {
+  from: number;
+  to: number;
+  message: string;
+}
+
+interface EditorProps {
+  label: string;
+  value: string;
+  /** Without it, the text can only be read. */
+  onChange?: (value: string) => void;
+  problems?: Problem[];
+  /** Turns off the support for JSON. */
+  plain?: boolean;
+}
+
+const mode = new Compartment();
+
+export function Editor({ label, value, onChange, problems, plain }: EditorProps) {
+  const host = useRef<HTMLDivElement>(null);
+  const view = useRef<EditorView>(null);
+  const shown = useRef(value);
+  const notify = useRef(onChange);
+  notify.current = onChange;
+  const readOnly = !onChange;
+
+  useLayoutEffect(() => {
+    // In a shadow root, CodeMirror uses constructed style sheets, which the policy allows.
+    const root = host.current?.attachShadow({ mode: "open" });
+    const listener = EditorView.updateListener.of(({ docChanged, state }) => {
+      const text = docChanged ? state.doc.toString() : shown.current;
+      if (text === shown.current) return;
+      shown.current = text;
+      notify.current?.(text);
+    });
+    view.current = new EditorView({
+      root,
+      parent: root,
+      doc: shown.current,
+      extensions: [setup, listener, mode.of([])],
+    });
+    return () => view.current?.destroy();
+  }, []);
+
+  useLayoutEffect(() => {
+    const attributes = EditorView.contentAttributes.of({ "aria-label": label, tabindex: "0" });
+    const effects = mode.reconfigure([attributes, EditorState.readOnly.of(readOnly), plain ? [] : json()]);
+    view.current?.dispatch({ effects });
+  }, [label, readOnly, plain]);
+
+  useLayoutEffect(() => {
+    if (value === shown.current) return;
+    const changes = { from: 0, to: shown.current.length, insert: value };
+    shown.current = value;
+    // Undo must not take back a change that somebody else has made.
+    view.current?.dispatch({ changes, annotations: Transaction.addToHistory.of(false) });
+  }, [value]);
+
+  useLayoutEffect(() => {
+    const inside = problems?.filter(({ to }) => to <= shown.current.length) ?? [];
+    const marks = inside.map((problem) => ({ ...problem, severity: "error" as const }));
+    view.current?.dispatch(setDiagnostics(view.current.state, marks));
+  }, [problems]);
+
+  function select({ from, to }: Problem) {
+    if (to <= value.length) view.current?.dispatch({ selection: { anchor: from, head: to }, scrollIntoView: true });
+    view.current?.focus();
+  }
+
+  return (
+    <div class="editor">
+      <div ref={host} />
+      <div class="editor-problems" aria-live="polite">
+        {problems?.map((problem) => (
+          <button type="button" key={problem.message} onClick={() => select(problem)}>
+            <Icon name="alert" />
+            {problem.message}
+          </button>
+        ))}
+      </div>
+    </div>
+  );
+}
