@@ -78,6 +78,11 @@ impl Mirror {
         pools::status(&self.layout)
     }
 
+    /// Returns the recent requests of the PHP pools, if there were any. This does no I/O.
+    pub fn traffic(&self) -> Option<cfgstore_proto::cfgstore::v1::Traffic> {
+        pools::traffic(&self.layout)
+    }
+
     /// Returns the published revision, or 0 before the first.
     pub fn revision(&self) -> i64 {
         self.progress.borrow().revision

@@ -54,16 +54,21 @@ impl HostIdentity {
             revision,
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
+            traffic: mirror.traffic(),
             pools: pools
                 .map(|pool| PoolReport {
                     name: pool.name,
                     revision: pool.revision,
+                    processes: pool.processes,
                 })
                 .collect(),
         };
         // A member would refuse a larger report, and the whole host would be missing.
-        while report.encoded_len() > MAX_REPORT_BYTES && !report.pools.is_empty() {
-            report.pools.pop();
+        while report.encoded_len() > MAX_REPORT_BYTES {
+            let dropped = report.traffic.as_mut().and_then(|traffic| traffic.pools.pop());
+            if dropped.is_none() && report.pools.pop().is_none() {
+                break;
+            }
         }
         report
     }

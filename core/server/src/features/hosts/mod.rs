@@ -6,6 +6,7 @@
 mod availability;
 mod roster;
 mod table;
+mod traffic;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,10 +26,12 @@ use crate::errors;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Request, Streaming};
 use crate::host::mirror::Mirror;
+use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
 use crate::tasks::Tasks;
 use availability::Availability;
 use table::{Entry, Table};
+use traffic::Traffic;
 
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 2 * cfgstore_client::MAX_KEY_BYTES + (16 << 10);
@@ -41,6 +44,7 @@ pub(crate) struct Hosts {
     mirror: Mirror,
     own: HostIdentity,
     table: Mutex<Table>,
+    traffic: Mutex<Traffic>,
     /// Signals a new stream, whose host the other members may not know.
     connected: Notify,
     /// The highest revision that a client has waited for.
@@ -54,6 +58,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         mirror: mirror.clone(),
         own: HostIdentity::new(&ctx.config.data_dir),
         table: Mutex::default(),
+        traffic: Mutex::new(Traffic::new(last_step())),
         connected: Notify::new(),
         awaited: watch::Sender::new(0),
         availability: Mutex::default(),
@@ -94,7 +99,11 @@ impl Hosts {
         request: Request<pb::ListHostsRequest>,
     ) -> Result<Response<pb::HostsResponse>, Status> {
         self.ctx.serializable_as_root(&request.call().caller).await?;
-        self.respond(|entry| Some(entry.report.clone())).await
+        if let Some(own) = self.own_entry(Instant::now()) {
+            self.count(&own);
+        }
+        let traffic = self.traffic.lock().ignore_poison().sums(last_step());
+        self.respond(traffic, |entry| Some(entry.report.clone())).await
     }
 
     pub async fn check(
@@ -121,7 +130,7 @@ impl Hosts {
             is_higher
         });
         let mut readers = HashMap::new();
-        self.respond(move |entry| {
+        self.respond(None, move |entry| {
             let is_reader = readers
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
@@ -135,6 +144,10 @@ impl Hosts {
     fn own_entry(&self, now: Instant) -> Option<Entry> {
         let is_kept = self.mirror.is_kept();
         is_kept.then(|| Entry::new(None, self.own.report(&self.mirror), now))
+    }
+
+    fn count(&self, entry: &Entry) {
+        self.traffic.lock().ignore_poison().record(entry, last_step());
     }
 
     /// Records when the member accepts reports, until it stops.
@@ -154,6 +167,7 @@ impl Hosts {
     /// Builds a response from the reports that `select` returns.
     async fn respond(
         &self,
+        traffic: Option<pb::Traffic>,
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
     ) -> Result<Response<pb::HostsResponse>, Status> {
         let (ctx, now) = (&self.ctx, Instant::now());
@@ -181,6 +195,7 @@ impl Hosts {
                 member_id,
                 hosts: hosts.collect(),
                 incomplete: incomplete.to_owned(),
+                traffic,
             };
             bounded(response, true)
         };
@@ -217,6 +232,7 @@ impl Session {
         let Some(report) = report else { return Ok(false) };
         let is_running = !report.stopped;
         let entry = Entry::new(self.user.clone(), report, Instant::now());
+        self.hosts.count(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;
         Ok(is_running)
     }

@@ -1,7 +1,7 @@
 //! Keeps hosts known when their member fails or restarts.
 //!
-//! The *roster* is the recent part of a member's table, without the pools. A member sends it to the others and
-//! saves it in a file. It includes what the member has received from others, so a new member learns everything.
+//! The *roster* is the recent part of a member's table. A member sends it to the others and saves it in a file.
+//! It includes what the member has received from others, so a new member learns everything.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -22,6 +22,8 @@ use crate::runtime::ticks;
 use crate::workers::Workers;
 
 const FILE_NAME: &str = "hosts";
+/// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
+const MAX_DETAILED_BYTES: usize = 4 << 20;
 /// Limits the notices that connecting agents can cause.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The time by which the last notice may delay a shutdown.
@@ -92,11 +94,17 @@ impl Roster {
         let now = Instant::now();
         let entries = self.hosts.table.lock().ignore_poison().entries(now);
         let hosts = entries.iter().filter(|entry| select(entry));
+        let mut detailed_bytes = 0;
+        let to_wire = |entry: &Arc<Entry>| {
+            if now - entry.received <= 2 * REPORT_INTERVAL && detailed_bytes < MAX_DETAILED_BYTES {
+                detailed_bytes += entry.report.encoded_len();
+                return entry.to_wire(entry.report.clone(), now);
+            }
+            entry.to_wire(entry.without_pools(), now)
+        };
         pb::HostsResponse {
             cluster_id: self.hosts.ctx.cluster_id(),
-            hosts: hosts
-                .map(|entry| entry.to_wire(entry.without_pools(), now))
-                .collect(),
+            hosts: hosts.map(to_wire).collect(),
             ..Default::default()
         }
     }
@@ -112,10 +120,11 @@ impl Roster {
             tracing::debug!(%error, "the list of hosts was not saved");
         }
         if let Some(own) = self.hosts.own_entry(now) {
+            self.hosts.count(&own);
             roster.hosts.push(own.to_wire(
                 pb::HostReport {
                     stopped,
-                    ..own.without_pools()
+                    ..own.report.clone()
                 },
                 now,
             ));
@@ -177,6 +186,7 @@ impl Roster {
         for entry in
             entries.filter(|entry| entry.user.is_some() || entry.report.instance != hosts.own.instance)
         {
+            hosts.count(&entry);
             // The serving runtime needs this lock too, so it is released after each entry.
             hosts.table.lock().ignore_poison().record_copy(entry);
         }

@@ -8,9 +8,10 @@ use cfgstore_proto::cfgstore::v1::{HostReport, KnownHost};
 use prost::Message;
 use tonic::Status;
 
+use crate::host::pools::series::MAX_SERIES;
 use crate::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 
-const MAX_HOSTS: usize = 10_000;
+pub(super) const MAX_HOSTS: usize = 10_000;
 /// Longer texts are cut, which bounds the roster.
 const MAX_NAME_BYTES: usize = 64;
 const MAX_PATH_BYTES: usize = 256;
@@ -41,6 +42,10 @@ impl Entry {
             }
             text.shrink_to_fit();
         }
+        if let Some(traffic) = &mut report.traffic {
+            traffic.pools.truncate(MAX_SERIES);
+            traffic.pools.shrink_to_fit();
+        }
         Entry {
             user,
             report,
@@ -54,6 +59,7 @@ impl Entry {
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             pools: Vec::new(),
+            traffic: None,
             ..self.report
         }
     }

@@ -31,7 +31,7 @@ pub(crate) fn collect(layout: &Layout, samples: &mut Samples) {
     }
 }
 
-fn add_pool(name: &str, Pool { counters, usage }: &Pool, samples: &mut Samples) {
+fn add_pool(name: &str, Pool { counters, usage, .. }: &Pool, samples: &mut Samples) {
     let durations = Histogram {
         bounds: &DURATION_BOUNDS,
         counts: counters[counter::DURATIONS].to_vec(),

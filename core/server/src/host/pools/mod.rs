@@ -4,6 +4,7 @@
 //! limits, and the name of a pool starts with that of its rule, which no worker can choose.
 
 mod metrics;
+pub(crate) mod series;
 mod totals;
 
 use std::path::Path;
@@ -13,13 +14,13 @@ use std::time::Duration;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::PublisherOptions;
 use cfgstore_mirror::workers::Page;
+use cfgstore_proto::cfgstore::v1::Traffic;
 
 pub(super) use self::metrics::collect;
+use self::series::{REPORTED_STEPS, STEP_SECS, Series, last_step};
 use self::totals::Totals;
 use super::mirror_writer::Reports;
 use super::mirrors::Layout;
-
-const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Limits on the named pools of a page. That of a rule is lower, because receivers cut off a long list of
 /// metrics, and one rule must not displace the others.
@@ -32,6 +33,7 @@ pub(crate) struct PoolStatus {
     pub name: String,
     /// The lowest revision that a running request holds, or else the newest one that was used.
     pub revision: i64,
+    pub processes: u32,
 }
 
 /// The pools that read one mirror.
@@ -40,6 +42,8 @@ pub(crate) struct Pools {
     totals: Mutex<Totals>,
     /// The result of the last scan. It has its own lock, so that the serving runtime never waits for a scan.
     status: Mutex<Vec<PoolStatus>>,
+    /// The last steps of all pools of the host. Only the main mirror has them.
+    traffic: Mutex<Option<Traffic>>,
 }
 
 impl Pools {
@@ -82,6 +86,7 @@ impl Scope<'_> {
         let status = totals.pools.iter().filter_map(|(name, pool)| {
             Some(PoolStatus {
                 revision: pool.usage.revision()?,
+                processes: pool.usage.processes,
                 name: self.full_name(name),
             })
         });
@@ -97,16 +102,36 @@ pub(super) fn status(layout: &Layout) -> Vec<PoolStatus> {
         .collect()
 }
 
-/// Keeps the [`status`] current and the pages intact while nothing collects metrics.
+/// Returns the requests of the last steps.
+pub(super) fn traffic(layout: &Layout) -> Option<Traffic> {
+    layout.main.pools.traffic.lock().ignore_poison().clone()
+}
+
+/// Scans all pages, and assigns their new requests to `step`. This blocks.
+fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
+    let first = step.saturating_sub(REPORTED_STEPS - 1);
+    series.retain(first, step);
+    for scope in Scope::all(layout) {
+        for (name, pool) in &mut scope.scan().pools {
+            series.add(&scope.full_name(name), step, pool.end_step());
+        }
+    }
+    *layout.main.pools.traffic.lock().ignore_poison() = series.to_wire(first, step);
+    series
+}
+
+/// Keeps the [`status`] and the [`traffic`] current, and the pages intact while nothing collects metrics.
 pub(super) async fn scan_periodically(layout: Arc<Layout>) {
     // A member may never open its mirror.
     let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
+    let mut series = Series::default();
     loop {
-        tokio::time::sleep(SCAN_INTERVAL).await;
-        let layout = layout.clone();
-        let scan = move || Scope::all(&layout).for_each(|scope| drop(scope.scan()));
-        if tokio::task::spawn_blocking(scan).await.is_err() {
-            return;
+        let (now_ms, step_ms) = (cfgstore_os::now_unix_ms(), STEP_SECS * 1000);
+        tokio::time::sleep(Duration::from_millis(step_ms - now_ms % step_ms)).await;
+        let (layout, step) = (layout.clone(), last_step().max(now_ms / step_ms + 1));
+        match tokio::task::spawn_blocking(move || end_step(&layout, series, step)).await {
+            Ok(extended) => series = extended,
+            Err(_) => return,
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cfgstore_mirror::workers::{Counters, Page, Record};
+use cfgstore_mirror::workers::{Counters, Page, Record, counter};
 
 use crate::host::mirror_writer::MirrorProgress;
 
 /// The pool that stands for all pools beyond the limit.
-const OTHER: &str = "other";
+pub(super) const OTHER: &str = "other";
 
 /// Totals wrap here, so they are exact as floats, and no sum of forged buckets overflows.
 const MODULUS: u64 = 1 << 53;
@@ -36,6 +36,8 @@ pub(super) struct Pool {
     /// What the pool has counted since this process started.
     pub counters: Counters,
     pub usage: Usage,
+    /// The requests and errors at the end of the last step.
+    stepped: [u64; 2],
 }
 
 /// The living workers of a pool.
@@ -112,7 +114,20 @@ impl Default for Pool {
         Pool {
             counters: std::array::from_fn(|_| 0),
             usage: Usage::default(),
+            stepped: [0; 2],
         }
+    }
+}
+
+impl Pool {
+    /// Returns the numbers of requests and of errors since the last call.
+    pub fn end_step(&mut self) -> [u32; 2] {
+        let totals = [
+            self.counters[counter::DURATIONS].iter().sum(),
+            self.counters[counter::ERRORS],
+        ];
+        let before = std::mem::replace(&mut self.stepped, totals);
+        [0, 1].map(|at| u32::try_from(totals[at].saturating_sub(before[at])).unwrap_or(u32::MAX))
     }
 }
 

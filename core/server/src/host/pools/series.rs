@@ -1,0 +1,68 @@
+//! The requests and errors of pools over time. Step `n` ends at `n * STEP_SECS` of unix time, on every host.
+
+use std::collections::BTreeMap;
+
+use cfgstore_proto::cfgstore::v1::{PoolTraffic, Traffic};
+
+use super::totals::OTHER;
+
+pub(crate) const STEP_SECS: u64 = 5;
+/// The steps in the report of a host.
+pub(crate) const REPORTED_STEPS: u64 = 4;
+/// Includes [`OTHER`], which stands for further pools and for those with longer names.
+pub(crate) const MAX_SERIES: usize = super::MAX_POOLS + 1;
+const MAX_NAME_BYTES: usize = 128;
+
+/// Returns the last step that has ended.
+pub(crate) fn last_step() -> u64 {
+    cfgstore_os::now_unix_ms() / 1000 / STEP_SECS
+}
+
+/// Holds only the steps with requests, so it is empty without PHP.
+#[derive(Default)]
+pub(crate) struct Series {
+    pools: BTreeMap<String, BTreeMap<u64, [u32; 2]>>,
+}
+
+impl Series {
+    /// Adds the numbers of requests and of errors.
+    pub fn add(&mut self, pool: &str, step: u64, counts: [u32; 2]) {
+        if counts == [0, 0] {
+            return;
+        }
+        let has_room = self.pools.len() + 1 < MAX_SERIES && pool.len() <= MAX_NAME_BYTES;
+        let name = if has_room || self.pools.contains_key(pool) {
+            pool
+        } else {
+            OTHER
+        };
+        let steps = self.pools.entry(name.to_owned()).or_default();
+        for (sum, count) in steps.entry(step).or_default().iter_mut().zip(counts) {
+            *sum = sum.saturating_add(count);
+        }
+    }
+
+    /// Keeps only the steps from `first` to `last`. Later ones exist after the clock was set back.
+    pub fn retain(&mut self, first: u64, last: u64) {
+        self.pools.retain(|_, steps| {
+            steps.retain(|step, _| (first..=last).contains(step));
+            !steps.is_empty()
+        });
+    }
+
+    pub fn to_wire(&self, first: u64, last: u64) -> Option<Traffic> {
+        let pools = self.pools.iter().map(|(name, steps)| {
+            let counts = (first..=last).map(|step| steps.get(&step).copied().unwrap_or_default());
+            let (requests, errors) = counts.map(<(u32, u32)>::from).unzip();
+            PoolTraffic {
+                name: name.clone(),
+                requests,
+                errors,
+            }
+        });
+        (!self.pools.is_empty()).then(|| Traffic {
+            end_unix_secs: last * STEP_SECS,
+            pools: pools.collect(),
+        })
+    }
+}
