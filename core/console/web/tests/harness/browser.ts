@@ -1,0 +1,59 @@
+import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core";
+import { installed } from "./processes";
+import { TIMEOUT_MS } from "./wait";
+import { passwordOf } from "./world";
+
+export function launch(): Promise<Browser> {
+  const setting = process.env.CFGSTORE_CHROMIUM;
+  return chromium.launch({
+    executablePath: setting ? installed(setting) : installed("chromium", "chromium-browser", "google-chrome"),
+    args: [
+      "--disable-gpu",
+      "--disable-quic",
+      "--no-first-run",
+      "--disable-background-networking",
+      "--disable-component-update",
+      "--disable-sync",
+      // With only the option of the context, each connection fails once and is retried.
+      "--ignore-certificate-errors",
+      "--no-proxy-server",
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    ],
+  });
+}
+
+/** Opens a tab that shares nothing with others. */
+export async function newPage(browser: Browser, options: BrowserContextOptions = {}): Promise<Page> {
+  const context = await browser.newContext({
+    viewport: { width: 1280, height: 800 },
+    locale: "en-GB",
+    timezoneId: "UTC",
+    reducedMotion: "reduce",
+    // The browser does not know the cluster's authority.
+    ignoreHTTPSErrors: true,
+    ...options,
+  });
+  context.setDefaultTimeout(TIMEOUT_MS);
+  return context.newPage();
+}
+
+/** Fills in the login form and sends it. */
+export async function logIn(page: Page, user: string, password = passwordOf(user)): Promise<void> {
+  await page.getByLabel("User", { exact: true }).fill(user);
+  await page.getByLabel("Password", { exact: true }).fill(password);
+  await page.keyboard.press("Enter");
+}
+
+/** Goes to a route such as `/keys`, as the address bar does. */
+export async function go(page: Page, route: string): Promise<void> {
+  await page.goto(new URL(`#${route}`, page.url()).href);
+}
+
+/** Opens the console at `address`, logs in, and shows `route`. */
+export async function enter(page: Page, address: string, route: string, user = "root"): Promise<void> {
+  const hasCode = address.includes("#code=");
+  await page.goto(hasCode ? address : `${address}#${route}`);
+  if (!hasCode) await logIn(page, user);
+  await page.locator("nav").first().waitFor({ state: "attached" });
+  if (hasCode) await go(page, route);
+}
