@@ -1,0 +1,68 @@
+import { useState } from "preact/hooks";
+import { call } from "../../api";
+import { heartbeat } from "../../state/live";
+import { identity, info } from "../../state/session";
+import { Button, Confirm, Dialog, Notice, toast } from "../../ui";
+
+/** Takes the same steps as `cfgctl auth enable`. */
+async function enable() {
+  const [{ users }, { roles }] = await Promise.all([call("auth/user/list", {}), call("auth/role/list", {})]);
+  if (!users.includes("root")) throw new Error("Add a user named root first, so that somebody can manage the store.");
+  if (!roles.includes("root")) await call("auth/role/add", { name: "root" });
+  await call("auth/user/grant", { user: "root", role: "root" });
+  await call("auth/enable", {});
+  await heartbeat();
+  toast("Authentication is enabled.");
+}
+
+const disable = () => call("auth/disable", {}).then(heartbeat);
+
+export function Authentication() {
+  const [asking, setAsking] = useState(false);
+  if (identity.value.auth_enabled) {
+    const action = (
+      <Confirm verb="Disable" object="authentication" done="Authentication is disabled." onConfirm={disable}>
+        Every client that reaches the store then has all rights, and nobody can approve a change set.
+        {info.value?.login === "password" &&
+          " This console stops working, because a member serves it only with authentication."}
+      </Confirm>
+    );
+    return (
+      <Notice tone="good" actions={action}>
+        <strong>Authentication is on.</strong> Each client has only the rights of its roles.
+      </Notice>
+    );
+  }
+  return (
+    <>
+      <Notice
+        tone="warn"
+        actions={
+          <Button small onClick={() => setAsking(true)}>
+            Enable authentication
+          </Button>
+        }
+      >
+        <strong>Authentication is off.</strong> Every client has all rights. Add the user root and the users of your
+        applications, and then enable it.
+      </Notice>
+      {asking && (
+        <Dialog
+          danger
+          title="Enable authentication?"
+          action="Enable"
+          onSubmit={enable}
+          onClose={() => setAsking(false)}
+        >
+          <p>
+            Applications and agents without credentials lose their access at once. The user root gets the role root.
+          </p>
+          <p>
+            On a store's own host, the unix user root and the one that runs the store keep all rights. Anywhere else,
+            start this console again with <code>cfgctl --user root ui</code>.
+          </p>
+        </Dialog>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,37 @@
+import type { Range } from "../../lib/bytes";
+import { identity } from "../../state/session";
+import { Card, PageHeader } from "../../ui";
+import { showRange } from "./scope";
+
+/** Leaves out the rights on locks, which follow from those on keys. */
+const show = (ranges: Range[]) => ranges.filter(({ key }) => !key.startsWith("/_cfgstore/lock/")).map(showRange);
+
+export function OwnRights() {
+  const { roles, readable, writable } = identity.value;
+  const lists = {
+    "Your roles": roles,
+    "You may read": show(readable),
+    "You may write": show(writable),
+  };
+  return (
+    <>
+      <PageHeader title="Access">
+        These are your rights. For others, or for a new password, ask a user with the role root.
+      </PageHeader>
+      <div class="columns">
+        {Object.entries(lists).map(([title, items]) => (
+          <Card flush key={title} title={title}>
+            <ul class="entries" aria-label={title}>
+              {items.map((item) => (
+                <li key={item} class="mono">
+                  {item}
+                </li>
+              ))}
+              {!items.length && <li class="muted">{items === roles ? "No roles" : "No keys"}</li>}
+            </ul>
+          </Card>
+        ))}
+      </div>
+    </>
+  );
+}

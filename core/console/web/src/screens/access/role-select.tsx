@@ -1,0 +1,24 @@
+import { call } from "../../api";
+import { useLoad } from "../../state/load";
+import { ErrorNotice, Select } from "../../ui";
+
+interface RoleSelectProps {
+  label: string;
+  value: string;
+  onChange: (role: string) => void;
+  except?: string[];
+}
+
+export function RoleSelect({ except = [], ...select }: RoleSelectProps) {
+  const { data, error } = useLoad((signal) => call("auth/role/list", {}, { signal }), [], { live: false });
+  // The role root exists even if nobody has added it.
+  const roles = [...new Set([...(data?.roles ?? []), "root", select.value])].filter(
+    (role) => role && !except.includes(role),
+  );
+  return (
+    <>
+      <Select options={["", ...roles].map((role) => [role, role || "Choose a role"])} {...select} />
+      <ErrorNotice error={error} />
+    </>
+  );
+}

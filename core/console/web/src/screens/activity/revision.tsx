@@ -1,0 +1,91 @@
+import { useRef } from "preact/hooks";
+import type { Change } from "../../api";
+import { readChanges } from "../../api/history";
+import { parseKey } from "../../lib/bytes";
+import { rangesBelow } from "../../lib/ranges";
+import { refresh } from "../../state/live";
+import { useLoad } from "../../state/load";
+import { href, keyHref } from "../../state/router";
+import { identity } from "../../state/session";
+import { Button, Card, Diff, Empty, Loaded, Notice, PageHeader, Value } from "../../ui";
+import { ChangedKey, Origin } from "./feed";
+
+const FIRST_CHANGES = 25;
+
+export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: string }) {
+  // As a dependency of the load, a higher limit would empty the page and lose the reader's place.
+  const limit = useRef(FIRST_CHANGES);
+  async function read(signal: AbortSignal) {
+    const wanted = limit.current;
+    const request = { from_revision: revision, to_revision: revision, limit: BigInt(wanted + 1) };
+    const ranges = rangesBelow(parseKey(prefix), identity.value.readable);
+    const found = (await Promise.all(ranges.map((range) => readChanges({ ...request, ...range }, signal)))).flat();
+    return { changes: found.slice(0, wanted), more: found.length > wanted };
+  }
+  function showMore() {
+    limit.current *= 3;
+    refresh();
+  }
+  const load = useLoad(read, [prefix, identity.value], { live: false });
+  const first = load.data?.changes[0];
+  return (
+    <>
+      <PageHeader
+        title={`Revision ${revision}`}
+        above={
+          <div>
+            <a href={href("activity")}>All activity</a>
+          </div>
+        }
+      >
+        {first && <Origin exact change={first} />}
+        {prefix && (
+          <span>
+            Only below <code>{prefix}</code> (<a href={href("activity", { revision })}>show all keys</a>)
+          </span>
+        )}
+      </PageHeader>
+      {first?.comment && (
+        <Card>
+          <p>{first.comment}</p>
+        </Card>
+      )}
+      <Loaded load={load}>
+        {({ changes }) =>
+          changes.length ? (
+            changes.map((change) => <ChangeCard key={change.key} change={change} />)
+          ) : (
+            <Card>
+              <Empty icon="activity" title="Nothing to show">
+                This revision changed no key that you may read, or the history does not have it.
+              </Empty>
+            </Card>
+          )
+        }
+      </Loaded>
+      {load.data?.more && <Button onClick={showMore}>Show more keys</Button>}
+    </>
+  );
+}
+
+function ChangeCard({ change }: { change: Change }) {
+  const before = change.has_previous_value ? change.previous_value : undefined;
+  const after = change.kind === "DELETE" ? undefined : change.value;
+  const history = (
+    <a class="button small" href={keyHref(change.key, { tab: "history" })}>
+      History
+    </a>
+  );
+  return (
+    <Card flush title={<ChangedKey change={change} />} actions={history}>
+      {change.has_previous_value || change.version === 1n ? (
+        <Diff before={before} after={after} />
+      ) : (
+        <>
+          <Notice tone="neutral">The history no longer has the previous value.</Notice>
+          <Value value={after} />
+        </>
+      )}
+    </Card>
+  );
+}

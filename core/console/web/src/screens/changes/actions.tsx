@@ -1,0 +1,75 @@
+import { useState } from "preact/hooks";
+import type { ChangeSet } from "../../api";
+import { count } from "../../lib/format";
+import { draft } from "../../state/draft";
+import { storedForm } from "../../state/form";
+import { href, navigate } from "../../state/router";
+import { identity, mayWrite } from "../../state/session";
+import { Button, Dialog } from "../../ui";
+import { description } from "./draft";
+import { StepDialog, type StepForm } from "./step-dialog";
+import { isMet } from "./summary";
+
+export function Actions({ set }: { set: ChangeSet }) {
+  const [form, open] = storedForm<StepForm>(`step:${set.id}`);
+  const ask = (step: StepForm["step"]) => () => open({ step, comment: "" });
+  const sound = !set.conflicts && !set.violations?.count;
+  const approved = set.requirements.every(isMet);
+  const ready = sound && approved;
+  return (
+    <>
+      {set.state !== "PUBLISHED" && set.differences.every(({ key }) => mayWrite(key)) && <CopyToDraft set={set} />}
+      {set.may_discard && (
+        <Button kind="danger" onClick={ask("discard")}>
+          Discard
+        </Button>
+      )}
+      {set.may_reject && (
+        <Button kind="danger" onClick={ask("reject")}>
+          Reject
+        </Button>
+      )}
+      {identity.value.root && sound && !approved && (
+        <Button kind="danger" icon="alert" onClick={ask("emergency")}>
+          Emergency
+        </Button>
+      )}
+      {set.may_approve && (
+        <Button kind={sound && !approved ? "primary" : undefined} icon="check" onClick={ask("approve")}>
+          Approve
+        </Button>
+      )}
+      {set.may_publish && (
+        <Button kind={ready ? "primary" : undefined} disabled={!ready} onClick={ask("publish")}>
+          Publish
+        </Button>
+      )}
+      {form && <StepDialog id={set.id} form={form} />}
+    </>
+  );
+}
+
+function CopyToDraft({ set }: { set: ChangeSet }) {
+  const [asking, setAsking] = useState(false);
+  function copy() {
+    // The old bases stay, so that the draft shows each conflict and overwrites nobody's change unseen.
+    draft.value = set.differences.map(({ key, proposed, base, base_revision }) => ({
+      key,
+      value: proposed,
+      base,
+      baseRevision: base_revision,
+    }));
+    description.value = set.description;
+    navigate(href("changes", { view: "draft" }));
+  }
+  return (
+    <>
+      <Button onClick={() => (draft.value.length ? setAsking(true) : copy())}>Copy to a new draft</Button>
+      {asking && (
+        <Dialog danger title="Replace your draft?" action="Replace" onSubmit={copy} onClose={() => setAsking(false)}>
+          <p>Your draft has {count(draft.value.length, "change")}, which will be lost.</p>
+        </Dialog>
+      )}
+    </>
+  );
+}

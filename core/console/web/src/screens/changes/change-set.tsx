@@ -1,0 +1,66 @@
+import { type ChangeSet, call, type Difference } from "../../api";
+import { useLoad } from "../../state/load";
+import { href } from "../../state/router";
+import { Card, Loaded, Notice, Paged, PageHeader } from "../../ui";
+import { Actions } from "./actions";
+import { DifferenceCard } from "./difference";
+import { Checks, Steps } from "./progress";
+import { Byline, POLLED, StateBadge, titleOf } from "./summary";
+
+export function ChangeSetPage({ id }: { id: bigint }) {
+  const load = useLoad(async (signal) => (await call("changesets/get", { id }, { signal })).change_set, [id], POLLED);
+  const set = load.data;
+  return (
+    <>
+      <PageHeader
+        title={set ? titleOf(set) : `Change set ${id}`}
+        above={
+          <div>
+            <a href={href("changes")}>All change sets</a>
+          </div>
+        }
+        actions={set && <Actions set={set} />}
+      >
+        {set && (
+          <>
+            <StateBadge set={set} />
+            <Byline set={set} />
+          </>
+        )}
+      </PageHeader>
+      <Loaded load={load}>{(set) => set && <Content set={set} />}</Loaded>
+    </>
+  );
+}
+
+function Content({ set }: { set: ChangeSet }) {
+  const violationsOf = ({ key }: Difference) => set.violations?.violations.filter((each) => each.key === key) ?? [];
+  const blocks = (each: Difference) => each.conflict || violationsOf(each).length > 0;
+  const differences = [...set.differences.filter(blocks), ...set.differences.filter((each) => !blocks(each))];
+  const [description, title] = [set.description.trim(), titleOf(set)];
+  const details = description.startsWith(title) ? description.slice(title.length).trim() : description;
+  return (
+    <>
+      {set.state === "PUBLISHED" && (
+        <Notice tone="good">
+          These changes took effect in{" "}
+          <a href={href("activity", { revision: set.revision })}>revision {String(set.revision)}</a>.
+        </Notice>
+      )}
+      {details && (
+        <Card>
+          <p class="written">{details}</p>
+        </Card>
+      )}
+      <div class="columns">
+        {set.state === "OPEN" && <Checks set={set} />}
+        <Steps steps={set.steps} />
+      </div>
+      <Paged items={differences}>
+        {(shown) =>
+          shown.map((each) => <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} />)
+        }
+      </Paged>
+    </>
+  );
+}

@@ -1,0 +1,55 @@
+import type { ComponentChildren } from "preact";
+import type { Difference, Violation } from "../../api";
+import { Badge, Card, Diff, KeyLink, Notice, Value } from "../../ui";
+
+export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
+  if (deleted) return <Badge tone="bad">deleted</Badge>;
+  return created ? <Badge tone="good">created</Badge> : <Badge tone="info">changed</Badge>;
+}
+
+interface DifferenceProps {
+  difference: Difference;
+  violations?: Violation[];
+  actions?: ComponentChildren;
+}
+
+export function DifferenceCard({ difference, violations, actions }: DifferenceProps) {
+  const { key, base, proposed, conflict } = difference;
+  const title = (
+    <>
+      <KeyLink name={key} /> <EffectBadge created={base === undefined} deleted={proposed === undefined} />
+    </>
+  );
+  return (
+    <Card flush title={title} actions={actions}>
+      {!!violations?.length && (
+        <Notice tone="bad">
+          {violations
+            .map(({ path, message, pattern }) => `${path || "The value"} ${message} (schema of ${pattern})`)
+            .join("\n")}
+        </Notice>
+      )}
+      {conflict ? <Conflict difference={difference} /> : <Diff before={base} after={proposed} />}
+    </Card>
+  );
+}
+
+function Conflict({ difference: { base, current, proposed } }: { difference: Difference }) {
+  return (
+    <div class="card-body stack">
+      <Notice tone="warn">This key has changed since the edit was made.</Notice>
+      <div class="three-values">
+        {Object.entries({ Base: base, Current: current, Proposed: proposed }).map(([name, value]) => (
+          <figure key={name} aria-label={name}>
+            <figcaption>{name}</figcaption>
+            <Value value={value} />
+          </figure>
+        ))}
+      </div>
+      <details class="conflict-effect">
+        <summary>Compare the current value with the proposed one</summary>
+        <Diff before={current} after={proposed} />
+      </details>
+    </div>
+  );
+}

@@ -1,0 +1,66 @@
+import { call, type KeyValue } from "../../api";
+import { type Bytes, showKey } from "../../lib/bytes";
+import { addToDraft, type DraftEntry, removeFromDraft } from "../../state/draft";
+import { type Load, useLoad } from "../../state/load";
+import { keyHref } from "../../state/router";
+import { identity, mayRead, mayWrite } from "../../state/session";
+import { Badge, Button, Confirm } from "../../ui";
+import { DifferenceCard } from "./difference";
+
+/** Well below the default of --max-txn-ops. */
+const READS_PER_CALL = 50;
+
+export const mayPropose = ({ key }: DraftEntry): boolean => mayRead(key) && mayWrite(key);
+export const isOutdated = (entry: DraftEntry, current?: KeyValue): boolean =>
+  entry.baseRevision !== (current?.mod_revision ?? 0n);
+
+/** Follows the stored state of the draft's keys. Entries only leave the draft while it is shown. */
+export function useCurrent(entries: DraftEntry[]): Load<Map<Bytes, KeyValue>> {
+  const keys = entries.filter(mayPropose).map(({ key }) => key);
+  async function read(signal: AbortSignal) {
+    const found = new Map<Bytes, KeyValue>();
+    for (let at = 0; at < keys.length; at += READS_PER_CALL) {
+      const success = keys.slice(at, at + READS_PER_CALL).map((key) => ({ request_range: { key } }));
+      const { responses } = await call("kv/txn", { success }, { signal });
+      for (const kv of responses.flatMap(({ response_range }) => response_range?.kvs ?? [])) found.set(kv.key, kv);
+    }
+    return found;
+  }
+  return useLoad(read, [identity.value], { live: (key) => keys.includes(key) });
+}
+
+export function EntryCard({ entry, current }: { entry: DraftEntry; current?: KeyValue }) {
+  const { key, value, base, baseRevision } = entry;
+  const allowed = mayPropose(entry);
+  const conflict = allowed && isOutdated(entry, current);
+  const check = async (signal: AbortSignal) =>
+    allowed && value !== undefined ? call("schemas/check", { key, value }, { signal }) : undefined;
+  const verdict = useLoad(check, [value, allowed], { live: false });
+  const rebase = () => addToDraft({ ...entry, base: current?.value, baseRevision: current?.mod_revision ?? 0n });
+  const actions = (
+    <>
+      {conflict && (
+        <Button small onClick={rebase}>
+          Keep the proposed value
+        </Button>
+      )}
+      {allowed ? (
+        <a class="button small" href={keyHref(key)}>
+          Edit
+        </a>
+      ) : (
+        <Badge tone="bad">You may no longer change this key</Badge>
+      )}
+      <Confirm
+        verb="Remove"
+        object={`${showKey(key)} from the draft`}
+        done="The change is removed."
+        onConfirm={() => removeFromDraft(key)}
+      >
+        You lose this edit. The stored key stays as it is.
+      </Confirm>
+    </>
+  );
+  const difference = { key, base, base_revision: baseRevision, proposed: value, conflict, current: current?.value };
+  return <DifferenceCard difference={difference} violations={verdict.data?.violations?.violations} actions={actions} />;
+}

@@ -1,0 +1,103 @@
+import type { ComponentChildren } from "preact";
+import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
+import { showKey } from "../../lib/bytes";
+import { authorName, count } from "../../lib/format";
+import { Card, Icon, type IconName, Time, type Tone } from "../../ui";
+import { isMet } from "./summary";
+
+const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
+  UNSPECIFIED: ["took a step", "neutral", "info"],
+  PROPOSED: ["proposed", "info", "edit"],
+  APPROVED: ["approved", "good", "check"],
+  REJECTED: ["rejected", "bad", "alert"],
+  PUBLISHED: ["published", "good", "changes"],
+  DISCARDED: ["discarded", "neutral", "undo"],
+  EMERGENCY: ["published without the approvals", "warn", "alert"],
+};
+
+interface ItemProps {
+  tone: Tone;
+  icon?: IconName;
+  title: ComponentChildren;
+  children?: ComponentChildren;
+}
+
+function Item({ tone, icon = tone === "good" ? "check" : "alert", title, children }: ItemProps) {
+  return (
+    <li>
+      <span class={`progress-mark tone-${tone}`}>
+        <Icon name={icon} />
+      </span>
+      <div class="grow">
+        <div>{title}</div>
+        {children && <p class="muted written">{children}</p>}
+      </div>
+    </li>
+  );
+}
+
+function Approvals({ requirement }: { requirement: Requirement }) {
+  const { rule, approved_by } = requirement;
+  if (!rule) return null;
+  const met = isMet(requirement);
+  const title = `${approved_by.length} of ${count(rule.approvals, "approval")} by the role ${rule.role}`;
+  return (
+    <Item tone={met ? "good" : "warn"} icon={met ? "check" : "activity"} title={title}>
+      <code>{showKey(rule.prefix)}</code> is protected.{" "}
+      {approved_by.length ? `Approved by ${approved_by.join(", ")}.` : "The author cannot approve."}
+    </Item>
+  );
+}
+
+export function Checks({ set: { requirements, conflicts, violations } }: { set: ChangeSet }) {
+  const demands = requirements.filter(({ rule }) => rule?.approvals);
+  return (
+    <Card title="Checks">
+      <ul class="progress" aria-label="Checks" aria-live="polite">
+        {demands.map((each) => (
+          <Approvals key={each.rule?.prefix} requirement={each} />
+        ))}
+        {!demands.length && <Item tone="good" title="No approval is required" />}
+        {violations?.count ? (
+          <Item tone="bad" title={count(violations.count, "schema violation")}>
+            The values need a correction in a new draft, or the schema must change.
+          </Item>
+        ) : (
+          <Item tone="good" title="No value violates a schema" />
+        )}
+        {conflicts ? (
+          <Item tone="bad" title={`${count(conflicts, "key has", "keys have")} changed since the proposal`}>
+            This change set cannot be published. A copy in a new draft can resolve the conflict.
+          </Item>
+        ) : (
+          <Item tone="good" title="No key has changed since the proposal" />
+        )}
+      </ul>
+    </Card>
+  );
+}
+
+export function Steps({ steps }: { steps: ChangeSetStep[] }) {
+  return (
+    <Card title="Steps">
+      <ol class="progress" aria-label="Steps">
+        {steps.map(({ kind, author, user, time_unix_ms, comment }) => {
+          const [verb, tone, icon] = STEPS[kind] ?? STEPS.UNSPECIFIED;
+          const title = (
+            <>
+              <strong>{authorName(author)}</strong> {verb}{" "}
+              <small>
+                · <Time unixMs={time_unix_ms} />
+              </small>
+            </>
+          );
+          return (
+            <Item key={`${kind} ${user}`} tone={tone} icon={icon} title={title}>
+              {comment}
+            </Item>
+          );
+        })}
+      </ol>
+    </Card>
+  );
+}

@@ -1,0 +1,84 @@
+import { call } from "../../api";
+import type { OpenForm } from "../../state/form";
+import { Dialog, TextField, toast } from "../../ui";
+
+export interface StepForm {
+  step: "approve" | "reject" | "discard" | "publish" | "emergency";
+  comment: string;
+}
+
+interface Step {
+  action: string;
+  done: string;
+  effect: string;
+  danger?: boolean;
+  send: (id: bigint, comment: string) => Promise<unknown>;
+}
+
+const CLOSES = "This closes the change set for good. No key changes, and it can still be copied to a new draft.";
+const STEPS: Record<StepForm["step"], Step> = {
+  approve: {
+    action: "Approve",
+    done: "approved",
+    effect: "Your approval covers exactly these changes. No key changes until they are published.",
+    send: (id, comment) => call("changesets/review", { id, verdict: "APPROVE", comment }),
+  },
+  reject: {
+    action: "Reject",
+    done: "rejected",
+    effect: CLOSES,
+    danger: true,
+    send: (id, comment) => call("changesets/review", { id, verdict: "REJECT", comment }),
+  },
+  discard: {
+    action: "Discard",
+    done: "discarded",
+    effect: CLOSES,
+    danger: true,
+    send: (id, comment) => call("changesets/discard", { id, comment }),
+  },
+  publish: {
+    action: "Publish",
+    done: "published",
+    effect: "All changes take effect in one revision. Applications see them at their next request.",
+    send: (id) => call("changesets/publish", { id }),
+  },
+  emergency: {
+    action: "Publish",
+    done: "published",
+    danger: true,
+    effect:
+      "The changes take effect without the required approvals. Your name and reason are recorded, and sent to every notification rule that covers the keys.",
+    send: (id, emergency_reason) => call("changesets/publish", { id, emergency_reason }),
+  },
+};
+
+/** A repeated step does nothing, so the user can submit again after an outage. */
+export function StepDialog({ id, form }: { id: bigint; form: OpenForm<StepForm> }) {
+  const { step, comment } = form.values;
+  const { action, done, effect, danger, send } = STEPS[step];
+  const emergency = step === "emergency";
+  async function submit() {
+    await send(id, comment.trim());
+    toast(`Change set ${id} is ${done}.`);
+  }
+  return (
+    <Dialog
+      title={`${action} change set ${id}${emergency ? " in an emergency" : ""}?`}
+      action={action}
+      danger={danger}
+      disabled={emergency && !comment.trim()}
+      onSubmit={submit}
+      onClose={form.close}
+    >
+      <p>{effect}</p>
+      {step !== "publish" && (
+        <TextField
+          label={emergency ? "Reason" : "Comment (optional)"}
+          required={emergency}
+          {...form.field("comment")}
+        />
+      )}
+    </Dialog>
+  );
+}

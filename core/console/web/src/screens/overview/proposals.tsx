@@ -1,0 +1,62 @@
+import { type ChangeSet, call } from "../../api";
+import { useLoad } from "../../state/load";
+import { href } from "../../state/router";
+import { identity } from "../../state/session";
+import { Card, Loaded, Paged } from "../../ui";
+import { ChangeSetRows, isMet, POLLED } from "../changes/summary";
+
+/** A store has at most 1,000 open change sets. */
+async function readOpen(signal: AbortSignal): Promise<ChangeSet[]> {
+  const open: ChangeSet[] = [];
+  for (;;) {
+    const page = await call("changesets/list", { states: ["OPEN"], before_id: open.at(-1)?.id }, { signal });
+    open.push(...page.change_sets);
+    if (!page.more) return open;
+  }
+}
+
+/** A change set in conflict needs its author, and one with all its approvals needs no further review. */
+function awaitsReview({ may_approve, conflicts, requirements, steps }: ChangeSet): boolean {
+  const needsMyRole = requirements.some((each) => !isMet(each) && identity.value.roles.includes(each.rule?.role ?? ""));
+  return may_approve && !conflicts && (needsMyRole || !steps.some(({ kind }) => kind === "APPROVED"));
+}
+
+export function Proposals() {
+  const { user, auth_enabled, writable } = identity.value;
+  return (
+    <Loaded load={useLoad(readOpen, [], POLLED)}>
+      {(open) =>
+        auth_enabled && user ? (
+          <>
+            <Group title="Awaiting your review" sets={open.filter(awaitsReview)} none="Nothing awaits your review." />
+            {writable.length > 0 && (
+              <Group
+                title="Your open proposals"
+                sets={open.filter(({ steps }) => steps[0]?.user === user)}
+                none="You have no open proposal."
+              />
+            )}
+          </>
+        ) : (
+          <Group
+            title="Open change sets"
+            sets={open}
+            none="None is open. To propose one, edit keys and add them to your draft."
+          />
+        )
+      }
+    </Loaded>
+  );
+}
+
+function Group({ title, sets, none }: { title: string; sets: ChangeSet[]; none: string }) {
+  return (
+    <Card flush title={title} actions={<a href={href("changes")}>All change sets</a>}>
+      {sets.length ? (
+        <Paged items={sets}>{(shown) => <ChangeSetRows sets={shown} />}</Paged>
+      ) : (
+        <p class="card-body muted">{none}</p>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,108 @@
+import { call, type ProtectionRule } from "../../api";
+import { parseKey, showKey } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { type OpenForm, storedForm } from "../../state/form";
+import { useLoad } from "../../state/load";
+import { prefixHref } from "../../state/router";
+import { identity } from "../../state/session";
+import { type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
+import { RoleSelect } from "../access/role-select";
+import { POLLED, RuleList, refuseDuplicate } from "./rule-list";
+
+interface Values {
+  isNew: boolean;
+  prefix: string;
+  approvals: string;
+  role: string;
+}
+
+const demand = (approvals: number) => (approvals ? count(approvals, "approval") : "A change set, without approvals");
+
+const COLUMNS: Column<ProtectionRule>[] = [
+  {
+    title: "Prefix",
+    cell: ({ prefix }) => (
+      <a class="mono" href={prefixHref(prefix)}>
+        {showKey(prefix)}
+      </a>
+    ),
+  },
+  { title: "Requires", cell: ({ approvals }) => demand(approvals) },
+  { title: "By the role", cell: ({ role }) => role },
+];
+
+export function Protection() {
+  const { root, auth_enabled } = identity.value;
+  const load = useLoad(async (signal) => (await call("protection/list", {}, { signal })).rules, [], POLLED);
+  const [form, open] = storedForm<Values>("protection");
+  return (
+    <>
+      <RuleList
+        title="Protected prefixes"
+        load={load}
+        columns={COLUMNS}
+        nameOf={({ prefix }) => showKey(prefix)}
+        addLabel="Protect a prefix"
+        onAdd={() => open({ isNew: true, prefix: "", approvals: auth_enabled ? "1" : "0", role: "" })}
+        onEdit={({ prefix, approvals, role }) =>
+          open({ isNew: false, prefix: showKey(prefix), approvals: String(approvals), role })
+        }
+        removal={({ prefix }) => (
+          <Confirm
+            verb="Remove"
+            object={`the protection of ${showKey(prefix)}`}
+            done="The protection is removed."
+            onConfirm={() => call("protection/remove", { prefix })}
+          >
+            Everybody who may write these keys can then change them without a review, unless another rule covers them.
+          </Confirm>
+        )}
+      >
+        Keys below a protected prefix change only through a change set with the required approvals. That also binds
+        root.
+      </RuleList>
+      {root && form && load.data && <ProtectionDialog form={form} rules={load.data} />}
+    </>
+  );
+}
+
+function ProtectionDialog({ form, rules }: { form: OpenForm<Values>; rules: ProtectionRule[] }) {
+  const { isNew, role } = form.values;
+  const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
+  const { auth_enabled } = identity.value;
+  const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
+  async function save() {
+    refuseDuplicate(isNew && rules.some((rule) => rule.prefix === prefix));
+    await call("protection/set", { rule: { prefix, approvals, role: approvals ? role : "" } });
+    toast("The prefix is protected.");
+  }
+  return (
+    <Dialog
+      title={isNew ? "Protect a prefix" : "Edit the protection"}
+      action="Save"
+      disabled={approvals > 0 && !role}
+      onSubmit={save}
+      onClose={form.close}
+    >
+      <TextField
+        mono
+        required
+        label="Prefix"
+        hint="Programs that write these keys directly will be refused."
+        disabled={!isNew}
+        {...form.field("prefix")}
+      />
+      <Select
+        label="Requires"
+        hint={
+          auth_enabled
+            ? "The author of a change set never counts."
+            : "Approvals need authentication, which you can enable under Access."
+        }
+        options={choices.map((each) => [String(each), demand(each)])}
+        {...form.field("approvals")}
+      />
+      {approvals > 0 && <RoleSelect label="Role of the approvers" {...form.field("role")} />}
+    </Dialog>
+  );
+}

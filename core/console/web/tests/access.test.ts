@@ -1,0 +1,85 @@
+import assert from "node:assert/strict";
+import { button, field, fill, gone, link, MARKUP, perform, row, sees, submit } from "./controls";
+import { base64, test } from "./harness";
+
+const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
+
+test("root manages users, roles and permissions", { only: "cluster" }, async ({
+  world,
+  prefix,
+  open,
+  allow,
+  inspect,
+}) => {
+  const [user, role] = [`deploy ${MARKUP}`, `deployers ${MARKUP}`];
+  const authenticate = (password: string) => world.call("auth/authenticate", { name: user, password });
+  const page = await open("/access?tab=roles");
+  await perform(page, "Add a role", { Name: role });
+  await perform(page, "Grant a permission", { Prefix: prefix });
+  await button(page, `Edit ${prefix}*`).click();
+  await field(page, "Right").selectOption("Read and write");
+  await submit(page);
+  await button(page, "Grant a permission").click();
+  await field(page, "Applies to").selectOption("A range");
+  await fill(page, { "First key": "/a", End: "/c" });
+  await submit(page);
+  await perform(page, "Revoke the permission on from /a to before /c");
+  const permission = { permType: "READWRITE", key: base64(prefix), range_end: base64(`${prefix.slice(0, -1)}0`) };
+  assert.deepEqual((await world.call("auth/role/get", { role })).perm, [permission]);
+  await inspect(page, "role");
+
+  await link(page, "Access").click();
+  await button(page, "Add a user").click();
+  await fill(page, { Name: user, ...twice("first-secret"), "Repeat the password": "a slip" });
+  await page.keyboard.press("Enter");
+  await sees(page, "The two passwords differ");
+  assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /first-secret/);
+  await fill(page, twice("first-secret"));
+  await submit(page);
+  assert.ok((await authenticate("first-secret")).token);
+  await perform(page, "Change the password", twice("second-secret"));
+  assert.ok((await authenticate("second-secret")).token);
+  await button(page, "Grant a role").click();
+  await field(page, "Role").selectOption(role);
+  await submit(page);
+  await link(page, "All users").click();
+  await sees(row(page, user), role);
+  await inspect(page, "users");
+  await fill(page, { "Find a user": "DEPLOY" });
+  await gone(link(page, "viewer"));
+  await link(page, user).click();
+  await perform(page, `Revoke the role ${role}`);
+  await sees(page, "No roles");
+
+  // The page may ask for a user or a role once more while it is deleted.
+  allow(/status of 400.*auth\/(user|role)\/get/);
+  await perform(page, `Delete the user ${user}`);
+  await assert.rejects(authenticate("second-secret"), /authentication failed/);
+  await link(page, "Roles").click();
+  await link(page, role).click();
+  await perform(page, `Delete the role ${role}`);
+  await assert.rejects(world.call("auth/role/get", { role }), /not found/);
+});
+
+test("authentication is enabled and disabled", { only: "embedded", fresh: true, slow: true }, async (task) => {
+  const { world, open, inspect } = task;
+  const page = await open("/access");
+  await sees(page, "No users");
+  await inspect(page, "access-empty");
+  await button(page, "Enable authentication").click();
+  await button(page, "Enable").click();
+  await sees(page, "Add a user named root first");
+  await button(page, "Cancel").click();
+  await perform(page, "Add a user", { Name: "root", ...twice("root-secret") });
+  await sees(page, "No roles");
+  await inspect(page, "user");
+  await link(page, "All users").click();
+  await perform(page, "Enable authentication");
+  assert.ok((await world.call("auth/status")).enabled);
+  await link(page, "Roles").click();
+  await sees(row(page, "root"), "All rights");
+  await inspect(page, "roles");
+  await perform(page, "Disable authentication");
+  await sees(page, "Authentication is off");
+  assert.ok(!(await world.call("auth/status")).enabled);
+});

@@ -1,0 +1,188 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { button, card, field, fill, gone, link, MARKUP, perform, sees, submit } from "./controls";
+import { base64, go, logIn, passwordOf, type Task, test, until, type World } from "./harness";
+
+async function propose(world: World, description: string, values: Record<string, string>, deleted: string[] = []) {
+  const entries = Object.entries(values).map(([key, value]) => ({ key: base64(key), value: base64(value) }));
+  const request = { description, apply: { entries }, deletions: deleted.map((key) => ({ key: base64(key) })) };
+  return (await world.call("changesets/propose", request, { user: "author" })).change_set.id;
+}
+
+async function protect({ world, prefix, defer }: Task) {
+  await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
+  defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
+}
+
+async function draftValue(page: Page, key: string, value: string) {
+  await go(page, `/key?key=${encodeURIComponent(key)}`);
+  await page.getByRole("textbox", { name: "Value" }).click();
+  await page.keyboard.press("Control+a");
+  await page.keyboard.insertText(value);
+  await button(page, "Add to draft").click();
+  await link(page, "Review and propose the draft").click();
+}
+
+const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
+
+test("one user proposes, and another approves while the leader is killed", { only: "cluster" }, async (task) => {
+  const { world, prefix, open, inspect, killLeader } = task;
+  const [key, title] = [`${prefix}${MARKUP}`, `Raise the limit ${MARKUP}`];
+  await world.put(key, '{"limit":1.10}');
+  await protect(task);
+  const lead = await open("/overview", { user: "lead" });
+  const author = await open("/changes?view=draft", { user: "author" });
+  await sees(author, "Your draft is empty");
+  await draftValue(author, key, '{"limit":12345678901234567890}');
+  await fill(author, { Description: `${title}\nThe sale starts on Monday.` });
+  await author.reload();
+  await sees(author.locator("del"), '"limit": 1.10');
+  await inspect(author, "draft");
+  await button(author, "Propose 1 change").click();
+  await sees(author, "0 of 1 approval by the role leads");
+  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Publish"]);
+  assert.ok(await button(author, "Publish").isDisabled());
+
+  await link(card(lead, "Awaiting your review"), title).waitFor();
+  await inspect(lead, "overview-reviewer");
+  await link(lead, title).press("Enter");
+  await sees(lead, "The sale starts on Monday.");
+  await sees(card(lead, key).locator("ins"), "12345678901234567890");
+  await inspect(lead, "change-set");
+  await button(lead, "Approve").press("Enter");
+  await fill(lead, { "Comment (optional)": `Checked ${MARKUP}` });
+  // The approval races with the outage. Whether it fails or not, the user only has to send it again.
+  const outage = killLeader();
+  await Promise.race([outage, lead.waitForEvent("request").catch(() => {})]);
+  await until(async () => {
+    if (!(await lead.getByRole("dialog").isVisible())) return true;
+    await field(lead, "Comment (optional)").press("Enter", { timeout: 2000 });
+    return false;
+  });
+  await outage;
+
+  await sees(field(author, "Steps"), `Checked ${MARKUP}`);
+  assert.equal(await world.get(key), '{"limit":1.10}');
+  await go(author, "/overview");
+  await link(card(author, "Your open proposals"), title).click();
+  await perform(author, "Publish");
+  assert.equal(await world.get(key), '{"limit":12345678901234567890}');
+  await sees(lead, "author published");
+  assert.equal(await field(lead, "Steps").getByRole("listitem").count(), 3);
+  await lead.getByRole("link", { name: /^revision/ }).click();
+  await link(card(lead, key), "History").waitFor();
+});
+
+test("a conflict and a violation are resolved in a new draft", async ({ world, prefix, open, inspect, defer }) => {
+  const [host, port, old, secret] = [`${prefix}host`, `${prefix}port`, `${prefix}old`, `${prefix}secret`];
+  await world.put(host, '"db1"');
+  await world.put(old, "true");
+  await world.call("schemas/bind", { schema: { pattern: port, schema: base64('{"type":"integer"}') } });
+  defer(() => world.call("schemas/unbind", { pattern: port }));
+  const values = { [host]: '"db2"', [port]: '"high"', [secret]: '{"$sealed":"v1.ciphertext"}' };
+  const id = await propose(world, "Move to db2", values, [old]);
+  const page = await open(`/changes?id=${id}`, { user: "author" });
+  await sees(page, "1 schema violation");
+  await sees(card(page, secret), "<sealed>");
+  assert.doesNotMatch(await page.content(), /ciphertext/);
+  assert.ok(await button(page, "Publish").isDisabled());
+  await world.put(host, MARKUP);
+  for (const [name, value] of Object.entries({ Base: "db1", Current: MARKUP, Proposed: "db2" })) {
+    await sees(page.getByRole("figure", { name }), value);
+  }
+  await inspect(page, "conflict");
+  await perform(page, "Discard", { "Comment (optional)": "Outdated" });
+  await sees(field(page, "Steps"), "Outdated");
+
+  await button(page, "Copy to a new draft").click();
+  await sees(page, "1 key below needs your decision");
+  assert.ok(await button(page, "Propose 4 changes").isDisabled());
+  await button(page, "Keep the proposed value").click();
+  await sees(card(page, port), `schema of ${port}`);
+  await perform(page, `Remove ${port} from the draft`);
+  await button(page, "Propose 3 changes").click();
+  await perform(page, "Publish");
+  assert.deepEqual(await Promise.all([host, port, old].map((key) => world.get(key))), ['"db2"', undefined, undefined]);
+  await link(page, "All change sets").click();
+  await link(page, "Discarded").click();
+  await sees(page, `#${id} by`);
+  await inspect(page, "change-sets");
+});
+
+test("a viewer only reads, and root rejects or publishes with a reason", { only: "cluster" }, async (task) => {
+  const { world, prefix, open, allow } = task;
+  await protect(task);
+  const urgent = await propose(world, "Turn off the checkout", { [`${prefix}checkout`]: "false" });
+  const wrong = await propose(world, "Give everything away", { [`${prefix}price`]: "0" });
+  const request = { description: "Salaries", apply: { entries: [{ key: base64(`/payroll${prefix}`) }] } };
+  const hidden = (await world.call("changesets/propose", request)).change_set.id;
+
+  const viewer = await open("/changes", { user: "viewer" });
+  await sees(viewer, "Turn off the checkout");
+  assert.equal(await viewer.getByText("Salaries").count(), 0);
+  allow(/status of 404.*changesets\/get/);
+  await go(viewer, `/changes?id=${hidden}`);
+  await sees(viewer, `no change set ${hidden}`);
+  await go(viewer, `/changes?id=${urgent}`);
+  await sees(viewer, "Needs approval");
+  assert.deepEqual(await actions(viewer), []);
+
+  const root = await open(`/changes?id=${urgent}`);
+  await button(root, "Emergency").click();
+  await fill(root, { Reason: " " });
+  assert.ok(await button(root.getByRole("dialog"), "Publish").isDisabled());
+  await fill(root, { Reason: `Payments fail ${MARKUP}` });
+  await submit(root);
+  assert.equal(await world.get(`${prefix}checkout`), "false");
+  await go(root, `/changes?id=${wrong}`);
+  await perform(root, "Reject", { "Comment (optional)": "Too cheap" });
+  await sees(root, "root rejected");
+  assert.equal(await world.get(`${prefix}price`), undefined);
+  await sees(viewer, "Published in an emergency");
+  await sees(viewer, `Payments fail ${MARKUP}`);
+});
+
+test("a review survives a new login and a lost connection", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix, open, allow, inspect } = task;
+  await protect(task);
+  const id = await propose(world, "Add a banner", { [`${prefix}banner`]: "true" });
+  const page = await open(`/changes?id=${id}`, { user: "lead" });
+  await button(page, "Approve").click();
+  await fill(page, { "Comment (optional)": "Typed only once" });
+  allow(/status of 40[01]/, /net::ERR_/);
+  await world.call("auth/user/changepw", { name: "lead", password: passwordOf("lead") });
+  await logIn(page, "lead");
+  await page.getByRole("dialog").waitFor();
+  await page.context().setOffline(true);
+  await field(page, "Comment (optional)").press("Enter");
+  await page.getByRole("dialog").getByRole("alert").waitFor();
+  await inspect(page, "review-offline");
+  await page.context().setOffline(false);
+  await submit(page);
+  await sees(field(page, "Steps"), "Typed only once");
+  await sees(page, "1 of 1 approval");
+});
+
+test("long lists come in pages, and a draft is not lost unasked", { slow: true }, async ({ world, prefix, open }) => {
+  const values = Object.fromEntries(Array.from({ length: 140 }, (_, at) => [`${prefix}k${100 + at}`, "1"]));
+  const id = await propose(world, "Many keys", values);
+  for (let at = 0; at < 25; at++) {
+    await world.call("changesets/discard", { id: await propose(world, `Later ${at}`, { [prefix]: "1" }) });
+  }
+  const page = await open("/changes?state=all");
+  await link(page, "Older").click();
+  await link(page, "Many keys").click();
+  await button(page, "Show more (115 left)").click();
+  await link(page, `${prefix}k174`).waitFor();
+  await world.put(`${prefix}k239`, "2");
+  await button(page, "Copy to a new draft").click();
+  await button(card(page, `${prefix}k239`), "Keep the proposed value").waitFor();
+  await go(page, `/changes?id=${id}`);
+  await perform(page, "Copy to a new draft");
+  await button(page, "Discard the draft").click();
+  await sees(page, "You lose 140 changes");
+  await page.keyboard.press("Escape");
+  await gone(page.locator("dialog"));
+  await perform(page, "Discard the draft");
+  await sees(page, "Your draft is empty");
+});
