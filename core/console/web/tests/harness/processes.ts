@@ -2,7 +2,7 @@
 
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
-import { createServer, type ListenOptions, type Server } from "node:net";
+import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { until } from "./wait";
@@ -100,17 +100,17 @@ export class Process {
   }
 }
 
-function listen(options: ListenOptions): Promise<Server | undefined> {
+function listen(port: number): Promise<Server | undefined> {
   const server = createServer().unref();
-  return new Promise((done) => server.on("error", () => done(undefined)).listen(options, () => done(server)));
+  return new Promise((done) => server.on("error", () => done(undefined)).listen(port, "127.0.0.1", () => done(server)));
 }
 
 /** Returns a port that stays free while its server restarts: neither the kernel nor the Rust tests use this range. */
 export async function freePort(): Promise<number> {
-  for (let port = 10_100; port < 12_000; port++) {
-    // An abstract socket keeps other runs away from the port until this process exits.
-    const reservation = await listen({ path: `\0cfgstore-test-port-${port}` });
-    const probe = reservation && (await listen({ host: "127.0.0.1", port }));
+  for (let port = 11_000; port < 12_000; port += 2) {
+    // Holding the next port keeps other calls and other runs away until this process exits.
+    const reservation = await listen(port + 1);
+    const probe = reservation && (await listen(port));
     if (probe) return new Promise((done) => probe.close(() => done(port)));
   }
   throw new Error("no port is free");
