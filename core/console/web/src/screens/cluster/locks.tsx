@@ -1,11 +1,11 @@
 import { call, type KeyValue } from "../../api";
 import { type Bytes, contains, prefixRange, type Range, showKey, toBytes } from "../../lib/bytes";
 import { count, formatNumber } from "../../lib/format";
+import { rangesBelow } from "../../lib/ranges";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { identity } from "../../state/session";
 import { Card, type Column, Empty, Loaded, Notice, Table } from "../../ui";
-import { rangesBelow } from "../rules/ranges";
 import { formatId, Pager, pageOf } from "./parts";
 
 const LOCKS = prefixRange(toBytes("/_cfgstore/lock/"));
