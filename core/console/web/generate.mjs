@@ -3,7 +3,8 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import protobuf from "protobufjs";
 
 const CRATE = "../../proto";
-const SCALARS = { bytes: "Bytes", string: "string", bool: "boolean", int64: "bigint", uint64: "bigint" };
+const SCALARS = { bytes: "Bytes", string: "string", bool: "boolean" };
+const scalar = (type) => SCALARS[type] ?? (type.endsWith("64") ? "bigint" : "number");
 
 const root = new protobuf.Root();
 root.resolvePath = (_, file) => `${CRATE}/proto/${file}`;
@@ -32,7 +33,7 @@ function declare(type) {
   shapes[name] = {};
   const fields = type.fieldsArray.map((field) => {
     if (field.map) throw new Error(`${field.fullName} is a map, which the console's codec does not support`);
-    const kind = field.resolvedType ? declare(field.resolvedType) : (SCALARS[field.type] ?? "number");
+    const kind = field.resolvedType ? declare(field.resolvedType) : scalar(field.type);
     const optional = !field.repeated && (field.partOf || field.resolvedType instanceof protobuf.Type);
     shapes[name][field.name] = [kind, field.repeated ? "repeated" : optional ? "optional" : "plain"];
     return `  ${field.name}${optional ? "?" : ""}: ${kind}${field.repeated ? "[]" : ""};\n`;

@@ -31,6 +31,8 @@ export interface Options {
   signal?: AbortSignal;
   /** The reason for a write, which the history keeps. */
   comment?: string;
+  /** The request needs no token. */
+  anonymous?: boolean;
   headers?: Record<string, string>;
 }
 
@@ -40,14 +42,17 @@ export function disconnected(): never {
 
 export async function post(path: string, body: string, options: Options = {}): Promise<Response> {
   const sentToken = token.peek();
+  // A load of several steps can outlast its session.
+  if (!sentToken && !options.anonymous) throw new ApiError(Code.Unauthenticated, "Your session has ended. Try again.");
   const headers = new Headers({ "Content-Type": "application/json", ...options.headers });
   if (sentToken) headers.set("Authorization", sentToken);
   if (options.comment) headers.set("Cfgstore-Comment", encodeURIComponent(options.comment));
   const response = await fetch(path, { method: "POST", headers, body, signal: options.signal }).catch(disconnected);
   if (response.ok) return response;
   const error = refusal(response.status, await response.text().catch(disconnected));
-  // A change of users or roles outdates a JSON Web Token.
-  const expired = response.status === 401 || error.message === "etcdserver: revision of auth store is old";
+  // A change of users or roles outdates a JSON Web Token, whereas a simple token stays valid.
+  const outdated = sentToken.startsWith("eyJ") && error.message === "etcdserver: revision of auth store is old";
+  const expired = outdated || (response.status === 401 && !options.anonymous);
   // A late response must not end a newer session.
   if (expired && token.peek() === sentToken) token.value = "";
   throw error;

@@ -14,7 +14,9 @@ export function isJson(text: string): boolean {
   }
 }
 
-export const isSealed = (value: Bytes | undefined): boolean => /^\s*\{\s*"\$sealed"\s*:/.test(value ?? "");
+/** Only the exact envelope counts. Otherwise a property "$sealed" would hide the rest of a document from a reviewer. */
+export const isSealed = (value: Bytes | undefined): boolean =>
+  /^\s*\{\s*"\$sealed"\s*:\s*"v\d+(\.[\w-]+){3}"\s*\}\s*$/.test(value ?? "");
 
 /** Removes the white space between the tokens of JSON. Other text is returned as it is. */
 export function compact(text: string): string {

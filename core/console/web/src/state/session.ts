@@ -42,9 +42,9 @@ export async function identify(): Promise<void> {
 }
 
 export async function logInWithPassword(name: string, password: string): Promise<void> {
-  token.value = (await call("auth/authenticate", { name, password })).token;
+  token.value = (await call("auth/authenticate", { name, password }, { anonymous: true })).token;
 }
 
 export async function logInWithCode(code: string): Promise<void> {
-  token.value = (await postJson<{ token: string }>("/console/session", { code })).token;
+  token.value = (await postJson<{ token: string }>("/console/session", { code }, { anonymous: true })).token;
 }

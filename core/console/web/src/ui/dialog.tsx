@@ -42,13 +42,15 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
       <Form onSubmit={submit.run}>
         <h2 id={id}>{title}</h2>
         {children}
-        <ErrorNotice error={submit.error} />
-        <div class="row end">
-          <Button onClick={onClose}>Cancel</Button>
-          {extra}
-          <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
-            {action}
-          </Button>
+        <div class="stack dialog-footer">
+          <ErrorNotice error={submit.error} />
+          <div class="row end">
+            <Button onClick={onClose}>Cancel</Button>
+            {extra}
+            <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
+              {action}
+            </Button>
+          </div>
         </div>
       </Form>
     </dialog>

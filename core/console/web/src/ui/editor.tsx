@@ -1,3 +1,4 @@
+import { isolateHistory } from "@codemirror/commands";
 import { json } from "@codemirror/lang-json";
 import { setDiagnostics } from "@codemirror/lint";
 import { Compartment, EditorState, Transaction } from "@codemirror/state";
@@ -21,14 +22,17 @@ interface EditorProps {
   problems?: Problem[];
   /** Turns off the support for JSON. */
   plain?: boolean;
+  /** A new value can be undone, unless it comes with a new revision: then somebody else may have made it. */
+  revision?: bigint;
 }
 
 const mode = new Compartment();
 
-export function Editor({ label, value, onChange, problems, plain }: EditorProps) {
+export function Editor({ label, value, onChange, problems, plain, revision }: EditorProps) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const shown = useRef(value);
+  const shownRevision = useRef(revision);
   const notify = useRef(onChange);
   notify.current = onChange;
   const readOnly = !onChange;
@@ -58,12 +62,16 @@ export function Editor({ label, value, onChange, problems, plain }: EditorProps)
   }, [label, readOnly, plain]);
 
   useLayoutEffect(() => {
+    const undoable = revision === shownRevision.current;
+    shownRevision.current = revision;
     if (value === shown.current) return;
     const changes = { from: 0, to: shown.current.length, insert: value };
     shown.current = value;
-    // Undo must not take back a change that somebody else has made.
-    view.current?.dispatch({ changes, annotations: Transaction.addToHistory.of(false) });
-  }, [value]);
+    view.current?.dispatch({
+      changes,
+      annotations: [Transaction.addToHistory.of(undoable), isolateHistory.of("full")],
+    });
+  }, [value, revision]);
 
   useLayoutEffect(() => {
     const inside = problems?.filter(({ to }) => to <= shown.current.length) ?? [];

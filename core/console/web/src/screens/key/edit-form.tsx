@@ -79,10 +79,11 @@ export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => vo
           label="Value"
           value={edit.text}
           plain={!json}
+          revision={edit.baseRevision}
           problems={problems.current}
           onChange={writable && !finish.busy ? (text) => change({ text }) : undefined}
         />
-        <ErrorNotice error={error} />
+        {!conflict && <ErrorNotice error={error} />}
         {writable ? (
           <Form class="toolbar" onSubmit={() => finish.run("store")}>
             <CommentField

@@ -72,11 +72,13 @@ function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject 
   return (
     <>
       <span>
-        {stored ? `Revision ${stored.mod_revision} · ${formatSize(stored.value.length)}` : "This key does not exist."}
+        {stored
+          ? `Revision ${stored.mod_revision} · ${formatSize(stored.value.length)}`
+          : `This key does not exist.${mayWrite(key) ? " Enter a value to create it." : ""}`}
       </span>
       <ProtectionBadges rules={rules} />
       {schemas.map(({ pattern }) => (
-        <a key={pattern} class="badge tone-info" href={href("rules", { tab: "schemas" })}>
+        <a key={pattern} class="badge tone-info" href={href("rules", { tab: "schemas", pattern })}>
           Schema {pattern}
         </a>
       ))}

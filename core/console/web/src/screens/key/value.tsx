@@ -36,7 +36,11 @@ export function ValueTab({ subject }: { subject: Subject }) {
       const button = hasKeyring && source && <Button onClick={() => reveal.run(source)}>Reveal</Button>;
       return (
         <Card>
-          <Empty icon="lock" title={source ? "<sealed>" : "This key takes only sealed values"} actions={button}>
+          <Empty
+            icon="lock"
+            title={isSealed(source) ? "<sealed>" : "This key takes only sealed values"}
+            actions={button}
+          >
             {hasKeyring
               ? "cfgctl opens this value on your computer. The store never sees its plain text."
               : "This console has no keyring. To read or change the value, run cfgctl ui --keyring FILE."}

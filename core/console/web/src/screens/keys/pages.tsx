@@ -16,13 +16,19 @@ export interface Page<T> {
 
 type Fetch<T> = (position: { cursor: Bytes; limit: number }, signal: AbortSignal) => Promise<Page<T>>;
 
-async function collect<T>(fetch: Fetch<T>, wanted: number, signal: AbortSignal): Promise<Page<T>> {
-  const rows: T[] = [];
+async function collect<T>(
+  fetch: Fetch<T>,
+  wanted: number,
+  signal: AbortSignal,
+  onProgress?: (part: Page<T>) => void,
+): Promise<Page<T>> {
+  let rows: T[] = [];
   let cursor = EMPTY;
   do {
     const page = await fetch({ cursor, limit: Math.min(PAGE_ROWS, wanted - rows.length) }, signal);
-    rows.push(...page.rows);
+    rows = rows.concat(page.rows);
     cursor = page.cursor;
+    if (rows.length > FIRST_ROWS) onProgress?.({ rows, cursor });
   } while (cursor && rows.length < wanted);
   return { rows, cursor };
 }
@@ -30,14 +36,19 @@ async function collect<T>(fetch: Fetch<T>, wanted: number, signal: AbortSignal):
 /** Loads the first rows below a prefix at once, and the others when the list is scrolled. */
 export function usePages<T>(prefix: Bytes, fetch: Fetch<T>): [Load<Page<T>>, (rows: T[], first: number) => void] {
   const [scrolled, setScrolled] = useState(false);
+  const [part, setPart] = useState<Page<T>>();
   const live = (key: Bytes) => key.startsWith(prefix);
   const start = useLoad((signal) => collect(fetch, FIRST_ROWS, signal), [], { live });
   const needsAll = scrolled && !!start.data?.cursor;
-  const all = useLoad(async (signal) => (needsAll ? collect(fetch, MAX_ROWS, signal) : undefined), [needsAll], {
-    live,
-  });
+  const all = useLoad(
+    async (signal) => (needsAll ? collect(fetch, MAX_ROWS, signal, setPart) : undefined),
+    [needsAll],
+    {
+      live,
+    },
+  );
   const onWindow = useCallback((_: T[], first: number) => setScrolled((before) => before || first > 0), []);
-  return [{ data: all.data ?? start.data, error: start.error ?? all.error }, onWindow];
+  return [{ data: (needsAll && (all.data ?? part)) || start.data, error: start.error ?? all.error }, onWindow];
 }
 
 export function Total({ page, one, many }: { page: Page<unknown>; one: string; many: string }) {

@@ -1,0 +1,146 @@
+import assert from "node:assert/strict";
+import { base64, go, test, until } from "./harness";
+import { button, confirm, editor, HTML, link, openKey, save, shows, write } from "./key-page";
+
+test("create, check, compare, blame, delete and restore", async ({ world, prefix, open, inspect, defer }) => {
+  const key = `${prefix}database`;
+  const schema = base64('{"properties":{"port":{"type":"integer"}}}');
+  await world.call("schemas/bind", { schema: { pattern: key, schema } });
+  defer(() => world.call("schemas/unbind", { pattern: key }));
+  const page = await open(`/keys?prefix=${prefix}`, { user: "author" });
+  await shows(page, "No keys here");
+  await button(page, "New key").click();
+  await page.keyboard.type("database\n");
+
+  await write(page, '{"port" 1}');
+  await shows(page, "Line 1 is not JSON: colon expected");
+  await write(page, '{"host":"db1","port":"high"}');
+  await button(page, "Indent").click();
+  await shows(page.locator(".cm-lintRange-error"), /^"high"$/);
+  await until(() => button(page, "Save").isDisabled());
+  await inspect(page, "key");
+  const first = '{"2":12345678901234567890123,"1":1.10,"port":5432}';
+  await write(page, first);
+  await shows(page, "Fits the schema");
+  await page.getByLabel("Comment").fill("é".repeat(513));
+  await button(page, "Save").click();
+  await shows(page, "longer than 1024 bytes");
+  await page.getByLabel("Comment").fill(`${HTML} é`);
+  await save(page);
+  assert.equal(await world.get(key), first);
+
+  await world.put(key, first.replace("5432", "6000"), { comment: "Move the port" });
+  await world.put(key, first.replace("5432", '6000,"tls":true'), { comment: "Encrypt" });
+  await shows(editor(page), "tls");
+  await link(page, "Blame").click();
+  await shows(page.locator(".blame-line", { hasText: "6000" }), "Move the port");
+  await shows(page.locator(".blame-line").first(), `${HTML} é`);
+  await inspect(page, "key-blame");
+  await link(page, "History").click();
+  await shows(page.locator("ins"), "tls");
+  await page.getByLabel("Compare with").selectOption({ index: 3 });
+  await shows(page.locator("del"), "5432");
+  await inspect(page, "key-history");
+
+  await button(page, "Delete…").click();
+  await shows(page.getByRole("dialog"), "tls");
+  await inspect(page, "key-delete");
+  await confirm(page, "Delete");
+  assert.equal(await world.get(key), undefined);
+  await link(page, "Deleted").waitFor();
+  await link(page, HTML).click();
+  await shows(page.locator("ins"), "5432");
+  await button(page, "Restore…").click();
+  await confirm(page, "Restore");
+  assert.equal(await world.get(key), first);
+});
+
+test("a save keeps concurrent changes, leases and odd bytes", async ({ world, prefix, open, inspect }) => {
+  const key = `${prefix}limit`;
+  await world.put(key, "1");
+  const page = await open(`/key?key=${key}`, { user: "author" });
+  await write(page, "2");
+  await save(page, "Discard");
+  await editor(page).press("Control+z");
+  // The other write arrives after the click, so only the store can notice it.
+  await page.route("**/kv/txn", (route) => world.put(key, "3").then(() => route.continue()), { times: 1 });
+  await button(page, "Save").click();
+  await shows(page, "changed while you were editing");
+  assert.equal(await world.get(key), "3");
+  await inspect(page, "key-conflict");
+  await button(page, "Keep my version").click();
+  await save(page);
+  assert.equal(await world.get(key), "2");
+
+  await button(page, "Delete…").click();
+  await world.put(key, "\ufeffa=1\r\nb=2\r\n");
+  await shows(page, "b=2");
+  await button(page, "Delete").click();
+  await shows(page.getByRole("dialog"), "nothing was written");
+  await confirm(page, "Cancel");
+  await write(page, "c=é", ["Control+End"]);
+  await save(page);
+  assert.equal(await world.get(key), "\ufeffa=1\r\nb=2\r\nc=é");
+
+  const odd = btoa(`${prefix}\xff\0&#%+`);
+  const { ID } = await world.call("lease/grant", { TTL: 3600 });
+  await world.call("kv/put", { key: odd, value: btoa("\0\xfe"), lease: ID });
+  await go(page, `/keys?prefix=${prefix}`);
+  await link(page, "\\xff\\x00&#%+").click();
+  await write(page, " 80", ["Control+End"]);
+  await save(page);
+  const [{ value, lease }] = (await world.call("kv/range", { key: odd })).kvs;
+  assert.deepEqual([atob(value), lease], ["\0\xfe\x80", ID]);
+  await world.call("lease/revoke", { ID });
+});
+
+test("protected keys lead to a proposal or to the draft", async ({ world, prefix, open, defer }) => {
+  const revision = await world.put(`${prefix}a`, "1");
+  await world.put(`${prefix}b`, "1");
+  await world.call("protection/set", { rule: { prefix: base64(prefix) } });
+  defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
+  const page = await open(`/key?key=${prefix}a`, { user: "author" });
+  async function proposed() {
+    await page.waitForURL(/changes\?id=\d+$/);
+    const id = page.url().split("=").pop();
+    defer(() => world.call("changesets/discard", { id }));
+    const [{ key, proposed }] = (await world.call("changesets/get", { id })).change_set.differences;
+    return [atob(key), proposed && atob(proposed)];
+  }
+  await write(page, "22");
+  await save(page, "Add to draft");
+  await openKey(page, `${prefix}b`);
+  await button(page, "Delete…").click();
+  await confirm(page, "Add to draft");
+  await page.getByRole("link", { name: "Draft 2" }).waitFor();
+
+  await openKey(page, `${prefix}a`);
+  await shows(editor(page), "22");
+  await page.getByLabel("Description").fill("Raise the limit");
+  await button(page, "Propose").click();
+  assert.deepEqual(await proposed(), [`${prefix}a`, "22"]);
+  assert.equal(await world.get(`${prefix}a`), "1");
+  await page.getByRole("link", { name: "Draft 1" }).waitFor();
+
+  await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
+  await button(page, "Propose rollback…").click();
+  await confirm(page, "Propose");
+  assert.deepEqual(await proposed(), [`${prefix}b`, undefined]);
+});
+
+test("a document of 1 MB is edited, compared and blamed", { slow: true }, async ({ world, prefix, open }) => {
+  const key = `${prefix}catalogue`;
+  const value = JSON.stringify(Array.from({ length: 30_000 }, (_, id) => ({ id, name: `article ${id}` })));
+  assert.ok(value.length > 1_000_000);
+  await world.put(key, value);
+  const page = await open(`/key?key=${key}`);
+  await write(page, "1.10,", ["Control+Home", "ArrowRight"]);
+  await page.reload();
+  await page.getByLabel("Comment").fill("Add a number");
+  await save(page);
+  assert.ok((await world.get(key)) === `[1.10,${value.slice(1)}`);
+  await link(page, "History").click();
+  await shows(page.locator("ins"), "1.10");
+  await link(page, "Blame").click();
+  await shows(page.locator(".blame-line", { hasText: "1.10" }), "Add a number");
+});

@@ -1,0 +1,60 @@
+import assert from "node:assert/strict";
+import { base64, go, temporaryDirectory, test } from "./harness";
+import { button, confirm, editor, link, openKey, save, shows, storage, write } from "./key-page";
+
+test("a secret stays between the page and the keyring", async ({ world, prefix, open, inspect, defer }) => {
+  const key = `${prefix}password`;
+  const keyring = `--keyring=${temporaryDirectory()}/keys.json`;
+  const revision = await world.put(key, '"public"', { comment: "Before sealing" });
+  await world.cfgctl(keyring, "keys", "new", "--pattern", `${prefix}*`);
+  await world.cfgctl(keyring, "put", key, '"hunter2"');
+  // With a schema, the editor would have a reason to send the text to the store.
+  await world.call("schemas/bind", { schema: { pattern: `${prefix}*`, schema: base64("{}") } });
+  defer(() => world.call("schemas/unbind", { pattern: `${prefix}*` }));
+
+  const without = await open(`/key?key=${key}`);
+  await shows(without, "This console has no keyring");
+  assert.equal(await editor(without).count(), 0);
+  await link(without, "History").click();
+  await link(without, "Before sealing").click();
+  await button(without, "Restore…").click();
+  await shows(without, "would replace a sealed value by plain text");
+  assert.ok(await button(without, "Restore").isDisabled());
+  await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
+  await button(without, "Roll back…").click();
+  await shows(without, "1 sealed value will become plain text");
+  assert.ok(await button(without, "Roll back").isDisabled());
+  await without.close();
+
+  const ui = world.ui([keyring]);
+  defer(() => ui.kill());
+  const page = await open(`/key?key=${key}`, { address: await ui.address() });
+  const sent: string[] = [];
+  page.on("request", (request) => {
+    const values = request.url().includes("/v3/") && request.postData()?.match(/(?<="value":")[^"]*/g);
+    if (values) sent.push(...values.map(atob));
+  });
+  await shows(page, "cfgctl opens this value");
+  await inspect(page, "key-sealed");
+  await button(page, "Reveal").click();
+  await shows(editor(page), "hunter2");
+  for (const name of [key, `${prefix}new`]) {
+    await openKey(page, name);
+    await write(page, '"hunter3"');
+    assert.doesNotMatch(await storage(page), /hunter/);
+    await save(page, "Add to draft");
+    assert.doesNotMatch(await storage(page), /hunter/);
+    await button(page, "Reveal").click();
+    await button(page, "Save").click();
+    await button(page, "Remove from draft").waitFor({ state: "detached" });
+    assert.match(await world.cfgctl(keyring, "get", name), /hunter3/);
+  }
+  await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
+  await button(page, "Restore…").click();
+  await confirm(page, "Restore");
+  assert.match(await world.cfgctl(keyring, "get", key), /public/);
+  assert.deepEqual(
+    sent.map((value) => value.slice(0, 10)),
+    Array(3).fill('{"$sealed"'),
+  );
+});
