@@ -108,6 +108,22 @@ def add_draft(server, root):
     (root / "schema").unlink()
 
 
+def add_change_sets(server):
+    server.cfgctl("notify", "set", "steps", "--prefix", "/quiet/", "--kinds", "proposed,approved", "--dogstatsd")
+    server.v3("protection/set", rule={"prefix": b64("/shop/prod/"), "approvals": 1, "role": "shop"})
+    for number in "12345":
+        entries = [{"key": b64(f"/shop/prod/{number}"), "value": b64(number)}]
+        server.v3("changesets/propose", description=f"für {number}", apply={"entries": entries})
+    root_token = server.token
+    server.token = server.v3("auth/authenticate", name="shop", password=PASSWORDS["shop"])["token"]
+    for number, verdict in ((1, "APPROVE"), (2, "REJECT"), (5, "APPROVE")):
+        server.v3("changesets/review", id=number, verdict=verdict, comment="checked")
+    server.token = root_token
+    server.v3("changesets/publish", id=1)
+    server.v3("changesets/discard", id=3)
+    server.v3("changesets/publish", id=4, emergency_reason="outage")
+
+
 def purge_log(server):
     """Logs writes that change nothing until the first segment is gone, so that the data depends on a snapshot."""
     code = """$c = new Cfgstore\\Client();
@@ -146,8 +162,9 @@ def create(workspace, target):
 
     levels = [0] + [1] * knows(workspace, "\n  user ", "cfgctl") + [2] * knows(workspace, "zookeeper", "cfgstored")
     levels += [3] * knows(workspace, "draft-04", "cfgctl", "schema", "bind")
+    levels += [4] * knows(workspace, "\n  protect ", "cfgctl")
     for level in levels:
-        label = ["", "users-", "zookeeper-", "drafts-"][level]
+        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-"][level]
         for ending in ("killed", "stopped"):
             root = workspace.directory / f"{label}{ending}"
             root.mkdir(mode=0o700)
@@ -162,6 +179,8 @@ def create(workspace, target):
                 add_tree(server, url)
             if level >= 3:
                 add_draft(server, root)
+            if level >= 4:
+                add_change_sets(server)
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

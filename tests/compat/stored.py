@@ -80,6 +80,11 @@ def read_store(server, keyring, level, zookeeper=None):
         # Only draft-04 refuses this value as an integer.
         put = json.dumps({"key": b64("/limits/whole/a"), "value": b64("1.0")})
         content["draft-04 applies"] = b"draft-04" in server.http("/v3/kv/put", put)[1]
+    if level >= 4:
+        content["change sets"] = [server.v3("changesets/get", id=number) for number in range(1, 6)]
+        content["protection"] = server.v3("protection/list")
+        put = json.dumps({"key": b64("/shop/prod/1")})
+        content["protection applies"] = b"protected" in server.http("/v3/kv/put", put)[1]
     return shorten(content)
 
 

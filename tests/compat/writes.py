@@ -22,7 +22,7 @@ class Writes:
     # The kinds that need a higher feature level come later, so that each is the first to use its level.
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
-        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts"),
+        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts", "change_sets"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -187,6 +187,15 @@ class Writes:
         self.cfgctl("schema", "bind", self.prefix + "draft", "draft.json")
         self.every_member_refuses(self.prefix + "draft", "1.0", b"must be an integer")
         self.put("draft", "1")
+
+    def change_sets(self):
+        key = self.prefix + "protected/key"
+        self.v3("protection/set", rule={"prefix": b64(self.prefix + "protected/")})
+        self.every_member_refuses(key, "1", b"protected")
+        entries = [{"key": b64(key), "value": b64("2")}]
+        proposed = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})
+        self.v3("changesets/publish", id=proposed["change_set"]["id"])
+        self.expected[key] = "2"
 
 
 def change_members(member, action, **request):
