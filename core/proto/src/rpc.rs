@@ -112,6 +112,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.ChangeSets/Review", Keys),
     rpc("/cfgstore.v1.ChangeSets/Publish", Keys).waits_for_mirror(),
     rpc("/cfgstore.v1.ChangeSets/Discard", Keys),
+    rpc("/cfgstore.v1.ChangeSets/Erase", Root),
     rpc("/cfgstore.v1.History/Changes", Keys).retryable().long_running(),
     rpc("/cfgstore.v1.History/At", Keys).retryable(),
     rpc("/cfgstore.v1.History/Apply", Keys).waits_for_mirror(),

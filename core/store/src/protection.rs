@@ -12,7 +12,7 @@ use cfgstore_common::namespace::{RESERVED_PREFIX, is_reserved};
 use thiserror::Error;
 
 use crate::auth::Auth;
-use crate::command::Consent;
+use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
 use crate::key::{KeyRange, prefix_range_end};
@@ -125,6 +125,18 @@ impl Protections {
         let after = self.after(start);
         let covering = self.covering(after, start).next().map(|index| &self.rules[index]);
         covering.or_else(|| self.rules.get(after).filter(|next| keys.contains(&next.prefix)))
+    }
+}
+
+impl Txn {
+    /// Returns whether any branch sets or removes a rule. A range that begins elsewhere skips the rules.
+    pub(crate) fn writes_protection(&self) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match op {
+            TxnOp::Put(put) => put.key.starts_with(PROTECT_PREFIX),
+            TxnOp::DeleteRange(delete) => delete.key.starts_with(PROTECT_PREFIX),
+            TxnOp::Txn(nested) => nested.writes_protection(),
+            TxnOp::Range(_) => false,
+        })
     }
 }
 

@@ -158,7 +158,7 @@ impl Store {
                     return Err(CommandError::SchemaViolation { report });
                 }
                 let outcome = txn::execute(&mut Writer::new(&mut self.state, by), txn, &path);
-                if !matches!(authority, Authority::Client) {
+                if !matches!(authority, Authority::Client) && txn.writes_protection() {
                     self.state.load_protections();
                 }
                 Ok(Outcome::Txn(outcome))

@@ -189,6 +189,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/Review" => method!(features.change_sets.review, single => single),
         "/cfgstore.v1.ChangeSets/Publish" => method!(features.change_sets.publish, single => single),
         "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
+        "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),
         "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),
         "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
         "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),

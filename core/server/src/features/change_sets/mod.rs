@@ -55,6 +55,8 @@ impl ChangeSets {
     pub async fn propose(&self, request: Request<pb::ProposeChangeSetRequest>) -> Reply {
         let caller = request.caller();
         let max_bytes = 2 * self.ctx.config.max_request_bytes;
+        // Without a quorum, the callers fail here together, and not one after the other.
+        self.ctx.linearizable().await?;
         let turn = self.proposing.lock().await;
         let plan =
             move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), max_bytes);
@@ -111,6 +113,28 @@ impl ChangeSets {
     pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
         let pb::DiscardChangeSetRequest { id, comment } = request.get_ref();
         self.step(&request, *id, Kind::Discarded, comment).await
+    }
+
+    /// The key with the steps stays, so that its id is not used again.
+    pub async fn erase(
+        &self,
+        request: Request<pb::EraseChangeSetRequest>,
+    ) -> Result<Response<pb::EraseChangeSetResponse>, Status> {
+        let (caller, id) = (request.caller(), request.get_ref().id);
+        request.describe(|_| format!("change set {id}"));
+        let state = self.ctx.read_as_root(&caller).await?;
+        let set = records::get(&state, id).ok_or_else(|| view::not_found(id))?;
+        if set.state() == pb::change_set::State::Open {
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: change set {id} is open; discard it first"
+            )));
+        }
+        let txn = Txn {
+            success: vec![records::write(records::entries_key(id), None)],
+            ..Txn::default()
+        };
+        self.ctx.propose(caller, Command::ServerTxn(txn)).await?;
+        Ok(Response::new(pb::EraseChangeSetResponse {}))
     }
 }
 

@@ -23,6 +23,8 @@ const MAX_KEYS: usize = 10_000;
 /// Maximum number of open change sets, and of the closed ones that a proposal keeps.
 const MAX_SETS: usize = 1_000;
 const MAX_OPEN_BYTES: usize = 32 << 20;
+/// Root may exceed the limits of the open ones by a quarter, so that others cannot block an emergency.
+const ROOT_PERCENT: usize = 125;
 const MAX_CLOSED_BYTES: usize = 16 << 20;
 
 fn invalid(text: impl std::fmt::Display) -> Status {
@@ -70,7 +72,8 @@ pub fn plan(
     }
     let entries = Bytes::from(entries.encode_to_vec());
     let cost_bytes = records::cost_bytes(&set, &entries);
-    let mut success = make_room(state, existing, cost_bytes)?;
+    let is_root = auth::check(state, caller, |access| Ok(access.is_root()))? && state.auth().is_enabled();
+    let mut success = make_room(state, existing, cost_bytes, is_root)?;
     success.extend([
         records::write(records::entries_key(id), Some(entries)),
         records::put_state(set),
@@ -264,7 +267,12 @@ fn check_confidential(state: &State, id: i64, differences: &[pb::Difference]) ->
 }
 
 /// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
-fn make_room(state: &State, existing: Vec<pb::ChangeSet>, new_bytes: usize) -> Result<Vec<TxnOp>, Status> {
+fn make_room(
+    state: &State,
+    existing: Vec<pb::ChangeSet>,
+    new_bytes: usize,
+    is_root: bool,
+) -> Result<Vec<TxnOp>, Status> {
     let cost = |set: &pb::ChangeSet| {
         records::cost_bytes(
             set,
@@ -276,7 +284,16 @@ fn make_room(state: &State, existing: Vec<pb::ChangeSet>, new_bytes: usize) -> R
     let (open, mut closed): (Vec<_>, Vec<_>) = existing
         .into_iter()
         .partition(|set| set.state() == pb::change_set::State::Open);
-    if open.len() >= MAX_SETS || open.iter().map(cost).sum::<usize>() + new_bytes > MAX_OPEN_BYTES {
+    let limit = |usual| {
+        if is_root {
+            usual * ROOT_PERCENT / 100
+        } else {
+            usual
+        }
+    };
+    if open.len() >= limit(MAX_SETS)
+        || open.iter().map(cost).sum::<usize>() + new_bytes > limit(MAX_OPEN_BYTES)
+    {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first",
             MAX_OPEN_BYTES >> 20
@@ -302,7 +319,12 @@ mod tests {
 
     use super::*;
 
-    fn deleted(count: usize, state: pb::change_set::State, keys: u64) -> Result<Vec<TxnOp>, Status> {
+    fn deleted(
+        count: usize,
+        state: pb::change_set::State,
+        keys: u64,
+        is_root: bool,
+    ) -> Result<Vec<TxnOp>, Status> {
         // The newest proposal was closed first.
         let set = |id| pb::ChangeSet {
             id,
@@ -311,15 +333,25 @@ mod tests {
             keys,
             ..pb::ChangeSet::default()
         };
-        make_room(&Store::new().state(), (1..=count as i64).map(set).collect(), 100)
+        make_room(
+            &Store::new().state(),
+            (1..=count as i64).map(set).collect(),
+            100,
+            is_root,
+        )
     }
 
     #[test]
     fn open_change_sets_are_limited_and_never_deleted() {
-        for (allowed, keys) in [(MAX_SETS - 1, 1), (13, 10_000)] {
-            assert_eq!(deleted(allowed, Open, keys).unwrap(), []);
+        for (allowed, keys, is_root) in [
+            (999, 1, false),
+            (13, 10_000, false),
+            (1_249, 1, true),
+            (16, 10_000, true),
+        ] {
+            assert_eq!(deleted(allowed, Open, keys, is_root).unwrap(), []);
             assert_eq!(
-                deleted(allowed + 1, Open, keys).unwrap_err().code(),
+                deleted(allowed + 1, Open, keys, is_root).unwrap_err().code(),
                 tonic::Code::ResourceExhausted
             );
         }
@@ -331,7 +363,7 @@ mod tests {
             let id = kept as i64 + 1;
             let expected =
                 [records::entries_key(id), records::state_key(id)].map(|key| records::write(key, None));
-            assert_eq!(deleted(kept + 1, Published, keys).unwrap(), expected);
+            assert_eq!(deleted(kept + 1, Published, keys, false).unwrap(), expected);
         }
     }
 }

@@ -15,7 +15,7 @@ use prost::Message;
 
 use crate::context::PUT_COST_BYTES;
 
-const PREFIX: &str = "/_cfgstore/change/";
+pub const PREFIX: &str = "/_cfgstore/change/";
 const END: &str = "/_cfgstore/change0";
 
 pub fn state_key(id: i64) -> Bytes {

@@ -83,19 +83,23 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
     plan.command = Some(if next == State::Published {
         let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
         plan.cost_bytes += view.differences.iter().map(cost).sum::<usize>();
-        let description = &view.set.description;
         plan.comment = Some(match kind {
-            Kind::Emergency => format!("change set {id}, emergency: {comment}"),
-            _ => format!(
-                "change set {id}: {}",
-                description.chars().take(200).collect::<String>()
-            ),
+            Kind::Emergency => format!("change set {id}, emergency: {}", excerpt(comment)),
+            _ => format!("change set {id}: {}", excerpt(&view.set.description)),
         });
         publication(view, txn, kind == Kind::Emergency)?
     } else {
         Command::ServerTxn(txn)
     });
     Ok(plan)
+}
+
+/// Makes a text fit into a comment of the history, which is one short line.
+fn excerpt(text: &str) -> String {
+    text.chars()
+        .take(240)
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .collect()
 }
 
 /// Checks that the caller may take a step, and returns the state after it.

@@ -22,6 +22,12 @@ pub struct View<'a> {
     pub differences: Vec<pb::Difference>,
 }
 
+pub fn not_found(id: i64) -> Status {
+    Status::not_found(format!(
+        "cfgstore: there is no change set {id} whose keys you may read"
+    ))
+}
+
 fn denied(text: impl std::fmt::Display) -> Result<(), Status> {
     Err(Status::permission_denied(format!("cfgstore: {text}")))
 }
@@ -30,11 +36,7 @@ impl<'a> View<'a> {
     pub fn find(state: &'a State, caller: &'a Caller, id: i64) -> Result<View<'a>, Status> {
         let access = state.auth().access(caller).map_err(errors::of_auth)?;
         let found = records::get(state, id).and_then(|set| View::of(state, caller, access, set));
-        found.ok_or_else(|| {
-            Status::not_found(format!(
-                "cfgstore: there is no change set {id} whose keys you may read"
-            ))
-        })
+        found.ok_or_else(|| not_found(id))
     }
 
     fn of(state: &'a State, caller: &'a Caller, access: Access<'a>, set: pb::ChangeSet) -> Option<View<'a>> {
@@ -99,14 +101,17 @@ impl<'a> View<'a> {
         if *name == self.set.steps[0].user {
             return denied("the author of a change set cannot review it; ask another user, or discard it");
         }
+        // An approval counts for every role of its user, but an agent lends a process only some of them.
+        if self.caller.roles.is_some() {
+            return denied(
+                "a review needs a user with all its roles, not a local access rule; log in as the reviewer",
+            );
+        }
         let mut rules = self.rules();
         rules.retain(|rule| rule.approvals > 0);
-        // Root can narrow itself to a role that it does not have, and an agent's processes have only some of its roles.
-        let user = self.state.auth().user(name);
-        let holds = |role: &str| self.access.has_role(role) && user.is_some_and(|user| user.has_role(role));
         match rules.first() {
             None => self.check_writer(),
-            Some(_) if rules.iter().any(|rule| holds(&rule.role)) => Ok(()),
+            Some(_) if rules.iter().any(|rule| self.access.has_role(&rule.role)) => Ok(()),
             Some(rule) => denied(format_args!(
                 "a review of this change set needs the role {:?}",
                 rule.role

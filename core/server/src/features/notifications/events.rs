@@ -1,8 +1,10 @@
 //! Finds the steps of change sets and the changes of protection among the changes of the server's keys.
 
+use std::ops::ControlFlow;
+
 use cfgstore_notify::{Event, EventKind, Rule};
 use cfgstore_proto::cfgstore::v1::change_set_step::Kind as Step;
-use cfgstore_store::{KeyRange, PROTECT_PREFIX, Record, State};
+use cfgstore_store::{KeyRange, PROTECT_PREFIX, Record, State, prefix_range_end};
 
 use crate::features::change_sets::records;
 
@@ -40,17 +42,39 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
         });
     }
     let mut set = records::decode(state, record).filter(|set| overlaps(&set.prefix))?;
-    // Of a change set that has been deleted, only the prefix is known.
-    let differences = records::differences(state, set.id);
-    if differences.is_some_and(|all| !all.iter().any(|difference| keys.contains(&difference.key))) {
-        return None;
-    }
     let step = set.steps.pop()?;
+    // A rule that selects steps looks at the others too, to notice a gap in their history.
+    let kind = kind_of(step.kind).filter(|kind| rule.reports(*kind) || !rule.events.is_empty())?;
+    let covers_all = set.prefix.starts_with(&rule.key) && rule.range_end == prefix_range_end(&rule.key);
+    // Of a change set that has been deleted, only the prefix is known.
+    if !covers_all && let Some(differences) = records::differences(state, set.id) {
+        differences
+            .iter()
+            .find(|difference| keys.contains(&difference.key))?;
+    }
     Some(Event {
-        kind: kind_of(step.kind)?,
+        kind,
         change_set: Some(set.id),
         prefix: text(&set.prefix),
         description: set.description,
         comment: step.comment,
     })
+}
+
+/// Returns the revisions above `after` of the rule's events that the keys still show, but the history does not.
+pub(super) fn unlogged(state: &State, rule: &Rule, after: i64) -> Vec<i64> {
+    let mut revisions = Vec::new();
+    for prefix in [records::PREFIX.as_bytes(), PROTECT_PREFIX] {
+        state.each_key(KeyRange::new(prefix, &prefix_range_end(prefix)), |record| {
+            if record.mod_revision() > after
+                && state.is_server_key(record.key())
+                && state.last_change(record.key()).is_none()
+                && of(state, rule, record).is_some_and(|event| rule.reports(event.kind))
+            {
+                revisions.push(record.mod_revision());
+            }
+            ControlFlow::Continue(())
+        });
+    }
+    revisions
 }

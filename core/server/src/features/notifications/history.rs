@@ -254,7 +254,11 @@ impl<'a> Lost<'a> {
     /// Checks for live keys that have no entry in the change log.
     fn search_keys(&mut self, state: &State) {
         let keys = KeyRange::new(&self.rule.key, &self.rule.range_end);
-        for revision in state.unlogged_revisions(keys, self.after) {
+        let of_keys = state.unlogged_revisions(keys, self.after);
+        for revision in of_keys
+            .into_iter()
+            .chain(events::unlogged(state, self.rule, self.after))
+        {
             self.add(revision);
         }
     }
@@ -353,6 +357,60 @@ mod tests {
             value: value.to_owned().into(),
             ..Put::default()
         }
+    }
+
+    #[test]
+    fn events_reach_only_the_rules_of_their_keys_and_a_pruned_one_counts_as_lost() {
+        use cfgstore_proto::cfgstore::v1 as pb;
+        use prost::Message;
+
+        use crate::features::change_sets::records;
+
+        let emergency = |id, keys: [&'static str; 2]| {
+            let differences = keys
+                .map(|key| pb::Difference {
+                    key: key.into(),
+                    ..Default::default()
+                })
+                .into();
+            let entries = pb::ChangeSet {
+                differences,
+                ..Default::default()
+            }
+            .encode_to_vec();
+            let kind = pb::change_set_step::Kind::Emergency.into();
+            let steps = vec![pb::ChangeSetStep {
+                kind,
+                ..Default::default()
+            }];
+            let success = vec![
+                records::write(records::entries_key(id), Some(entries.into())),
+                records::put_state(pb::ChangeSet {
+                    id,
+                    steps,
+                    ..Default::default()
+                }),
+            ];
+            Command::ServerTxn(Txn {
+                success,
+                ..Txn::default()
+            })
+        };
+        let mut fixture = Fixture::new(&[], false);
+        fixture.apply(emergency(1, ["a", "z"]));
+        let told = fixture.apply(emergency(2, ["app/a", "z"]));
+        assert_eq!(revisions(&fixture.scan(0, true)), [told]);
+
+        let retention = Some(Retention {
+            count: 0,
+            ..Retention::default_from(0)
+        });
+        fixture.apply(Command::SetRetention(SetRetention {
+            prefix: "/_cfgstore/".into(),
+            retention,
+        }));
+        let missed = fixture.apply(emergency(3, ["app/a", "z"]));
+        assert_eq!(fixture.scan(told, true).lost, Some((missed, missed)));
     }
 
     fn revisions(window: &Window) -> Vec<i64> {

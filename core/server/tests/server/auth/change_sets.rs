@@ -75,9 +75,11 @@ async fn only_an_approved_publication_writes_and_repeated_steps_do_nothing() {
         .fails("ChangeSets/Review", approval, "the author")
         .await;
     root.with("cfgstore-roles", "b")
-        .fails("ChangeSets/Review", approval, "needs the role")
+        .fails("ChangeSets/Review", approval, "all its roles")
         .await;
     b.fails("ChangeSets/Discard", "'id':1", "only its author").await;
+    root.fails("ChangeSets/Review", approval, "needs the role").await;
+    root.fails("ChangeSets/Erase", "'id':1", "is open").await;
     let approved = b.approve(1).await;
     assert_eq!(approved["requirements"][0]["approvedBy"], json!(["b"]));
     assert_eq!(b.approve(1).await, approved);
@@ -111,6 +113,9 @@ async fn only_an_approved_publication_writes_and_repeated_steps_do_nothing() {
         "was rejected",
     )
     .await;
+    root.ok("ChangeSets/Erase", "'id':2").await;
+    a.fails("ChangeSets/Get", "'id':2", "NotFound").await;
+    assert_eq!(a.change_set("Propose", &putting("a/k", "1")).await["id"], "3");
 }
 
 #[tokio::test]
@@ -158,7 +163,7 @@ async fn roles_and_schemas_count_as_they_are_at_the_publication() {
     )
     .await;
     assert_eq!(a.change_set("Get", "'id':1").await["violations"]["count"], "1");
-    let emergency = "'id':1,'emergency_reason':'outage'";
+    let emergency = "'id':1,'emergency_reason':'an\\noutage'";
     a.fails("ChangeSets/Publish", "'id':1", "schema of a/*").await;
     root.fails("ChangeSets/Publish", emergency, "schema of a/*").await;
     root.ok("Schemas/Unbind", "'pattern':'a/*'").await;
@@ -181,7 +186,7 @@ async fn roles_and_schemas_count_as_they_are_at_the_publication() {
     let history = a.ok("History/Changes", "'key':<a/p/k>").await;
     assert_eq!(
         history["changes"][1]["comment"],
-        "change set 1, emergency: outage"
+        "change set 1, emergency: an outage"
     );
 }
 

@@ -109,6 +109,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/Review", "'id':1,'verdict':'APPROVE'", change_set(HIDDEN_1, Some(OWN_CHANGE_SET)), OK),
     ("ChangeSets/Publish", "'id':1", change_set(HIDDEN_1, None), OK),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
+    ("ChangeSets/Erase", "'id':3", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
     ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
