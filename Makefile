@@ -2,6 +2,7 @@
 SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
+WEB := core/console/web
 # The parts to build or install, out of server, php, c and python. Default: all.
 PARTS ?=
 # LTO=no leaves out the link-time optimisation of cfgstored and cfgctl.
@@ -12,11 +13,14 @@ PGO ?= no
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl fmt clean
+.PHONY: console demo-console test-console bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
+	@echo "make demo-console       Prints a new address of the demo's web console."
 	@echo "make demo-stop          Stops the demo."
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
+	@echo "make console            Builds the web console's page for a later cargo build."
 	@echo "make install            Copies that build below PREFIX (/usr/local) and DESTDIR; make uninstall removes it."
 	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
@@ -28,6 +32,7 @@ help:
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
+	@echo "make test-console       Runs all tests of the console in Chromium; make test runs the quick ones."
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
@@ -41,6 +46,8 @@ help:
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
+	@echo "make bench-console      Measures the console on 100,000 keys."
+	@echo "make screenshot         Writes docs/console.png, the picture in the README."
 
 setup:
 	@scripts/setup.sh build $(PARTS)
@@ -50,6 +57,10 @@ setup-test:
 
 build: setup
 	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto)) $(PARTS)
+
+console:
+	@scripts/setup.sh console
+	@scripts/build-console.sh --with-tools
 
 # It does not depend on build, because `sudo make install` has no Rust toolchain and must not leave root's files here.
 install:
@@ -65,12 +76,13 @@ packages:
 
 demo:
 	@scripts/setup.sh demo
+	@scripts/build-console.sh --optional
 	@scripts/build-demo.py $(BUILD)/demo
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))/demo" examples/shop/demo.sh start
 
 # After `make demo` alone, only the demo's build has a cfgctl.
-demo-stop:
-	@CFGSTORE_BUILD_DIR="$(abspath $(firstword $(wildcard $(BUILD)/demo) $(BUILD)))" examples/shop/demo.sh stop
+demo-stop demo-console: demo-%:
+	@CFGSTORE_BUILD_DIR="$(abspath $(firstword $(wildcard $(BUILD)/demo) $(BUILD)))" examples/shop/demo.sh $*
 
 lint:
 	@scripts/setup.sh lint
@@ -80,6 +92,7 @@ check: lint
 	@scripts/check.sh $(BASE)
 
 audit:
+	@scripts/setup.sh console
 	@scripts/audit.sh
 
 test:
@@ -107,6 +120,9 @@ test-php-memory: setup-test build
 
 test-php-versions: setup-test build
 	@scripts/test-php-versions.sh
+
+test-console: setup-test console build
+	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent test:all
 
 test-frameworks: setup-test build
 	@scripts/test-frameworks.sh --all
@@ -140,6 +156,12 @@ bench-monitoring: setup-test build
 bench-cfgctl: build
 	@scripts/bench-cfgctl.py $(BUILD)
 
+bench-console: setup-test console build
+	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench
+
+screenshot: setup-test console build
+	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent screenshot
+
 bench: setup
 	@scripts/bench.sh
 
@@ -147,5 +169,5 @@ fmt:
 	@$(CARGO) fmt --all
 
 clean: demo-stop
-	@rm -rf $(BUILD) demo dist
+	@rm -rf $(BUILD) demo dist $(WEB)/{node_modules,dist,src/gen} core/console/page{.sha256,/*.gz}
 	@$(CARGO) clean

@@ -7,10 +7,16 @@
 # The glibc of RUST_IMAGE must not be newer than that of BASE_IMAGE.
 ARG RUST_IMAGE=rust:1-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
+ARG NODE_IMAGE=node:22-bookworm-slim
+
+FROM ${NODE_IMAGE} AS source
+WORKDIR /src
+COPY . .
+RUN scripts/build-console.sh
 
 FROM ${RUST_IMAGE} AS compile
 WORKDIR /src
-COPY . .
+COPY --from=source /src .
 ARG CFGSTORE_COMMIT
 RUN scripts/build.sh /out --lto server
 

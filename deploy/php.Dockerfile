@@ -6,6 +6,14 @@
 # Any variant with glibc: fpm, cli, apache or zts, but not alpine.
 ARG PHP_IMAGE=php:8.4-fpm
 ARG RUST_IMAGE=rust:1-slim-bookworm
+ARG NODE_IMAGE=node:22-bookworm-slim
+
+FROM ${NODE_IMAGE} AS source
+WORKDIR /src
+# The directory of the build context that holds the source of cfgstore.
+ARG CFGSTORE_SOURCE=.
+COPY ${CFGSTORE_SOURCE} .
+RUN scripts/build-console.sh
 
 FROM ${RUST_IMAGE} AS toolchain
 
@@ -16,9 +24,7 @@ COPY --from=toolchain /usr/local/rustup /usr/local/rustup
 COPY --from=toolchain /usr/local/cargo /usr/local/cargo
 ENV RUSTUP_HOME=/usr/local/rustup CARGO_HOME=/usr/local/cargo PATH=/usr/local/cargo/bin:$PATH
 WORKDIR /src
-# The directory of the build context that holds the source of cfgstore.
-ARG CFGSTORE_SOURCE=.
-COPY ${CFGSTORE_SOURCE} .
+COPY --from=source /src .
 ARG CFGSTORE_COMMIT
 RUN scripts/build.sh /out php server && DESTDIR=/installed scripts/install.sh /out php server
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks the dependencies against deny.toml with cargo-deny: licences, sources, banned crates and advisories.
-# Also checks that the crates in patches/ replace those of the registry.
-# The advisories need the RustSec database from GitHub. If it cannot be fetched, the script fails, or with
+# Also checks that the crates in patches/ replace those of the registry, and checks the console's npm packages.
+# The advisories need the RustSec database from GitHub, and npm's registry. If they cannot be fetched, the script fails, or with
 # --allow-offline prints a line that begins with "NOT CHECKED".
 # usage: audit.sh [--allow-offline]
 set -euo pipefail
@@ -30,6 +30,7 @@ if [ "$(cargo-deny --version 2>/dev/null)" != "cargo-deny $version" ]; then
     from_conda || cargo install --locked --root "$prefix" "cargo-deny@$version"
 fi
 
+scripts/npm-packages.mjs check
 cargo-deny --locked check licenses sources bans
 if timeout 120 cargo-deny fetch db; then
     cargo-deny --locked check --disable-fetch advisories
@@ -37,4 +38,14 @@ else
     echo "NOT CHECKED: security advisories, because the RustSec database could not be fetched." \
         "Run \`make audit\` on a machine that reaches GitHub."
     [ "${1:-}" = --allow-offline ]
+fi
+
+# npm fails both for a finding and for a registry that does not respond. Only the former gives a report.
+report=$(cd core/console/web && timeout 120 npm audit --package-lock-only --omit=dev --json 2>/dev/null) && is_clean=yes || is_clean=
+if [[ $report != *'"auditReportVersion"'* ]]; then
+    echo "NOT CHECKED: security advisories of the console's packages, because npm's registry gave none."
+    [ "${1:-}" = --allow-offline ]
+elif [ -z "$is_clean" ]; then
+    printf '%s\naudit: update these packages in core/console/web\n' "$report" >&2
+    exit 1
 fi

@@ -12,6 +12,9 @@ CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}/portable")
 export CARGO_TARGET_DIR
 [ "${2:-}" != --lto ] || export CFGSTORE_PROFILE=server
 
+# build.sh would continue without the console, but a package must have it.
+scripts/build-console.sh
+
 # Zig has the headers and the symbols of every glibc. cargo-zigbuild translates rustc's linker flags for it.
 tools=$CARGO_TARGET_DIR/tools
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"

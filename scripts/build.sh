@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 profile=${CFGSTORE_PROFILE:-release} server=
 case ${1:-} in
     --lto) profile=${CFGSTORE_PROFILE:-server} && shift ;;
-    --pgo) profile=server; server=$(scripts/build-pgo.sh); shift ;;
+    --pgo) profile=server; scripts/build-console.sh --optional; server=$(scripts/build-pgo.sh); shift ;;
 esac
 [ $# -gt 0 ] || set -- server php c python
 
@@ -31,6 +31,7 @@ if [[ " $* " == *" php "* && -n ${PHP_CONFIG:-} && -z ${PHP:-} ]] && [ -x "$("$P
     PHP=$("$PHP_CONFIG" --php-binary)
     export PHP
 fi
+[[ " $* " != *" server "* ]] || scripts/build-console.sh --optional
 "${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
 target=${CARGO_TARGET_DIR:-target}/$profile
 
@@ -42,6 +43,8 @@ for part; do
             rm -rf "${out:?}/share"
             "$out/cfgstored" --write-manuals "$out/share"
             "$out/cfgctl" --write-manuals "$out/share"
+            notices=core/console/page/licenses.txt.gz
+            [ ! -e $notices ] || install -D -m 644 <(zcat $notices) "$out/share/doc/cfgstore/console-notices.txt"
             ;;
         php) install -m 755 "$target/libcfgstore_php.so" "$out/cfgstore.so" ;;
         c)

@@ -5,7 +5,7 @@
 
 $examples = implode("\n", array_map('php_strip_whitespace', array_slice($argv, 1)));
 $of = ['Client' => '\$config->%s\(', 'Watch' => '\$watch->%s\(', 'Subscription' => '\$changes->%s\(', 'Lock' => '\$lock->%s\(',
-    'LeaderLatch' => '\$latch->%s\(', 'DoubleBarrier' => '\$barrier->%s\(', 'Job' => '\$job->%s\(',
+    'LeaderLatch' => '\$latch->%s\(', 'DoubleBarrier' => '\$barrier->%s\(', 'Job' => '\$job->%s\(', 'ChangeSet' => '\$change->%s\(',
     'Transaction' => 'transaction\(\)[^;]*->%s\(', 'ExceptionInterface' => '\$e->%s\('];
 // PHP calls these methods implicitly.
 $by_syntax = [

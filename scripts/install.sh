@@ -47,6 +47,8 @@ server() {
     place 755 "$build/cfgctl" "$prefix/bin/cfgctl"
     rm -f "$root$prefix"/share/man/man1/{cfgstored,cfgctl,cfgctl-*}.1 "$root$prefix"/share/zsh/site-functions/_cfg{stored,ctl} \
         "$root$prefix"/share/{bash-completion/completions/cfg{stored,ctl},fish/vendor_completions.d/cfg{stored,ctl}.fish}
+    rm -f "$root$prefix/share/doc/cfgstore/console-notices.txt"
+    rmdir "$root$prefix/share/doc/cfgstore" 2>/dev/null || true
     [ -z "$remove" ] || return 0
     local file
     while IFS= read -r file; do

@@ -18,7 +18,8 @@ ROOT = Path(__file__).resolve().parent.parent
 SOURCES = [
     *("Cargo.toml", "Cargo.lock", "LICENSE-*", ".cargo", "core", "patches"),
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
-    *(f"scripts/{name}.sh" for name in ("build", "check-tools", "install")),
+    *(f"scripts/{name}.sh" for name in ("build", "build-console", "check-tools", "install")),
+    "scripts/npm-packages.mjs",
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.

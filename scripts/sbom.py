@@ -3,10 +3,12 @@
 
     sbom.py CARGO_ARGUMENT…     the arguments that selected the packages for `cargo build`
 
-It lists the crates that are compiled for this platform, and Rust's standard library. Crates that only run during
-the build have the scope "excluded". The output contains no time and no path, so it is reproducible.
+It lists the crates that are compiled for this platform, Rust's standard library, and the console's npm packages.
+Those that only run during the build have the scope "excluded".
+The output contains no time and no path, so it is reproducible.
 """
 
+import base64
 import json
 import re
 import subprocess
@@ -71,6 +73,27 @@ def component(crate, is_linked, checksum):
     return described
 
 
+def console_packages(dependent):
+    """Returns the components of the page, and the references on which they and the crate `dependent` depend."""
+    if not Path("core/console/page/index.html.gz").exists():
+        return [], {}
+    locked = json.loads(Path("core/console/web/package-lock.json").read_text(encoding="utf-8"))["packages"]
+    names = {path: path.rpartition("node_modules/")[2] for path in locked if path}
+    references = {path: f"pkg:npm/{quote(name)}@{locked[path]['version']}" for path, name in names.items()}
+    components, edges = {}, {}
+    for path, entry in locked.items():
+        reference = references.get(path, dependent)
+        for name in entry.get("dependencies", {}) | entry.get("devDependencies", {}) | entry.get("optionalDependencies", {}):
+            # Node takes the package from the closest node_modules.
+            places = (str(folder / "node_modules" / name) for folder in (Path(path), *Path(path).parents))
+            edges.setdefault(reference, set()).update([references[place] for place in places if place in references][:1])
+        if path:
+            described = component(Crate(names[path], entry["version"], entry.get("license"), ""), not entry.get("dev"), None)
+            checksum = {"alg": "SHA-512", "content": base64.b64decode(entry["integrity"].removeprefix("sha512-")).hex()}
+            components[reference] = described | {"bom-ref": reference, "purl": reference, "hashes": [checksum]}
+    return list(components.values()), edges
+
+
 def main():
     selected, graph = dependency_graph("normal,build")
     _, linked = dependency_graph("normal,no-proc-macro")
@@ -80,16 +103,17 @@ def main():
     edges = {ROOT: selected | {std}} | {crate.reference: graph[crate] for crate in sorted(graph)}
     root = {"type": "application", "bom-ref": ROOT, "name": ROOT, "version": min(selected).version}
     components = [component(crate, crate in linked, checksums.get(crate.reference)) for crate in sorted(graph)]
+    depends = {reference: {crate.reference for crate in crates} for reference, crates in edges.items()}
+    of_npm, npm_edges = console_packages(f"cfgstore-console@{root['version']}")
+    for reference, others in npm_edges.items():
+        depends.setdefault(reference, set()).update(others)
     bom = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
         "metadata": {"component": root},
-        "components": [*components, component(std, is_linked=True, checksum=None)],
-        "dependencies": [
-            {"ref": reference, "dependsOn": sorted(crate.reference for crate in crates)}
-            for reference, crates in edges.items()
-        ],
+        "components": [*components, component(std, is_linked=True, checksum=None), *of_npm],
+        "dependencies": [{"ref": reference, "dependsOn": sorted(others)} for reference, others in depends.items()],
     }
     print(json.dumps(bom, indent=2))
 

@@ -2,7 +2,7 @@
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
 # --without-rust does not demand a Rust toolchain, because root may install the packages for another user who has it.
-# usage: setup.sh [--without-rust] [build PART… | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [--without-rust] [build PART… | console | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,6 +10,7 @@ without_rust=
 if [ "${1:-}" = --without-rust ]; then without_rust=1 && shift; fi
 parts=(server php c python)
 [ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
+if [ "${1:-}" = console ]; then parts=(server) without_rust=1; fi
 # apt cannot provide a Rust that is new enough.
 if ! problems=$(scripts/check-tools.sh "${parts[@]}" 2>&1) &&
     { [[ $problems == *"- Rust:"* && -z $without_rust ]] || ! command -v apt-get >/dev/null; }; then
@@ -21,6 +22,10 @@ mapfile -t missing < <(scripts/check-tools.sh --apt "${parts[@]}")
 # Each entry is a command or file, a colon, and the package that provides it.
 needed=()
 [ ${#parts[@]} -lt 4 ] || needed+=("python3:python3")
+# A user without apt or sudo can still build everything but the console, and build-console.sh says so.
+if [[ ${1:-build} == @(build|console|demo|packages) && " ${parts[*]} " == *" server "* ]] && command -v apt-get >/dev/null; then
+    needed+=("npm:npm")
+fi
 if [[ ${1:-} == @(demo|test) ]]; then
     php=$("${PHP_CONFIG:-php-config}" --version 2>/dev/null | cut -d. -f1,2) || php=
     needed+=("php-fpm$php:php$php-fpm" "nginx:nginx-light" "etcdctl:etcd-client" "curl:curl")
@@ -30,7 +35,7 @@ fi
     "php8.2:php8.2-cli" "php-config8.2:php8.2-dev" "php-fpm8.2:php8.2-fpm"
     "php-cgi8.2:php8.2-cgi" "/usr/lib/php/20220829/apcu.so:php8.2-apcu" "/usr/lib/php/20220829/opcache.so:php8.2-opcache"
     "/usr/lib/php/20220829/curl.so:php8.2-curl" "etcd:etcd-server" "c++:g++" "pgrep:procps" "mount:mount" "setpriv:util-linux"
-    "valgrind:valgrind" "mvn:maven" "javac:default-jdk-headless"
+    "valgrind:valgrind" "chromium:chromium" "mvn:maven" "javac:default-jdk-headless"
     "/usr/lib/python3/dist-packages/yaml:python3-yaml" "systemd-analyze:systemd" "ip:iproute2" "openssl:openssl"
     "/usr/share/php/Amp/autoload.php:php-amphp-amp" "/usr/lib/python3/dist-packages/gevent:python3-gevent"
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
@@ -76,6 +81,7 @@ fi
 sudo=()
 if [ "$(id -u)" -ne 0 ]; then
     if ! sudo true 2>/dev/null; then
+        [[ ${missing[*]} != npm || ${1:-build} != @(build|demo) ]] || exit 0
         echo "setup: these packages are missing, and sudo does not work for this user: ${missing[*]}" >&2
         echo "       To install them, run this as root: ${PWD@Q}/scripts/setup.sh --without-rust $*" >&2
         exit 1

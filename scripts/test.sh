@@ -91,6 +91,8 @@ no_warnings() { ! grep -A12 '^warning' "$1"; }
 loaded="agent_kills apache fpm lock mirror_in_php soak stored_copy"
 
 step "format"                      cargo fmt --all --check
+# The linters and the release build both use its result.
+step "page of the console"         scripts/build-console.sh --with-tools
 beside - "lint"                    scripts/lint/lint.py
 beside "lint" "tests of the linters" scripts/lint/test_lint.py
 beside - "dependency policy"       scripts/audit.sh --allow-offline
@@ -132,6 +134,7 @@ join "build of the tests"
 step "clippy"                      no_warnings "$logs/build-of-the-tests.log"
 # Most tests wait for elections, leases and processes, so several programs run at a time.
 step "unit and property tests"     scripts/test-package.py --jobs 3 --except cfgstore-tests -- --skip=simulation::
+step "console in a browser"        npm --prefix core/console/web test
 step "client against three members" env CFGSTORE_TEST_CFGSTORED="$PWD/build/cfgstored" CFGSTORE_TEST_MEMBERS=3 \
     scripts/test-package.py --jobs 4 cfgstore-client failover kv lock watch
 join "build of foreign clients"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs a demo shop on php-fpm behind nginx. It needs only extension=cfgstore.so and one data directory.
-# usage: demo.sh start|stop      (make demo, make demo-stop)
+# usage: demo.sh start|console|stop      (make demo, make demo-console, make demo-stop)
 #   ENDPOINTS  http://host:port,… of cfgstore or etcd members to use instead of the embedded store
 set -euo pipefail
 
@@ -15,13 +15,18 @@ export ETCDCTL_API=3
 endpoints=${ENDPOINTS:-}
 [ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # makes cfgctl connect to the members
 
-stop() {
-    for pid_file in "$run"/{nginx,php-fpm,watch}.pid; do
+end_processes() { # end_processes PID_FILE…
+    for pid_file; do
         [ -e "$pid_file" ] || continue
         pid=$(tr -cd 0-9 <"$pid_file")
         [ -n "$pid" ] && kill "$pid" 2>/dev/null || continue
         timeout 20 tail --pid="$pid" -f /dev/null               # returns when the process is gone
     done
+    rm -f "$@"
+}
+
+stop() {
+    end_processes "$run"/{console,nginx,php-fpm,watch}.pid
     [ ! -d "$CFGSTORE_DATA_DIR" ] || "$build/cfgctl" stop --all >/dev/null
 }
 
@@ -61,6 +66,23 @@ link_metrics() { # points nginx to the socket of the embedded store or the agent
     return 1
 }
 fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$shop|g" -e "s|@PORT@|$port|g" -e "s|@USER@|$2|g" "$1"; }
+
+# Starts `cfgctl ui` anew, and prints its address. That gives all rights, so it passes only through a pipe.
+console() {
+    local line members
+    [ -e "$run/nginx.pid" ] || { echo "demo: the demo does not run; start it with make demo" >&2; exit 1; }
+    end_processes "$run/console.pid"
+    members=$(sed -n 's/^cfgstore.endpoints=//p' "$run/php.d/cfgstore.ini")
+    if read -r line < <(
+        echo $BASHPID >"$run/console.pid"
+        exec "$build/cfgctl" --data-dir "$CFGSTORE_DATA_DIR" --endpoints "$members" --timeout 30 ui --no-open </dev/null 2>"$run/console.log"
+    ); then
+        echo "  Console:     ${line##* }        (works once; make demo-console prints a new address)"
+    else
+        rm "$run/console.pid"
+        echo "  No console:  $(<"$run/console.log")"
+    fi
+}
 
 start() {
     stop
@@ -134,10 +156,12 @@ INI
   Stop it:     make demo-stop        (the data stays in $run/store; make demo runs it again)
   Metrics:     http://127.0.0.1:$port/metrics
 END
+    console
 }
 
 case ${1:-} in
     start) start ;;
+    console) console ;;
     stop) stop; echo "the demo is stopped" ;;
-    *) echo "usage: $0 start|stop" >&2; exit 2 ;;
+    *) echo "usage: $0 start|console|stop" >&2; exit 2 ;;
 esac

@@ -95,6 +95,8 @@ def typescript(files: list[Path]) -> Iterator[Check]:
     tsc: list[str | Path] = [tools / "tsc", "--noEmit", "--strict"]
     projects = {file: nearest("tsconfig.json", file) for file in source(files) if file.suffix in (".ts", ".tsx")}
     for project in sorted({project for project in projects.values() if project}):
+        if project.resolve() == REPOSITORY / "core/console/web":
+            yield Check("the console's build", [REPOSITORY / "scripts/build-console.sh", "--with-tools"])
         yield Check(f"tsc {project}", [*tsc, "--project", project])
     if loose := [file for file, project in projects.items() if not project]:
         yield Check("tsc", [*tsc, *loose])

@@ -86,13 +86,16 @@ def rust_image():
 
 
 def compile_options():
-    return [f"--build-arg=RUST_IMAGE={rust_image()}", f"--build-arg=CFGSTORE_COMMIT={COMMIT}"]
+    # With an up-to-date page in the context, the image needs neither Node.js nor this machine's registry.
+    run(ROOT / "scripts/build-console.sh")
+    values = {"RUST_IMAGE": rust_image(), "NODE_IMAGE": debian(), "CFGSTORE_COMMIT": COMMIT}
+    return [f"--build-arg={name}={value}" for name, value in values.items()]
 
 
 @functools.cache
 def server_image():
     # This RUST_IMAGE has no cargo, so the build fails if it runs the compile stage.
-    options = [f"--build-arg={name}={debian()}" for name in ("BASE_IMAGE", "RUST_IMAGE")]
+    options = [f"--build-arg={name}={debian()}" for name in ("BASE_IMAGE", "RUST_IMAGE", "NODE_IMAGE")]
     return build("server", DEPLOY / "Dockerfile", ROOT, *options, f"--build-context=programs={ARGUMENTS.build}")
 
 

@@ -22,6 +22,9 @@ use_programs() {
     expect locked "$(alone "$1/cfgctl" lock job -- /bin/echo locked)"
 }
 
+# Prints the first line of `cfgctl ui`. The next address finds the pipe closed, which ends the command.
+console_of() { yes '' | alone "$1/cfgctl" ui --no-open 2>&1 | head -n 1 || true; }
+
 pip_install() {
     python3 -m venv "$work/a venv"
     "$work/a venv/bin/pip" install "$1"
@@ -34,6 +37,7 @@ with cfgstore.open() as config, config.lock("job"):
     changes = config.watch("/k", from_revision=config.put("/k", 1))
     print(config.get("/k"), next(changes).key)')"
     use_programs "$work/a venv/bin"
+    console_of "$work/a venv/bin" | grep 'The console is at'
 }
 
 pip_clone() {
@@ -47,6 +51,7 @@ cargo_git() {
     (cd / && cargo install --locked --git "file://$source" --profile "$CFGSTORE_PROFILE" --root "$work" \
         cfgstore-server cfgstore-cli)
     use_programs "$work/bin"
+    console_of "$work/bin" | grep 'built without the console.*make console'
 }
 
 # The root has only apt, make, git and this machine's Rust. It reaches the same registries as this machine.
@@ -67,8 +72,8 @@ debian13() {
         mount --bind "${CARGO_HOME:-$HOME/.cargo}" "$1/cargo"
         mount --rbind /dev "$1/dev" && mount -t tmpfs none "$1/dev/shm" && mount -t proc none "$1/proc"
         exec chroot "$1" env -i PATH=/rust/bin:/usr/sbin:/usr/bin HOME=/root CARGO_HOME=/cargo \
-            CARGO_HTTP_CAINFO=/trusted.crt CFGSTORE_PROFILE="$CFGSTORE_PROFILE" bash -euc "
-                make -C /source build && make -C /source install && rm -rf /source
+            CARGO_HTTP_CAINFO=/trusted.crt npm_config_cafile=/trusted.crt CFGSTORE_PROFILE="$CFGSTORE_PROFILE" bash -euc "
+                make -C /source console build && make -C /source install && rm -rf /source
                 php -d extension=cfgstore.so /example.php >/printed"' - "$root"
     expect $'db1\n5432\nfeatures changed' "$(<"$root/printed")"
     test -x "$root/usr/bin/php8.4"

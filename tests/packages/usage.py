@@ -101,8 +101,9 @@ def cfgctl_commands(machine: Machine, cfgctl: str = "cfgctl") -> None:
         f"""revision=$({cfgctl} put /root/key '"from root"' | tr -cd 0-9)
         {cfgctl} get /root/key
         {cfgctl} watch /root/key --from-revision "$revision" --max-changes 1 | grep -c 'from root'
-        {cfgctl} lock job -- echo locked""",
-        '"from root"\n1\nlocked',
+        {cfgctl} lock job -- echo locked
+        yes '' 2>/dev/null | {cfgctl} ui --no-open | grep -m1 -o 'The console'""",
+        '"from root"\n1\nlocked\nThe console',
     )
 
 

@@ -29,6 +29,7 @@ def prepare() -> None:
 
 
 def build_programs() -> Path:
+    run("bash", "scripts/build-console.sh", "--optional")
     # Naming the module's package selects its features too, so that maturin compiles no dependency again.
     packages = ["-p", "cfgstore-server", "-p", "cfgstore-cli", "-p", "cfgstore-python"]
     run(os.environ.get("CARGO", "cargo"), "build", "--locked", "--profile", PROFILE, "--bins", *packages)
