@@ -52,6 +52,8 @@ pub enum cfgstore_status_t {
     CFGSTORE_UNAUTHENTICATED = 18,
     /// The TLS handshake failed, for example because one side does not trust the other's certificate.
     CFGSTORE_TLS = 19,
+    /// The key changes only through a change set, or a change set lacks approvals. Nothing was written.
+    CFGSTORE_PROTECTED = 20,
     /// As CFGSTORE_UNAVAILABLE, and the write may have happened.
     CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED = 105,
     /// As CFGSTORE_TIMEOUT, and the write may have happened.
@@ -107,6 +109,7 @@ const STATUSES: &[StatusInfo] = statuses! {
     CFGSTORE_SCHEMA_VIOLATION: Some(ErrorKind::SchemaViolation),
     CFGSTORE_UNAUTHENTICATED: Some(ErrorKind::Unauthenticated),
     CFGSTORE_TLS: Some(ErrorKind::Tls),
+    CFGSTORE_PROTECTED: Some(ErrorKind::Protected),
     CFGSTORE_UNAVAILABLE_MAYBE_COMMITTED: Some(ErrorKind::Unavailable),
     CFGSTORE_TIMEOUT_MAYBE_COMMITTED: Some(ErrorKind::Timeout),
     CFGSTORE_CORRUPT_MAYBE_COMMITTED: Some(ErrorKind::Corrupt),
@@ -203,7 +206,7 @@ mod tests {
         for known in STATUSES {
             assert_eq!(known.name, format!("{:?}\0", known.status));
         }
-        for invalid in [-1, 20, 101, 116, i32::MAX, i32::MIN] {
+        for invalid in [-1, 21, 101, 116, i32::MAX, i32::MIN] {
             assert!(!cfgstore_status_retryable(invalid) && !cfgstore_status_maybe_committed(invalid));
             assert_eq!(cfgstore_status_kind(invalid), CFGSTORE_INTERNAL);
         }

@@ -161,6 +161,24 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface  See Client::put().
          */
         public function commit(): int {}
+
+        /**
+         * Ends the transaction with a change set in place of its writes. The conditions are checked now; the
+         * publication checks that the keys which it changes are still as they are now. TransactionInterface and the
+         * fake lack this method.
+         *
+         * @param string $description At most 4,096 bytes. It replaces the text of comment().
+         *
+         * @return int The id for Client::changeSet().
+         *
+         * @throws Exception\InvalidArgumentException  Nothing would change, the description is empty, or the transaction
+         *                                             has a `ttl`, ifHeld() or ifExists().
+         * @throws Exception\ConflictException         A condition does not hold: nothing was proposed.
+         * @throws Exception\ExhaustedException        Too many change sets are open.
+         * @throws Exception\UnsupportedException      The server is etcd, or an older cfgstored.
+         * @throws Exception\ExceptionInterface        See Client::put().
+         */
+        public function propose(string $description): int {}
     }
 
     /**
@@ -266,6 +284,163 @@ namespace Cfgstore {
         private function __construct() {}
     }
 
+    enum ChangeSetState: string
+    {
+        case Open = 'open';
+        case Published = 'published';
+        case Rejected = 'rejected';
+        case Discarded = 'discarded';
+    }
+
+    /** A step of a change set, or a change of protection. `Emergency` is a publication without the approvals. */
+    enum EventType: string
+    {
+        case Proposed = 'proposed';
+        case Approved = 'approved';
+        case Rejected = 'rejected';
+        case Published = 'published';
+        case Discarded = 'discarded';
+        case Emergency = 'emergency';
+        case Protection = 'protection';
+    }
+
+    /**
+     * A proposal at the moment at which it was read; see docs/change-sets.md. The object never changes. Its keys and
+     * prefixes include the client's prefix, because a change set can reach beyond that. Repeating a step does nothing.
+     */
+    final class ChangeSet
+    {
+        public readonly int $id;
+        public readonly ChangeSetState $state;
+        public readonly string $description;
+        /** The authenticated user, or else the name that the client sent. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. */
+        public readonly bool $verified;
+        /** Unix time of the proposal in seconds. */
+        public readonly float $time;
+        /** Revision of the last step. For a published change set, it is that of its values. */
+        public readonly int $revision;
+        /** The longest prefix that its keys share. */
+        public readonly string $prefix;
+        /** Number of keys that have changed since the proposal. It is 0 unless the change set is open. */
+        public readonly int $conflicts;
+        /** @var list<Review> The steps after the proposal, oldest first. */
+        public readonly array $reviews;
+        /** @var list<Requirement> The rules that cover its keys. Empty unless it is open. */
+        public readonly array $requirements;
+        /** @var list<ProposedChange> Sorted by key. Not initialised by Client::changeSets(). */
+        public readonly array $differences;
+        /** @var list<array{key: string, path: string, message: string}> Not initialised by Client::changeSets(). Empty unless open. */
+        public readonly array $violations;
+
+        private function __construct() {}
+
+        /**
+         * Approves the change set of another user, and returns it in its new state.
+         *
+         * @param string $comment One line of at most 1,024 bytes.
+         *
+         * @throws Exception\AccessDeniedException     The user is the author, or lacks the approvers' role.
+         * @throws Exception\InvalidArgumentException  The change set is closed, or the client is no authenticated user.
+         * @throws Exception\ExceptionInterface        See Client::put().
+         */
+        public function approve(string $comment = ''): ChangeSet {}
+
+        /** Like approve(), but closes the change set without publishing it. Root may always do so. */
+        public function reject(string $comment = ''): ChangeSet {}
+
+        /** Like reject(), for the author and for root. */
+        public function discard(string $comment = ''): ChangeSet {}
+
+        /**
+         * Writes all changes in one revision, which later reads include.
+         *
+         * @param ?string $emergency With a reason, root needs no approvals. The reason is recorded and notified.
+         *
+         * @return int The revision.
+         *
+         * @throws Exception\ProtectedException        Approvals are missing.
+         * @throws Exception\ConflictException         A key has changed since the proposal, so a retry cannot succeed.
+         *                                             Client::changeSet() returns the three values.
+         * @throws Exception\SchemaException           A value violates its current schema.
+         * @throws Exception\InvalidArgumentException  The change set was rejected or discarded, or the reason is empty.
+         * @throws Exception\ExceptionInterface        See Client::put().
+         */
+        public function publish(?string $emergency = null): int {}
+    }
+
+    /**
+     * The change of one key in a change set. A value is null if the key is absent, and not initialised if $error is set.
+     */
+    final class ProposedChange
+    {
+        public readonly DifferenceType $type;
+        /** The full key, including the client's prefix. */
+        public readonly string $key;
+        /** The value at the time of the proposal. */
+        public readonly mixed $base;
+        /** The present value if $conflict is true, otherwise the same as $base. */
+        public readonly mixed $current;
+        public readonly mixed $proposed;
+        /** Whether the key of an open change set has changed since the proposal. */
+        public readonly bool $conflict;
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+
+        private function __construct() {}
+    }
+
+    /**
+     * An approval, or the step that closed a change set.
+     */
+    final class Review
+    {
+        public readonly EventType $type;
+        /** The authenticated user, or else the name that the client sent. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. */
+        public readonly bool $verified;
+        /** Unix time in seconds. */
+        public readonly float $time;
+        /** The comment, or the reason for an emergency. May be empty. */
+        public readonly string $comment;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A protection rule that a change set must satisfy.
+     */
+    final class Requirement
+    {
+        /** The full prefix, including the client's prefix. */
+        public readonly string $prefix;
+        /** Number of users besides the author who must approve. */
+        public readonly int $approvals;
+        /** The role that they must have. */
+        public readonly string $role;
+        /** @var list<string> The users whose approvals count now. */
+        public readonly array $approvedBy;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The rule of a protected prefix.
+     */
+    final class Protection
+    {
+        /** Key prefix, without the client's prefix. */
+        public readonly string $prefix;
+        /** Number of users besides the author who must approve. */
+        public readonly int $approvals;
+        /** The role that they must have. */
+        public readonly string $role;
+
+        private function __construct() {}
+    }
+
     /**
      * A history retention rule.
      */
@@ -310,7 +485,7 @@ namespace Cfgstore {
         public readonly ?array $target;
         /** The full key prefix, including the client's prefix. Empty matches all keys. */
         public readonly string $prefix;
-        /** @var list<ChangeType> Empty means all kinds. */
+        /** @var list<ChangeType|EventType> Empty means puts and deletes. */
         public readonly array $kinds;
         public readonly bool $values;
         /** Every change up to this revision has been delivered, or has become a dead letter. */
@@ -987,6 +1162,61 @@ namespace Cfgstore {
         public function retention(): array {}
 
         /**
+         * Returns a change set; see Transaction::propose(). Queries the members.
+         *
+         * @throws Exception\KeyNotFoundException   It does not exist, or the user may not read all its keys.
+         * @throws Exception\UnsupportedException   The server is etcd, or an older cfgstored.
+         * @throws Exception\UnavailableException   No server could be reached or started.
+         * @throws Exception\TimeoutException       No response arrived in time.
+         */
+        public function changeSet(int $id): ChangeSet {}
+
+        /**
+         * Returns the change sets of the whole store that the user may read, newest first, without their
+         * `differences` and `violations`.
+         *
+         * @param list<ChangeSetState> $states Empty means all.
+         * @param int $limit Maximum number of change sets, or 0 for all.
+         *
+         * @return list<ChangeSet>
+         *
+         * @throws Exception\ExceptionInterface  See changeSet().
+         */
+        public function changeSets(array $states = [], int $limit = 0): array {}
+
+        /**
+         * Protects a prefix, or replaces its rule. Every direct write below it then throws a ProtectedException.
+         * It needs root.
+         *
+         * @param string $prefix    Key prefix, relative to the client's prefix.
+         * @param int    $approvals From 0 to 5. With 0, a change needs a change set but no second person.
+         * @param string $role      The role that the approvers must have. It is required unless $approvals is 0.
+         *
+         * @throws Exception\InvalidArgumentException  The rule is invalid, it demands approvals while authentication
+         *                                             is disabled, or the prefix has a key that expires.
+         * @throws Exception\UnsupportedException      The server is etcd, or an older cfgstored.
+         * @throws Exception\ExceptionInterface        See put().
+         */
+        public function protect(string $prefix, int $approvals, string $role = ''): void {}
+
+        /**
+         * Removes the protection rule of a prefix.
+         *
+         * @throws Exception\KeyNotFoundException  The prefix has no rule.
+         * @throws Exception\ExceptionInterface    See protect().
+         */
+        public function unprotect(string $prefix): void {}
+
+        /**
+         * Returns the protection rules below the client's prefix, sorted by prefix. Rules for shorter prefixes apply too.
+         *
+         * @return list<Protection>
+         *
+         * @throws Exception\ExceptionInterface  See changeSet().
+         */
+        public function protection(): array {}
+
+        /**
          * Creates or replaces a notification rule. The cluster delivers changes at least once and in order. A new rule
          * starts with the next change; a replaced rule keeps its position. See docs/notifications.md.
          *
@@ -997,7 +1227,8 @@ namespace Cfgstore {
          *                       the others are strings; `secret`, `channel`, `user` and `password` may be left out. `secret`,
          *                       `password` and Slack's `url` name the secret's location on each member: `env:NAME` or `file:PATH`.
          * @param string $prefix Key prefix, relative to the client's prefix.
-         * @param list<ChangeType> $kinds Kinds of change to report. Empty means all.
+         * @param list<ChangeType|EventType> $kinds What to report. Empty means puts and deletes. `Emergency` and
+         *                       `Protection` are always reported.
          * @param bool   $values Whether to include the old and new values. Sealed values are never included.
          *
          * @throws Exception\InvalidArgumentException  The rule is invalid. The message names the field and quotes no

@@ -53,6 +53,9 @@ fn doc(kind: ErrorKind) -> &'static str {
         ErrorKind::Tls => {
             "The TLS handshake failed, for example because one side does not trust the other's certificate."
         }
+        ErrorKind::Protected => {
+            "The key changes only through a change set, or a change set lacks approvals. Nothing was written."
+        }
     }
 }
 

@@ -7,7 +7,7 @@ import cfgstore
 from support import TIMEOUT, ServerProcess
 
 KINDS = """NotFound Conflict InvalidArgument TooLarge Unavailable Timeout Denied Compacted LockLost Exhausted Corrupt
-    NotSynced Unsupported Canceled Internal Sealed SchemaViolation Unauthenticated Tls""".split()
+    NotSynced Unsupported Canceled Internal Sealed SchemaViolation Unauthenticated Tls Protected""".split()
 
 
 class Errors(unittest.TestCase):

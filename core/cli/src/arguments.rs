@@ -3,6 +3,7 @@
 mod backup;
 mod browse;
 mod change;
+mod change_sets;
 mod doctor;
 mod documents;
 mod history;
@@ -14,6 +15,7 @@ mod paths;
 mod schema;
 mod security;
 mod tls;
+mod ui;
 mod users;
 mod wait;
 mod zookeeper;
@@ -26,6 +28,7 @@ use clap::{Args, Parser, Subcommand};
 pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
+pub use change_sets::{ChangeSetCommand, Propose, ProtectCommand};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
@@ -37,6 +40,7 @@ pub use paths::{InLayers, PathWrite};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
 pub use tls::{TlsCommand, TlsInit};
+pub use ui::Ui;
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 pub use wait::Wait;
 pub use zookeeper::{Import, ZookeeperCommand};
@@ -49,6 +53,7 @@ Examples:
   cfgctl tree /shop/                              show the keys below a prefix
   cfgctl search db1                               find keys by name or value
   cfgctl edit database                            change a value in $EDITOR
+  cfgctl ui                                       open the web console
   cfgctl doctor                                   examine this host
   cfgctl watch --prefix '' --json                 print every change as it happens, one JSON object per line
   cfgctl apply -f config/ --prefix /shop/ --dry-run
@@ -74,6 +79,7 @@ Exit codes:
   2  invalid request                       6  the write may have happened: check before you retry
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
+                                           9  the key is protected, or approvals are missing
 `diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
 `zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
@@ -145,6 +151,12 @@ pub enum Command {
     Documents(DocumentsCommand),
     #[command(flatten)]
     History(HistoryCommand),
+    /// Review and publish change sets, which --propose creates
+    #[command(subcommand, name = "change")]
+    ChangeSet(ChangeSetCommand),
+    /// Let the keys of a prefix change only through approved change sets
+    #[command(subcommand)]
+    Protect(ProtectCommand),
     /// Manage keyrings and sealed values
     #[command(name = "keys")]
     Keyring {
@@ -154,6 +166,12 @@ pub enum Command {
         #[command(subcommand)]
         command: KeyringCommand,
     },
+    /// Open the web console in a browser
+    ///
+    /// The command serves the console on a loopback port, with your rights, until it is interrupted. It prints an
+    /// address that works once, and a new one each time you press Enter. With --keyring, the console can show
+    /// and change sealed values.
+    Ui(Ui),
     /// Print the server's status
     Status,
     #[command(flatten)]
@@ -179,7 +197,7 @@ pub enum Command {
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
-    /// differ. Users and roles are not copied; `snapshot restore` preserves them.
+    /// differ. Users, roles, protection and change sets are not copied; `snapshot restore` preserves them.
     Migrate(Migrate),
     /// Move from a ZooKeeper ensemble
     #[command(subcommand)]

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 pub use difference::{JsonDifference, counts};
 pub use directory::single_document;
-pub use show::{Style, shown};
+pub use show::{Style, shown, shown_bytes};
 
 pub async fn run(
     client: &Client,

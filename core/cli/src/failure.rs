@@ -20,6 +20,8 @@ pub struct Failure {
     maybe_committed: bool,
     /// Stdout was closed by its reader. The command then exits successfully without a message.
     silent: bool,
+    /// What to do next. It is not a part of the JSON report.
+    hint: Option<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -31,7 +33,10 @@ struct Report<'a> {
 
 const LOCK_NOT_HELD: u8 = 7;
 const UNCONFIRMED: u8 = 8;
+const PROTECTED: u8 = 9;
 const OTHER: u8 = 10;
+
+const HOW_TO_PROPOSE: &str = "to propose a change, add --propose --comment TEXT to put, set, unset, del, edit, cp, mv, apply or rollback";
 
 impl Failure {
     pub fn new(message: &str) -> Failure {
@@ -41,6 +46,7 @@ impl Failure {
             message: message.to_owned(),
             maybe_committed: false,
             silent: false,
+            hint: None,
         }
     }
 
@@ -56,6 +62,13 @@ impl Failure {
     pub fn explained(self, why: &str) -> Failure {
         Failure {
             message: format!("{why}: {}", self.message),
+            ..self
+        }
+    }
+
+    pub fn with_hint(self, hint: &'static str) -> Failure {
+        Failure {
+            hint: Some(hint),
             ..self
         }
     }
@@ -143,6 +156,9 @@ impl Failure {
             Ok(report) if output.is_json() => eprintln!("{}", printable_lines(&report)),
             _ => eprintln!("cfgctl: {}", printable_lines(&self.message)),
         }
+        if let Some(hint) = self.hint.filter(|_| !output.is_json()) {
+            crate::hints::hint(hint);
+        }
         ExitCode::from(self.code)
     }
 }
@@ -157,6 +173,7 @@ impl From<Error> for Failure {
             ErrorKind::Conflict => 4,
             ErrorKind::Denied | ErrorKind::Unauthenticated | ErrorKind::Tls => 5,
             ErrorKind::LockLost => LOCK_NOT_HELD,
+            ErrorKind::Protected => PROTECTED,
             _ => OTHER,
         };
         Failure {
@@ -165,6 +182,7 @@ impl From<Error> for Failure {
             message: error.message,
             maybe_committed: error.maybe_committed,
             silent: false,
+            hint: (error.kind == ErrorKind::Protected).then_some(HOW_TO_PROPOSE),
         }
     }
 }

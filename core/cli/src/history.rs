@@ -55,7 +55,7 @@ async fn warn_if_unknown(client: &Client, keys: &Keys) {
 }
 
 /// Formats an author, marking the names of unauthenticated clients as unverified.
-fn author_text(author: &Author) -> String {
+pub fn author_text(author: &Author) -> String {
     match author.name() {
         "" => "unknown".to_owned(),
         name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
@@ -64,7 +64,7 @@ fn author_text(author: &Author) -> String {
 }
 
 #[derive(Serialize)]
-struct JsonAuthor<'a> {
+pub struct JsonAuthor<'a> {
     name: &'a str,
     verified: bool,
     address: &'a str,

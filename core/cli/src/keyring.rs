@@ -1,6 +1,7 @@
 //! `cfgctl keys`: keyrings, and the values that are sealed with them.
 
 mod file;
+mod proposals;
 mod values;
 
 use std::sync::Arc;
@@ -14,7 +15,9 @@ use crate::connect;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::time;
+use crate::value::to_line;
 use file::KeyringFile;
+use proposals::Proposer;
 
 /// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any
 /// request.
@@ -63,7 +66,10 @@ pub async fn run(
         KeyringCommand::Rotate { id, reseal } => {
             rotate(connection, prefix, &source, id, reseal, output).await
         }
-        KeyringCommand::Reseal => reseal_all(connection, prefix, &source.load()?, output).await,
+        KeyringCommand::Reseal { propose, comment } => {
+            let proposer = comment.filter(|_| propose).map(Proposer::new);
+            reseal_all(connection, prefix, &source.load()?, proposer, output).await
+        }
         KeyringCommand::Drop { id } => drop_key(connection, prefix, &source, &id, output).await,
         KeyringCommand::List => list(connection, prefix, &source, output).await,
     }
@@ -126,24 +132,29 @@ async fn rotate(
     if !output.is_json() {
         output.line(&text)?;
     }
-    reseal_all(connection, prefix, &file.into_keyring(), output).await
+    reseal_all(connection, prefix, &file.into_keyring(), None, output).await
 }
 
 async fn reseal_all(
     connection: &Connection,
     prefix: &str,
     keyring: &Keyring,
+    proposer: Option<Proposer>,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let done = values::reseal(&connect(connection)?, prefix, keyring, output).await?;
+    let done = values::reseal(&connect(connection)?, prefix, keyring, proposer, output).await?;
     let id = keyring.primary();
-    let text = format!(
+    let mut text = format!(
         "key {id}: {} resealed, {} newly sealed, {} already up to date",
         done.resealed, done.sealed, done.current
     );
-    let counts = json!({
+    let mut counts = json!({
         "primary": id, "resealed": done.resealed, "sealed": done.sealed, "current": done.current, "left": done.left,
     });
+    if !done.change_sets.is_empty() {
+        text.extend(done.change_sets.iter().map(|id| format!("\nchange set {id}")));
+        counts["change_sets"] = json!(done.change_sets);
+    }
     output.print(text, counts)?;
     match done.left {
         0 => Ok(()),
@@ -162,7 +173,18 @@ async fn drop_key(
 ) -> Result<(), Failure> {
     let mut file = KeyringFile::open(source)?;
     check_change(source, file.keyring.drop_key(id))?;
-    let count = values::count(&connect(connection)?, prefix, &file.keyring).await?;
+    let client = connect(connection)?;
+    // In this order, a value that is published meanwhile is found in one of the two places.
+    let pending = proposals::pending(&client, prefix).await?;
+    if let Some(found) = pending.iter().find(|it| it.sealed_with.as_deref() == Some(id)) {
+        return Err(Failure::new(&format!(
+            "cannot remove key {id}: it seals the value that change set {} proposes for {}; publish or discard \
+             that, and run `cfgctl keys reseal`",
+            found.change_set,
+            to_line(&found.key)
+        )));
+    }
+    let count = values::count(&client, prefix, &file.keyring).await?;
     if let Some(values) = count.sealed.get(id) {
         let example = count.example.get(id).map_or("", String::as_str);
         return Err(Failure::new(&format!(

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Watch, WatchOptions};
+use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
 
 use crate::arguments::KeysCommand;
 use crate::failure::Failure;
@@ -11,7 +11,7 @@ use crate::hosts::Waiter;
 use crate::input::Input;
 use crate::output::Output;
 use crate::paths::Shape;
-use crate::{hints, lock, paths, seconds};
+use crate::{change_sets, hints, lock, paths, seconds};
 
 pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     let put_argument = match &command {
@@ -79,10 +79,27 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_absent,
             ttl,
             comment,
+            propose,
             wait,
         } => {
             let (value, warning) = Input::of_argument(&value)?.into_stored(format)?;
             let if_revision = if if_absent { Some(0) } else { if_revision };
+            let warn = async |output: &mut Output| {
+                if let Some(warning) = warning {
+                    output.warn(&format!("warning: {warning}"));
+                }
+                paths::warn_if_shadowing(client, &key).await;
+                if let Some(argument) = &put_argument {
+                    hints::about_value(argument);
+                }
+            };
+            if propose.is_set {
+                let set = client
+                    .propose(&conditional(&key, if_revision).put(&key, value), &comment)
+                    .await?;
+                warn(output).await;
+                return change_sets::report_proposed(&set, output);
+            }
             let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
             let revision = client
                 .put(
@@ -96,13 +113,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                     },
                 )
                 .await?;
-            if let Some(warning) = warning {
-                output.warn(&format!("warning: {warning}"));
-            }
-            paths::warn_if_shadowing(client, &key).await;
-            if let Some(argument) = &put_argument {
-                hints::about_value(argument);
-            }
+            warn(output).await;
             // A closed output ends the command successfully, so it must not skip the wait.
             let printed = output.written(revision);
             if let Some(waiter) = waiter {
@@ -114,7 +125,12 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             key,
             if_revision,
             comment,
+            propose,
         } => {
+            if propose.is_set {
+                let txn = conditional(&key, if_revision).delete(&key);
+                return change_sets::propose(client, &txn, &comment, output).await;
+            }
             let options = DeleteOptions { if_revision, comment };
             let deleted = client.delete(&key, &options).await?;
             if !deleted.deleted {
@@ -167,6 +183,10 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn conditional(key: &str, if_revision: Option<i64>) -> Txn {
+    if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
 }
 
 async fn print_changes(mut watch: Watch, mut left: u64, output: &mut Output) -> Result<(), Failure> {

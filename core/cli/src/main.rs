@@ -3,6 +3,7 @@
 mod arguments;
 mod browse;
 mod change;
+mod change_sets;
 mod completion;
 mod doctor;
 mod documents;
@@ -24,6 +25,7 @@ mod operate;
 mod output;
 mod paths;
 mod progress;
+mod protect;
 mod retry;
 mod schema;
 mod security;
@@ -34,6 +36,7 @@ mod stop;
 mod sys;
 mod time;
 mod tls;
+mod ui;
 mod users;
 mod value;
 mod zookeeper;
@@ -91,6 +94,8 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Mirror(command) => mirror::run(connection, command, output).await,
         Command::Notify(command) => notify::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
+        Command::ChangeSet(command) => change_sets::run(connection, command, output).await,
+        Command::Protect(command) => protect::run(&connect(connection)?, command, output).await,
         Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
         Command::User(command) => {
             users::check_password_options(&command, &connection.security)?;
@@ -107,6 +112,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
             status.warnings.extend(tls::own_warnings(&client.options().tls));
             output.status(&status).map_err(Failure::from)
         }
+        Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,
         Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
         Command::Metrics => {

@@ -17,7 +17,7 @@ use crate::progress::Progress;
 use crate::signals::Signals;
 use crate::{connect, options_for, security};
 use leases::Leases;
-use source::{Pages, Source};
+use source::{Pages, Source, is_server_key};
 use target::Writer;
 
 /// Numbers of keys by outcome.
@@ -170,7 +170,8 @@ fn report(
             text += &format!("; {count} {what}");
         }
     }
-    text += "; revisions, versions and history are not kept; users and roles are not copied";
+    text += "; revisions, versions and history are not kept; users and roles are not copied, nor are protection \
+             and change sets";
     let json = json!({
         "dry_run": migrate.dry_run,
         "copied": copied,
@@ -202,7 +203,7 @@ async fn follow(
         tokio::select! {
             batch = watch.next() => {
                 let batch = batch?;
-                for change in batch.changes {
+                for change in batch.changes.into_iter().filter(|change| !is_server_key(&change.key)) {
                     changes += 1;
                     match change.kind {
                         cfgstore_client::ChangeKind::Delete => writer.delete(change.key).await?,

@@ -1,7 +1,7 @@
 //! `cfgctl notify`.
 
 use cfgstore_client::{
-    ChangeKind, Client, DeadLetter, NotificationRule, NotificationStatus, NotificationTarget as Target,
+    Client, DeadLetter, NotificationRule, NotificationStatus, NotificationTarget as Target,
 };
 use serde_json::{Value, json};
 
@@ -130,14 +130,6 @@ fn describe_target(target: &Target) -> String {
     }
 }
 
-fn kinds(kinds: &[ChangeKind]) -> Vec<&'static str> {
-    let word = |kind: &ChangeKind| match kind {
-        ChangeKind::Put => "put",
-        ChangeKind::Delete => "delete",
-    };
-    kinds.iter().map(word).collect()
-}
-
 fn rule_line(status: &NotificationStatus) -> String {
     let what = match &status.rule {
         Some(rule) => format!(
@@ -167,7 +159,7 @@ fn rule_json(status: &NotificationStatus) -> Value {
     });
     if let Some(rule) = &status.rule {
         json["prefix"] = to_line(&rule.prefix).into();
-        json["kinds"] = kinds(&rule.kinds).into();
+        json["kinds"] = rule.kinds.iter().map(|kind| kind.name()).collect();
         json["values"] = rule.values.into();
         json["target"] = rule.target.to_json();
     }

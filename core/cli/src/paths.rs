@@ -10,9 +10,9 @@ use serde::Serialize;
 
 use crate::arguments::{InLayers, PathWrite};
 use crate::failure::Failure;
-use crate::hints;
 use crate::output::Output;
 use crate::value::{self, to_line};
+use crate::{change_sets, hints};
 
 /// Sets a path to the value of an argument, or removes it.
 pub async fn write(
@@ -25,6 +25,7 @@ pub async fn write(
         path,
         if_revision,
         comment,
+        propose,
     } = target;
     let json = value.map(as_json).transpose()?;
     // The write itself reports whatever hinders this read.
@@ -39,6 +40,12 @@ pub async fn write(
         )));
     }
     let options = PathOptions { if_revision, comment };
+    if propose.is_set {
+        let txn = client
+            .path_txn(b"", path.as_bytes(), json.as_deref(), &options)
+            .await?;
+        return change_sets::propose(client, &txn, &options.comment, output).await;
+    }
     match client
         .write_path(b"", path.as_bytes(), json.as_deref(), &options)
         .await

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violations};
+use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violation, Violations};
 use cfgstore_common::printable;
 use cfgstore_documents::Format;
 use serde_json::{Value, json};
@@ -93,23 +93,21 @@ fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
+pub fn violation_line(violation: &Violation) -> String {
+    let subject = match violation.path.as_str() {
+        "" => "the value",
+        path => path,
+    };
+    let line = format!(
+        "{subject} {} (schema of {} at {:?})",
+        violation.message, violation.pattern, violation.schema_path
+    );
+    printable(&line).into_owned()
+}
+
 /// Formats one line per violation.
 fn describe(violations: &Violations) -> String {
-    let mut lines: Vec<String> = violations
-        .list
-        .iter()
-        .map(|violation| {
-            let subject = match violation.path.as_str() {
-                "" => "the value",
-                path => path,
-            };
-            let line = format!(
-                "{subject} {} (schema of {} at {:?})",
-                violation.message, violation.pattern, violation.schema_path
-            );
-            printable(&line).into_owned()
-        })
-        .collect();
+    let mut lines: Vec<String> = violations.list.iter().map(violation_line).collect();
     let more = violations.count - violations.list.len() as u64;
     if more > 0 {
         lines.push(format!("and {more} more"));

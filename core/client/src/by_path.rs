@@ -51,41 +51,54 @@ impl Client {
         json: Option<&[u8]>,
         options: &PathOptions,
     ) -> Result<i64> {
-        options.if_revision.map(checked_revision).transpose()?;
-        check_key(name)?;
         let what = if json.is_some() { "set" } else { "remove" };
-        let name = &[prefix, name].concat()[..];
+        let whole = [prefix, name].concat();
         let (deadline, mut pause) = (self.deadline(), FIRST_PAUSE);
         loop {
-            let Resolved { found, unchanged } = self.resolve(name, prefix.len()).await?;
-            let (key, current) = found
-                .as_ref()
-                .map_or((name, 0), |(kv, _)| (&kv.key, kv.mod_revision));
-            if let Some(wanted) = options.if_revision.filter(|&wanted| wanted != current) {
-                let key = key.to_vec();
-                return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
-            }
-            let unchanged = unchanged.comment(&options.comment);
-            let txn = match (found, json) {
-                (Some((kv, path)), _) => changed(unchanged, kv, path, json)?,
-                (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
-                    unchanged.put(name, json.to_vec())
-                }
-                (None, _) => return Err(no_document(name)),
-            };
-            match self.commit(what, name, txn).await {
+            let txn = self.path_txn(prefix, name, json, options).await?;
+            match self.commit(what, &whole, txn).await {
                 Err(error) if error.kind == ErrorKind::Conflict => {}
                 outcome => return Ok(outcome?.revision),
             }
             if Instant::now() + pause >= deadline {
                 let message = format!(
                     "{what} of {}: other clients kept changing the document until the timeout; try again",
-                    printable(name)
+                    printable(&whole)
                 );
                 return Err(Error::new(ErrorKind::Timeout, message));
             }
             sleep(jittered(pause)).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+
+    /// Reads the document, and returns the transaction for one attempt of [`Client::write_path`], or for
+    /// [`Client::propose`].
+    pub async fn path_txn(
+        &self,
+        prefix: &[u8],
+        name: &[u8],
+        json: Option<&[u8]>,
+        options: &PathOptions,
+    ) -> Result<Txn> {
+        options.if_revision.map(checked_revision).transpose()?;
+        check_key(name)?;
+        let name = &[prefix, name].concat()[..];
+        let Resolved { found, unchanged } = self.resolve(name, prefix.len()).await?;
+        let (key, current) = found
+            .as_ref()
+            .map_or((name, 0), |(kv, _)| (&kv.key, kv.mod_revision));
+        if let Some(wanted) = options.if_revision.filter(|&wanted| wanted != current) {
+            let key = key.to_vec();
+            return Err(Error::conflict(vec![RevisionConflict { key, wanted, current }]));
+        }
+        let unchanged = unchanged.comment(&options.comment);
+        match (found, json) {
+            (Some((kv, path)), _) => changed(unchanged, kv, path, json),
+            (None, Some(json)) if path::parent(&name[prefix.len()..]).is_none() => {
+                Ok(unchanged.put(name, json.to_vec()))
+            }
+            (None, _) => Err(no_document(name)),
         }
     }
 

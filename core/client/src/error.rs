@@ -46,11 +46,13 @@ pub enum ErrorKind {
     Unauthenticated = 18,
     /// The TLS handshake failed, for example because one side does not trust the other's certificate.
     Tls = 19,
+    /// The key changes only through a change set, or a change set lacks approvals. Nothing was written.
+    Protected = 20,
 }
 
 impl ErrorKind {
     /// All kinds, in numeric order.
-    pub const ALL: [ErrorKind; 19] = [
+    pub const ALL: [ErrorKind; 20] = [
         ErrorKind::NotFound,
         ErrorKind::Conflict,
         ErrorKind::InvalidArgument,
@@ -70,6 +72,7 @@ impl ErrorKind {
         ErrorKind::SchemaViolation,
         ErrorKind::Unauthenticated,
         ErrorKind::Tls,
+        ErrorKind::Protected,
     ];
 
     /// Returns the variant's name.
@@ -94,6 +97,7 @@ impl ErrorKind {
             ErrorKind::SchemaViolation => "SchemaViolation",
             ErrorKind::Unauthenticated => "Unauthenticated",
             ErrorKind::Tls => "Tls",
+            ErrorKind::Protected => "Protected",
         }
     }
 

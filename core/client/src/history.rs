@@ -108,6 +108,19 @@ pub struct Author {
 }
 
 impl Author {
+    pub(crate) fn from_wire(author: Option<pb::Author>) -> Author {
+        let pb::Author {
+            user,
+            client,
+            address,
+        } = author.unwrap_or_default();
+        Author {
+            user,
+            client,
+            address,
+        }
+    }
+
     /// Returns the user name if there is one, otherwise the unverified client name, which may be empty.
     pub fn name(&self) -> &str {
         if self.user.is_empty() {
@@ -145,7 +158,6 @@ pub struct Retention {
 }
 
 pub(crate) fn change_from_wire(keyspace: &Keyspace, change: pb::Change) -> HistoryChange {
-    let author = change.author.clone().unwrap_or_default();
     let open = |value: &Bytes| keyspace.open(&change.key, value.clone());
     let (value, unopened) = match change.kind() {
         pb::change::Kind::Put => open(&change.value),
@@ -163,11 +175,7 @@ pub(crate) fn change_from_wire(keyspace: &Keyspace, change: pb::Change) -> Histo
         key: keyspace.strip(change.key),
         revision: change.revision,
         time_unix_ms: change.time_unix_ms,
-        author: Author {
-            user: author.user,
-            client: author.client,
-            address: author.address,
-        },
+        author: Author::from_wire(change.author),
         comment: change.comment,
         value,
         unopened,

@@ -145,7 +145,8 @@ impl Keyspace {
         }
     }
 
-    fn joined(&self, key: &[u8]) -> Result<Bytes> {
+    /// Prepends the prefix to `key`, which may be empty.
+    pub fn joined(&self, key: &[u8]) -> Result<Bytes> {
         let length = self.prefix.len() + key.len();
         if length > MAX_KEY_BYTES {
             return Err(too_large(length));

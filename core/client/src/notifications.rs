@@ -9,8 +9,8 @@ use cfgstore_proto::cfgstore::v1::notifications_client::NotificationsClient;
 use crate::call::{Call, attempt};
 use crate::client::Client;
 use crate::error::Result;
+use crate::notification_kind::NotificationKind;
 use crate::notification_target::NotificationTarget;
-use crate::watch::ChangeKind;
 
 /// A rule that selects changes and sends them to a target.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,8 +19,8 @@ pub struct NotificationRule {
     pub name: String,
     /// Key prefix, relative to the client's prefix. Empty matches all keys.
     pub prefix: Vec<u8>,
-    /// Kinds of change to report. Empty matches all kinds.
-    pub kinds: Vec<ChangeKind>,
+    /// Kinds of event to report. Empty selects puts and deletes.
+    pub kinds: Vec<NotificationKind>,
     /// Destination of the notifications.
     pub target: NotificationTarget,
     /// Whether to include the old and new values. Sealed values are never included.
@@ -118,10 +118,6 @@ impl Client {
 }
 
 fn to_wire(rule: &NotificationRule, key: Bytes, range_end: Bytes) -> pb::Notification {
-    let kind = |kind: &ChangeKind| match kind {
-        ChangeKind::Put => pb::change::Kind::Put.into(),
-        ChangeKind::Delete => pb::change::Kind::Delete.into(),
-    };
     let target = match rule.target.clone() {
         NotificationTarget::Webhook { url, secret } => WireTarget::Webhook(pb::Webhook { url, secret }),
         NotificationTarget::Slack { url, channel } => WireTarget::Slack(pb::Slack { url, channel }),
@@ -144,17 +140,13 @@ fn to_wire(rule: &NotificationRule, key: Bytes, range_end: Bytes) -> pb::Notific
         name: rule.name.clone(),
         key,
         range_end,
-        kinds: rule.kinds.iter().map(kind).collect(),
+        kinds: rule.kinds.iter().map(|&kind| kind as i32).collect(),
         target: Some(target),
         values: rule.values,
     }
 }
 
 fn from_wire(wire: pb::Notification) -> Option<NotificationRule> {
-    let kind = |number: i32| match pb::change::Kind::try_from(number) {
-        Ok(pb::change::Kind::Delete) => ChangeKind::Delete,
-        _ => ChangeKind::Put,
-    };
     let target = match wire.target? {
         WireTarget::Webhook(pb::Webhook { url, secret }) => NotificationTarget::Webhook { url, secret },
         WireTarget::Slack(pb::Slack { url, channel }) => NotificationTarget::Slack { url, channel },
@@ -175,7 +167,11 @@ fn from_wire(wire: pb::Notification) -> Option<NotificationRule> {
         } else {
             wire.key.to_vec()
         },
-        kinds: wire.kinds.into_iter().map(kind).collect(),
+        kinds: wire
+            .kinds
+            .into_iter()
+            .map(NotificationKind::from_wire)
+            .collect::<Option<_>>()?,
         target,
         values: wire.values,
     })

@@ -144,8 +144,11 @@ pub const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
 /// Prefix of an agent's error when its TLS handshake failed with every member.
 pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
 
-/// Prefix of a member's error for a key that changed after the caller's revision.
-pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since revision ";
+/// Prefix of a member's error for a key that changed after the caller's revision, or after a proposal.
+pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since ";
+
+/// Prefix of a member's error for a write that a protected prefix forbids.
+const PROTECTED: &str = "cfgstore: protected: ";
 
 /// Prefix of a member's error for a revision that is older than its history.
 const NOT_KEPT: &str = "cfgstore: the state at revision ";
@@ -167,6 +170,9 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
     }
     if text.starts_with(CHANGED_SINCE) {
         return (ErrorKind::Conflict, Refused);
+    }
+    if text.starts_with(PROTECTED) {
+        return (ErrorKind::Protected, Refused);
     }
     if text.starts_with(NOT_KEPT) {
         return (ErrorKind::Compacted, Refused);
@@ -353,6 +359,10 @@ mod tests {
         assert_eq!(
             of(Code::Aborted, "from another server"),
             (ErrorKind::Unavailable, Unknown)
+        );
+        assert_eq!(
+            of(Code::FailedPrecondition, "cfgstore: protected: key \"a\""),
+            (ErrorKind::Protected, Refused)
         );
         let larger = "grpc: received message larger than max (2100000 vs. 2097152)";
         assert_eq!(

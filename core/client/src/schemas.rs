@@ -36,7 +36,7 @@ pub struct BoundSchema {
 }
 
 impl Violations {
-    fn of_wire(violations: pb::Violations) -> Violations {
+    pub(crate) fn of_wire(violations: pb::Violations) -> Violations {
         Violations {
             list: violations.violations,
             count: violations.count,

@@ -3,7 +3,7 @@
 //! The client reads both sides and sends one transaction, so schemas, permissions and history see ordinary writes,
 //! a sealed value is opened only here, and etcd works too.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb as pb;
@@ -23,6 +23,7 @@ use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::{Span, printable};
 use crate::kv::Range;
+use crate::txn::Txn;
 
 /// The default of `--max-txn-ops`. It limits the sum of the longest lists from a transaction to its innermost one.
 const MAX_TXN_OPS: usize = 128;
@@ -73,6 +74,17 @@ pub struct Transferred {
     pub keys: Vec<TransferredKey>,
 }
 
+/// What a transfer has read, and what it would write. The three lists correspond to each other.
+#[derive(Default)]
+struct Plan {
+    read_at: i64,
+    sources: Vec<mvccpb::KeyValue>,
+    keys: Vec<TransferredKey>,
+    puts: Vec<pb::PutRequest>,
+    /// The revisions of the targets that exist.
+    existing: HashMap<Bytes, i64>,
+}
+
 impl Client {
     /// Copies or moves a key, or up to 64,000 keys with a prefix, in one request and one revision.
     ///
@@ -81,48 +93,16 @@ impl Client {
     pub async fn transfer(&self, transfer: &Transfer) -> Result<Transferred> {
         let (from, to) = self.spans(transfer)?;
         let comment = Comment::new(&transfer.comment)?;
-        let mut sources = reading(&from);
-        sources.limit = MAX_KEYS as i64;
-        let sources = self.range_as_is(sources).await?;
-        if sources.more {
-            return Err(Error::new(
-                ErrorKind::TooLarge,
-                format!(
-                    "nothing is written: the prefix has {} keys, and one revision takes {MAX_KEYS}; use several \
-                     longer prefixes",
-                    sources.count
-                ),
-            ));
-        }
-        let (read_at, sources) = (revision(sources.header), sources.kvs);
-        let mut keys = Vec::new();
-        if sources.is_empty() {
+        let Plan {
+            read_at,
+            sources,
+            mut keys,
+            puts,
+            ..
+        } = self.plan_transfer(transfer, &from, &to).await?;
+        if keys.is_empty() {
             let revision = read_at;
             return Ok(Transferred { revision, keys });
-        }
-        let mut targets = reading(&to);
-        (targets.revision, targets.keys_only) = (read_at, true);
-        let targets = self.range_as_is(targets).await?.kvs;
-        let existing: HashSet<Bytes> = targets.into_iter().map(|kv| kv.key).collect();
-        let mut puts = Vec::new();
-        for kv in &sources {
-            let target = Bytes::from([&transfer.target, &kv.key[from.key.len()..]].concat());
-            let key = self.keyspace().key(&target)?;
-            keys.push(TransferredKey {
-                source: self.keyspace().strip(kv.key.clone()),
-                target,
-                replaced: existing.contains(&key),
-                lease: kv.lease,
-            });
-            puts.push(pb::PutRequest {
-                value: self.value_for(kv, &key)?,
-                key,
-                lease: kv.lease,
-                ..Default::default()
-            });
-        }
-        if !transfer.replaces {
-            check_absent(&keys)?;
         }
 
         // No key has a negative revision. The server checks size and permissions even if a condition is false.
@@ -162,6 +142,77 @@ impl Client {
         }
         let revision = revision(response.header);
         Ok(Transferred { revision, keys })
+    }
+
+    /// Returns the writes of [`Client::transfer`] for [`Client::propose`]. There are none if the source does not exist.
+    pub async fn transfer_txn(&self, transfer: &Transfer) -> Result<Txn> {
+        let (from, to) = self.spans(transfer)?;
+        let plan = self.plan_transfer(transfer, &from, &to).await?;
+        let mut txn = Txn::new();
+        for ((key, source), put) in plan.keys.iter().zip(plan.sources).zip(plan.puts) {
+            txn = txn
+                .if_revision(&key.source, source.mod_revision)
+                .if_revision(&key.target, plan.existing.get(&put.key).copied().unwrap_or(0))
+                .put_with_lease(&key.target, put.value, put.lease);
+            if transfer.moves {
+                txn = txn.delete(&key.source);
+            }
+        }
+        Ok(txn)
+    }
+
+    async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<Plan> {
+        let mut sources = reading(from);
+        sources.limit = MAX_KEYS as i64;
+        let sources = self.range_as_is(sources).await?;
+        if sources.more {
+            return Err(Error::new(
+                ErrorKind::TooLarge,
+                format!(
+                    "nothing is written: the prefix has {} keys, and one revision takes {MAX_KEYS}; use several \
+                     longer prefixes",
+                    sources.count
+                ),
+            ));
+        }
+        let (read_at, sources) = (revision(sources.header), sources.kvs);
+        if sources.is_empty() {
+            return Ok(Plan {
+                read_at,
+                ..Plan::default()
+            });
+        }
+        let mut targets = reading(to);
+        (targets.revision, targets.keys_only) = (read_at, true);
+        let targets = self.range_as_is(targets).await?.kvs;
+        let existing: HashMap<Bytes, i64> = targets.into_iter().map(|kv| (kv.key, kv.mod_revision)).collect();
+        let (mut keys, mut puts) = (Vec::new(), Vec::new());
+        for kv in &sources {
+            let target = Bytes::from([&transfer.target, &kv.key[from.key.len()..]].concat());
+            let key = self.keyspace().key(&target)?;
+            keys.push(TransferredKey {
+                source: self.keyspace().strip(kv.key.clone()),
+                target,
+                replaced: existing.contains_key(&key),
+                lease: kv.lease,
+            });
+            puts.push(pb::PutRequest {
+                value: self.value_for(kv, &key)?,
+                key,
+                lease: kv.lease,
+                ..Default::default()
+            });
+        }
+        if !transfer.replaces {
+            check_absent(&keys)?;
+        }
+        Ok(Plan {
+            read_at,
+            sources,
+            keys,
+            puts,
+            existing,
+        })
     }
 
     fn spans(&self, transfer: &Transfer) -> Result<(Span, Span)> {

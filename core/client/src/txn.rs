@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_proto::cfgstore::v1::{Base, Deletion, Entry, ProposeChangeSetRequest};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use cfgstore_proto::etcdserverpb::request_op::Request;
@@ -194,6 +195,46 @@ impl Txn {
             request.failure.push(pb::RequestOp {
                 request: Some(Request::RequestRange(read)),
             });
+        }
+        Ok(request)
+    }
+
+    pub(crate) fn to_proposal(&self, keyspace: &Keyspace) -> Result<ProposeChangeSetRequest> {
+        let mut request = ProposeChangeSetRequest::default();
+        for Condition { key, wanted, is_lock } in &self.conditions {
+            if *is_lock || *wanted == Txn::MUST_EXIST {
+                return Err(Error::invalid(format!(
+                    "the condition on {} cannot be proposed; require a key's revision or its absence",
+                    printable(key)
+                )));
+            }
+            request.bases.push(Base {
+                key: keyspace.key(key)?,
+                mod_revision: checked_revision(*wanted)?,
+            });
+        }
+        for write in &self.then {
+            match write {
+                Write::Put { key, value, lease: 0 } => {
+                    let key = keyspace.key(key)?;
+                    let value = keyspace.seal(&key, value.clone())?;
+                    request
+                        .apply
+                        .get_or_insert_default()
+                        .entries
+                        .push(Entry { key, value });
+                }
+                Write::Put { key, .. } | Write::Expiring { key, .. } => {
+                    return Err(Error::invalid(format!(
+                        "key {} would expire, and a change set holds only permanent keys; write it directly",
+                        printable(key)
+                    )));
+                }
+                Write::Delete { key } => request.deletions.push(Deletion {
+                    key: keyspace.key(key)?,
+                    range_end: Bytes::new(),
+                }),
+            }
         }
         Ok(request)
     }

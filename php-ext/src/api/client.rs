@@ -23,12 +23,14 @@ use ext_php_rs::types::{ZendObject, Zval};
 use ext_php_rs::zend::ce;
 use ext_php_rs::{php_class, php_impl};
 
+use super::change_set::{self, ChangeSet};
 use super::diff::{self, Difference};
 use super::entry::Entry;
 use super::getters::{self, Origin};
 use super::history::{self, BlamedValue, HistoryEntry};
 use super::lock::{self, Lock};
 use super::notifications::{self, DeadLetter, Notification};
+use super::protection::{self, Protection};
 use super::recipes::{self, DoubleBarrier, Job, LeaderLatch};
 use super::retention::{self, Retention};
 use super::schema::{self, Schema};
@@ -326,6 +328,28 @@ impl Client {
 
     fn retention(&self) -> Return<Vec<Retention>> {
         method(|| retention::list(&self.session()?))
+    }
+
+    fn change_set(&self, id: Required<i64>) -> Return<Object<ChangeSet>> {
+        method(|| change_set::get(&self.session()?, id.0))
+    }
+
+    #[php(defaults(states = EMPTY_LIST, limit = 0))]
+    fn change_sets(&self, states: Optional<List>, limit: Optional<i64>) -> Return<Vec<Object<ChangeSet>>> {
+        method(|| change_set::list(&self.session()?, &states.0, limit.0))
+    }
+
+    #[php(defaults(role = EMPTY))]
+    fn protect(&self, prefix: Text, approvals: Required<i64>, role: Optional<&[u8]>) -> Return {
+        method(|| protection::set(&self.session()?, prefix.0, approvals.0, role.0))
+    }
+
+    fn unprotect(&self, prefix: Text) -> Return {
+        method(|| protection::remove(&self.session()?, prefix.0))
+    }
+
+    fn protection(&self) -> Return<Vec<Protection>> {
+        method(|| protection::list(&self.session()?))
     }
 
     #[php(defaults(prefix = EMPTY, kinds = EMPTY_LIST, values = false))]

@@ -26,6 +26,16 @@ pub enum DifferenceType {
     Deleted,
 }
 
+impl DifferenceType {
+    pub fn of(before: &Option<Bytes>, after: &Option<Bytes>) -> DifferenceType {
+        match (before, after) {
+            (None, _) => DifferenceType::Added,
+            (_, Some(_)) => DifferenceType::Changed,
+            (_, None) => DifferenceType::Deleted,
+        }
+    }
+}
+
 impl ToPhp for DifferenceType {
     const TYPE: Type = Type::class(Self::CLASS_NAME);
 
@@ -48,13 +58,8 @@ data_class! {
 
 impl Difference {
     fn new(key: Bytes, path: String, before: Option<Bytes>, after: Option<Bytes>) -> Difference {
-        let r#type = match (&before, &after) {
-            (None, _) => DifferenceType::Added,
-            (_, Some(_)) => DifferenceType::Changed,
-            (_, None) => DifferenceType::Deleted,
-        };
         Difference {
-            r#type,
+            r#type: DifferenceType::of(&before, &after),
             key,
             path,
             before: before.into(),

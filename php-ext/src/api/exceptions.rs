@@ -40,6 +40,7 @@ pub const fn class_name(kind: ErrorKind) -> &'static str {
         ErrorKind::SchemaViolation => r"Cfgstore\Exception\SchemaException",
         ErrorKind::Unauthenticated => r"Cfgstore\Exception\AuthenticationException",
         ErrorKind::Tls => r"Cfgstore\Exception\TlsException",
+        ErrorKind::Protected => r"Cfgstore\Exception\ProtectedException",
     }
 }
 

@@ -52,6 +52,19 @@ const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
     ("endRequest", None),
 ];
 
+/// A further method, such as `propose`, would break the classes with which applications implement the interface.
+const TRANSACTION_METHODS: [(&str, Option<Type>); 9] = [
+    ("ifRevision", None),
+    ("ifExists", None),
+    ("ifAbsent", None),
+    ("ifHeld", None),
+    ("put", None),
+    ("putBytes", None),
+    ("delete", None),
+    ("comment", None),
+    ("commit", None),
+];
+
 /// The classes must be complete, because the engine compares their signatures with those of the interfaces.
 pub fn register() -> Result<()> {
     let reads: Signatures = || {
@@ -62,7 +75,7 @@ pub fn register() -> Result<()> {
     };
     getters::complete(interface::register(READER, reads, None)?);
     interface::register(LOCK, methods::<Lock>, None)?;
-    interface::register(TRANSACTION, methods::<Transaction>, None)?;
+    interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
     interface::register(CLIENT, methods::<Client>, Some(&CLIENT_METHODS))?;
     for (class, parent) in [
         (CLIENT, READER),

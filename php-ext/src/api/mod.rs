@@ -1,5 +1,6 @@
 //! The classes that PHP code sees. `cfgstore.stub.php` documents them.
 
+mod change_set;
 pub mod client;
 mod diff;
 mod entry;
@@ -9,6 +10,7 @@ mod history;
 mod interfaces;
 pub mod lock;
 mod notifications;
+mod protection;
 mod recipes;
 mod retention;
 mod schema;
@@ -24,12 +26,14 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     exceptions::register()?;
     register_enum::<watch::ChangeType>()?;
     register_enum::<diff::DifferenceType>()?;
+    register_enum::<notifications::EventType>()?;
     entry::Entry::register()?;
     diff::Difference::register()?;
     history::BlamedValue::register()?;
     history::HistoryEntry::register()?;
     notifications::DeadLetter::register()?;
     notifications::Notification::register()?;
+    protection::Protection::register()?;
     retention::Retention::register()?;
     schema::Schema::register()?;
     status::Status::register()?;
@@ -37,6 +41,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<transaction::Transaction>(|_| ())?;
     Class::register_native::<watch::Subscription>(|_| ())?;
     Class::register_native::<watch::Watch>(watch::install_handlers)?;
+    change_set::register()?;
     lock::register()?;
     recipes::register()?;
     getters::complete(Class::register_native::<view::View>(|_| ())?);

@@ -1,19 +1,58 @@
 //! Notification rules, and the notifications that could not be delivered.
 
 use bytes::Bytes;
-use cfgstore_client::{ChangeKind, NotificationRule, NotificationTarget};
+use cfgstore_client::{NotificationKind, NotificationRule, NotificationTarget};
+use ext_php_rs::class::RegisteredClass;
+use ext_php_rs::php_enum;
 use ext_php_rs::types::Zval;
 
 use super::session::Session;
 use super::watch::ChangeType;
 use crate::engine::arguments::List;
 use crate::engine::class::data_class;
-use crate::engine::convert::{Type, convert};
+use crate::engine::convert::{ToPhp, Type, plain};
 use crate::engine::json::Stored;
-use crate::engine::zval::{self, Shared};
 use crate::failure::{Result, invalid};
 
-const KINDS: [ChangeKind; 2] = [ChangeKind::Put, ChangeKind::Delete];
+/// These are no cases of `ChangeType`, because programs match on that without a default.
+#[php_enum]
+#[php(name = "Cfgstore\\EventType")]
+#[derive(Clone, Copy)]
+pub enum EventType {
+    #[php(value = "proposed")]
+    Proposed,
+    #[php(value = "approved")]
+    Approved,
+    #[php(value = "rejected")]
+    Rejected,
+    #[php(value = "published")]
+    Published,
+    #[php(value = "discarded")]
+    Discarded,
+    #[php(value = "emergency")]
+    Emergency,
+    #[php(value = "protection")]
+    Protection,
+}
+
+impl ToPhp for NotificationKind {
+    /// A put or a delete appears only in lists, whose items have no declared type.
+    const TYPE: Type = Type::class(EventType::CLASS_NAME);
+
+    fn to_php(&self) -> Zval {
+        match self {
+            Self::Put => plain(ChangeType::Put),
+            Self::Delete => plain(ChangeType::Delete),
+            Self::Proposed => plain(EventType::Proposed),
+            Self::Approved => plain(EventType::Approved),
+            Self::Rejected => plain(EventType::Rejected),
+            Self::Published => plain(EventType::Published),
+            Self::Discarded => plain(EventType::Discarded),
+            Self::Emergency => plain(EventType::Emergency),
+            Self::Protection => plain(EventType::Protection),
+        }
+    }
+}
 
 data_class! {
     /// A rule and its progress. The target is null if a newer version has set the rule.
@@ -21,7 +60,7 @@ data_class! {
         name: String,
         target: Stored<{ Type::ARRAY | Type::NULL }>,
         prefix: Bytes,
-        kinds: Vec<ChangeType>,
+        kinds: Vec<NotificationKind>,
         values: bool,
         done_through_revision: i64,
         dead_letters: u64,
@@ -42,22 +81,12 @@ data_class! {
     }
 }
 
-/// Converts a list of `ChangeType` cases, without duplicates.
-pub fn parse_kinds(list: &List) -> Result<Vec<ChangeKind>> {
-    let mut unknown: Vec<&Zval> = list.values().collect();
-    let mut kinds = Vec::new();
-    for kind in KINDS {
-        let case = Shared::new(convert(&ChangeType::from(kind))?);
-        if unknown.extract_if(.., |value| value.is_identical(&case)).count() > 0 {
-            kinds.push(kind);
-        }
-    }
-    match unknown.first().copied().map(zval::type_name) {
-        Some(name) => Err(invalid(format!(
-            "kinds has a value of type {name}; expected cases of Cfgstore\\ChangeType"
-        ))),
-        None => Ok(kinds),
-    }
+pub fn parse_kinds(list: &List) -> Result<Vec<NotificationKind>> {
+    list.cases(
+        "kinds",
+        &NotificationKind::ALL,
+        r"Cfgstore\ChangeType or Cfgstore\EventType",
+    )
 }
 
 pub fn set(
@@ -65,7 +94,7 @@ pub fn set(
     name: &[u8],
     target: &[u8],
     prefix: &[u8],
-    kinds: Vec<ChangeKind>,
+    kinds: Vec<NotificationKind>,
     values: bool,
 ) -> Result {
     let target = serde_json::from_slice(target)
@@ -89,7 +118,7 @@ pub fn list(session: &Session) -> Result<Vec<Notification>> {
     let statuses = session.run(async |client| client.notifications().await)?;
     let notifications = statuses.into_iter().map(|status| {
         let rule = status.rule.as_ref();
-        let is_selected = |kind: &ChangeKind| rule.is_some_and(|rule| rule.kinds.contains(kind));
+        let is_selected = |kind: &NotificationKind| rule.is_some_and(|rule| rule.kinds.contains(kind));
         let last_error = Some(status.last_error).filter(|error| !error.is_empty());
         Notification {
             name: status.name,
@@ -97,7 +126,7 @@ pub fn list(session: &Session) -> Result<Vec<Notification>> {
                 .map(|rule| Bytes::from(rule.target.to_json().to_string()))
                 .into(),
             prefix: rule.map(|rule| rule.prefix.clone().into()).unwrap_or_default(),
-            kinds: KINDS.into_iter().filter(is_selected).map(Into::into).collect(),
+            kinds: NotificationKind::ALL.into_iter().filter(is_selected).collect(),
             values: rule.is_some_and(|rule| rule.values),
             done_through_revision: status.done_through_revision,
             dead_letters: status.dead_letters,

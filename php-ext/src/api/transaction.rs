@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use cfgstore_client::{Txn, checked_comment, checked_ttl};
+use cfgstore_client::{ErrorKind, Txn, checked_comment, checked_ttl};
 use ext_php_rs::types::Zval;
 use ext_php_rs::{php_class, php_impl};
 
@@ -18,7 +18,7 @@ use crate::failure::{Failure, Result, invalid};
 #[php(name = "Cfgstore\\Transaction")]
 #[derive(Default)]
 pub struct Transaction {
-    /// `None` after `commit()`.
+    /// `None` after `commit()` or `propose()`.
     open: RefCell<Option<(Session, Txn)>>,
 }
 
@@ -103,6 +103,20 @@ impl Transaction {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
             session.write(async |client| Ok(client.txn(txn).await?.revision))
+        })
+    }
+
+    fn propose(&self, description: Text) -> Return<i64> {
+        method(|| {
+            let description =
+                str::from_utf8(description.0).map_err(|_| invalid("the description is not UTF-8"))?;
+            let (session, txn) = self.open.take().ok_or_else(already_committed)?;
+            let proposed = session.run(async |client| client.propose(&txn, description).await);
+            // As after a commit, a retry must read the value that won.
+            if matches!(&proposed, Err(Failure::Store(error)) if error.kind == ErrorKind::Conflict) {
+                session.catch_up()?;
+            }
+            Ok(proposed?.id)
         })
     }
 }

@@ -12,8 +12,10 @@ use ext_php_rs::flags::DataType;
 use ext_php_rs::types::{ZendClassObject, ZendHashTable, Zval};
 use ext_php_rs::zend::ExecuteData;
 
-use super::convert::Type;
+use super::convert::{ToPhp, Type, convert};
+use super::zval::Shared;
 use super::{sys, zval};
+use crate::failure::{Result, invalid};
 
 /// Returns the arguments of a call.
 #[inline(always)]
@@ -131,6 +133,24 @@ pub struct List<'a>(pub Option<&'a ZendHashTable>);
 impl<'a> List<'a> {
     pub fn values(&self) -> impl Iterator<Item = &'a Zval> {
         self.0.into_iter().flat_map(zval::entries).map(|(_, value)| value)
+    }
+
+    /// Converts a list of enum cases, without duplicates. `parameter` and `enums` are names for the message.
+    pub fn cases<T: ToPhp + Copy>(&self, parameter: &str, all: &[T], enums: &str) -> Result<Vec<T>> {
+        let mut unknown: Vec<&Zval> = self.values().collect();
+        let mut found = Vec::new();
+        for item in all {
+            let case = Shared::new(convert(item)?);
+            if unknown.extract_if(.., |value| value.is_identical(&case)).count() > 0 {
+                found.push(*item);
+            }
+        }
+        match unknown.first().copied().map(zval::type_name) {
+            Some(name) => Err(invalid(format!(
+                "{parameter} has a value of type {name}; expected cases of {enums}"
+            ))),
+            None => Ok(found),
+        }
     }
 }
 

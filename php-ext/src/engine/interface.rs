@@ -49,11 +49,15 @@ pub fn register(
             .into_iter()
             .fold(builder, |builder, method| builder.method(method, flags))
     })?;
+    // A selection that changes return types means `object` where it says so.
+    let keeps_types = selection
+        .into_iter()
+        .flatten()
+        .all(|(_, returned)| returned.is_none());
     for (_, method) in zval::entries(&interface.entry().function_table) {
         // SAFETY: the table holds the internal functions of this interface, and only one thread runs.
         unsafe {
-            // The selection means `object` where it says so.
-            complete_signature(method.value.func, selection.is_none());
+            complete_signature(method.value.func, keeps_types);
             (*method.value.func).internal_function.handler = Some(refuse);
         }
     }

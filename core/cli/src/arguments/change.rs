@@ -38,6 +38,8 @@ pub struct Edit {
     /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
+    #[command(flatten)]
+    pub propose: super::Propose,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -60,11 +62,13 @@ pub struct SourceAndTarget {
     #[arg(long)]
     pub force: bool,
     /// Check and print what would change, and write nothing
-    #[arg(long)]
+    #[arg(long, conflicts_with = "propose")]
     pub dry_run: bool,
     /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
+    #[command(flatten)]
+    pub propose: super::Propose,
 }
 
 #[derive(Debug, Args)]

@@ -90,11 +90,13 @@ pub struct Rollback {
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub to: i64,
     /// Only show the changes; exit with 1 if there are any, otherwise with 0
-    #[arg(long)]
+    #[arg(long, conflicts_with = "propose")]
     pub dry_run: bool,
     /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
+    #[command(flatten)]
+    pub propose: super::Propose,
 }
 
 #[derive(Debug, Subcommand)]

@@ -40,9 +40,16 @@ pub enum KeyringCommand {
     /// Reseal values that use an old key, and seal plaintext values that match a pattern
     ///
     /// Each value is written as a new version, without overwriting concurrent changes. The command can be
-    /// interrupted and repeated safely.
-    Reseal,
-    /// Remove a key, unless a value is sealed with it
+    /// interrupted and repeated safely. It leaves out the keys of open change sets, which would conflict.
+    Reseal {
+        /// Create change sets for the protected keys; the other keys are still written
+        #[arg(long, requires = "comment")]
+        propose: bool,
+        /// Description of these change sets
+        #[arg(long, requires = "propose", value_name = "TEXT")]
+        comment: Option<String>,
+    },
+    /// Remove a key, unless a value in the store or in an open change set is sealed with it
     ///
     /// Old values in the history that are sealed with this key become unreadable.
     Drop {

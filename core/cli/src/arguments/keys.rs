@@ -57,11 +57,13 @@ pub enum KeysCommand {
         #[arg(long, conflicts_with = "if_revision")]
         if_absent: bool,
         /// Delete the key after this many seconds [default: never]
-        #[arg(long, value_parser = positive_seconds, value_name = "SECONDS")]
+        #[arg(long, value_parser = positive_seconds, value_name = "SECONDS", conflicts_with = "propose")]
         ttl: Option<f64>,
         /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
+        #[command(flatten)]
+        propose: super::Propose,
         #[command(flatten)]
         wait: Wait,
     },
@@ -88,6 +90,8 @@ pub enum KeysCommand {
         /// Reason for the change, recorded in the history
         #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
         comment: String,
+        #[command(flatten)]
+        propose: super::Propose,
     },
     /// Print changes to a key or a prefix as they happen
     ///

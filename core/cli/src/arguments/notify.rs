@@ -1,14 +1,12 @@
 //! `cfgctl notify`.
 
-use cfgstore_client::ChangeKind;
+use cfgstore_client::NotificationKind;
 use clap::{Args, Subcommand};
 
-fn kind(text: &str) -> Result<ChangeKind, String> {
-    match text {
-        "put" => Ok(ChangeKind::Put),
-        "delete" => Ok(ChangeKind::Delete),
-        _ => Err("expected put or delete".to_owned()),
-    }
+fn kind(text: &str) -> Result<NotificationKind, String> {
+    let all = NotificationKind::ALL;
+    let found = all.into_iter().find(|kind| kind.name() == text);
+    found.ok_or_else(|| format!("expected one of {}", all.map(NotificationKind::name).join(", ")))
 }
 
 #[derive(Debug, Subcommand)]
@@ -68,9 +66,12 @@ pub struct SetNotify {
     /// Report changes to keys with this prefix; empty matches all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
-    /// Kinds of change to report [default: all]
-    #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "put,delete")]
-    pub kinds: Vec<ChangeKind>,
+    /// Kinds of change to report, of put and delete [default: all]
+    ///
+    /// The steps of change sets are reported only if they are named: proposed, approved, rejected, published and
+    /// discarded. The kinds emergency and protection are always reported.
+    #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "KIND,…")]
+    pub kinds: Vec<NotificationKind>,
     /// Include the old and new values, except sealed ones
     #[arg(long)]
     pub values: bool,

@@ -12,6 +12,8 @@ pub struct PathWrite {
     /// Reason for the change, recorded in the history
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub comment: String,
+    #[command(flatten)]
+    pub propose: super::Propose,
 }
 
 #[derive(Debug, Args)]

@@ -10,7 +10,7 @@ use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
-use crate::{hints, paths};
+use crate::{change_sets, hints, paths};
 
 pub async fn run(
     client: &Client,
@@ -34,14 +34,16 @@ pub async fn run(
         dry_run: arguments.dry_run,
         comment: arguments.comment,
     };
-    let done = client.transfer(&transfer).await?;
-    if done.keys.is_empty() && arguments.prefix {
-        return Ok(hints::report_empty(client, &source, output).await);
+    if arguments.propose.is_set {
+        let txn = client.transfer_txn(&transfer).await?;
+        if txn.is_empty() {
+            return report_missing(client, &source, arguments.prefix, output).await;
+        }
+        return change_sets::propose(client, &txn, &transfer.comment, output).await;
     }
+    let done = client.transfer(&transfer).await?;
     if done.keys.is_empty() {
-        paths::refuse_path(client, &source).await?;
-        let missing = Failure::not_found(&source);
-        return Ok(hints::report(client, missing, &source, "add --prefix to take them all", output).await);
+        return report_missing(client, &source, arguments.prefix, output).await;
     }
     if output.is_json() {
         let entry = |key: &TransferredKey| {
@@ -71,4 +73,18 @@ pub async fn run(
         false => format!("revision {}: {count}", done.revision),
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn report_missing(
+    client: &Client,
+    source: &str,
+    is_prefix: bool,
+    output: &Output,
+) -> Result<ExitCode, Failure> {
+    if is_prefix {
+        return Ok(hints::report_empty(client, source, output).await);
+    }
+    paths::refuse_path(client, source).await?;
+    let missing = Failure::not_found(source);
+    Ok(hints::report(client, missing, source, "add --prefix to take them all", output).await)
 }

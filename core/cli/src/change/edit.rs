@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
-    Apply, Client, Error, ErrorKind, KeyDifference, KeyValue, LiveKeyring, PutOptions, RESERVED_PREFIX,
-    checked_comment,
+    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, LiveKeyring, PutOptions,
+    RESERVED_PREFIX, Txn, checked_comment,
 };
 use cfgstore_common::printable;
 
@@ -24,11 +24,12 @@ use crate::hints::{self, say};
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::value::to_line;
-use crate::{connect, keyring, paths};
+use crate::{change_sets, connect, keyring, paths};
 
 /// How a round of editing ends, unless it fails.
 enum Outcome {
     Written(i64),
+    Proposed(Box<ChangeSet>),
     /// Nothing is written, for this reason, and nothing is to be kept.
     Dropped(&'static str),
     EditAgain,
@@ -38,6 +39,7 @@ enum Outcome {
 struct Key<'a> {
     name: &'a str,
     comment: &'a str,
+    proposes: bool,
     /// It has no keyring, so that it shows whether a value is sealed.
     client: Client,
     keyring: Option<Arc<LiveKeyring>>,
@@ -59,6 +61,7 @@ pub async fn run(
     let key = Key {
         name: &arguments.key,
         comment: checked_comment(arguments.comment.as_bytes())?,
+        proposes: arguments.propose.is_set,
         client: connect(connection)?,
         keyring: keyring::live(connection)?,
     };
@@ -107,6 +110,10 @@ pub async fn run(
                 paths::warn_if_shadowing(&key.client, key.name).await;
                 output.written(revision)?;
                 return removed.map(|()| ExitCode::SUCCESS);
+            }
+            Ok(Outcome::Proposed(set)) => {
+                let removed = draft.remove();
+                return removed.and(change_sets::report_proposed(&set, output));
             }
             Ok(Outcome::Dropped(why)) => {
                 draft.remove()?;
@@ -200,7 +207,9 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
                 ("no", Answer::Keep),
                 ("discard", Answer::Discard),
             ];
-            match ask("Write this? [y]es, [e]dit again, [n]ot now, [d]iscard:", &answers).await {
+            let verb = if key.proposes { "Propose" } else { "Write" };
+            let question = format!("{verb} this? [y]es, [e]dit again, [n]ot now, [d]iscard:");
+            match ask(&question, &answers).await {
                 Answer::Write => {}
                 answer => {
                     return outcome_of(
@@ -213,7 +222,7 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
         match key.write(sealed, current.as_ref()).await {
             Err(error) if error.kind == ErrorKind::Conflict => {}
             Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
-            written => return Ok(Outcome::Written(written?)),
+            written => return Ok(written?),
         }
     }
 }
@@ -365,14 +374,26 @@ impl Key<'_> {
         }
     }
 
-    /// Replaces `current`. The key keeps its lease, and so the time at which it expires.
-    async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<i64, Error> {
+    /// Replaces `current`, or proposes that. The key keeps its lease, and so the time at which it expires.
+    async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<Outcome, Error> {
+        let (revision, lease) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
+        if self.proposes {
+            let txn = Txn::new()
+                .if_revision(self.name, revision)
+                .put_with_lease(self.name, value, lease);
+            return Ok(Outcome::Proposed(
+                self.client.propose(&txn, self.comment).await?.into(),
+            ));
+        }
         let options = PutOptions {
-            if_revision: Some(current.map_or(0, |kv| kv.mod_revision)),
-            lease: current.map_or(0, |kv| kv.lease),
+            if_revision: Some(revision),
+            lease,
             comment: self.comment.to_owned(),
             ..PutOptions::default()
         };
-        self.client.put(self.name, value, &options).await
+        self.client
+            .put(self.name, value, &options)
+            .await
+            .map(Outcome::Written)
     }
 }

@@ -11,6 +11,7 @@ use super::show::Style;
 use super::source::{self, Source, shown};
 use super::{JsonDifference, counts};
 use crate::arguments::Apply;
+use crate::change_sets;
 use crate::failure::Failure;
 use crate::history::{check_prefix, is_open_ended};
 use crate::hosts::Waiter;
@@ -46,6 +47,15 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
     if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
         return Err(Failure::invalid(format!("nothing is written: {why}")));
+    }
+    if arguments.propose.is_set {
+        warn(arguments, &source, &plan, output);
+        if !plan.changes.is_empty() {
+            return change_sets::propose(client, &plan.txn(), &arguments.comment, output).await;
+        }
+        let json = serde_json::json!({ "change_set": null, "keys": 0, "violations": 0 });
+        output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
+        return Ok(ExitCode::SUCCESS);
     }
     let revision = if plan.changes.is_empty() {
         stored.revision
@@ -109,8 +119,8 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
     for warning in &source.warnings {
         output.warn(&format!("warning: {warning}"));
     }
-    // The JSON report lists the skipped files.
-    if !output.is_json() {
+    // The JSON report of a write lists the skipped files.
+    if !output.is_json() || arguments.propose.is_set {
         for skipped in &source.skipped {
             output.warn(&format!(
                 "skipped {}: {}",

@@ -164,8 +164,8 @@ impl<'a> Plan<'a> {
         Failure::from(error).explained(&format!("{why}. The server says"))
     }
 
-    /// etcd has no apply, so the plan must fit in one transaction.
-    async fn commit_to_etcd(&self, client: &Client) -> Result<i64, Failure> {
+    /// Returns the changes, each on the condition that its key is still as it was read.
+    pub fn txn(&self) -> Txn {
         let mut txn = Txn::new();
         for change in &self.changes {
             txn = txn.if_revision(&change.key, change.before.map_or(0, |kv| kv.mod_revision));
@@ -174,7 +174,12 @@ impl<'a> Plan<'a> {
                 None => txn.delete(&change.key),
             };
         }
-        match client.txn(txn).await {
+        txn
+    }
+
+    /// etcd has no apply, so the plan must fit in one transaction.
+    async fn commit_to_etcd(&self, client: &Client) -> Result<i64, Failure> {
+        match client.txn(self.txn()).await {
             Ok(outcome) => Ok(outcome.revision),
             Err(error) if error.kind == ErrorKind::TooLarge => {
                 let why = format!(

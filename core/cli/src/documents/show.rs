@@ -15,14 +15,32 @@ const MAX_SHOWN: usize = 120;
 /// Output style. Colours are used only on a terminal.
 pub struct Style {
     colours: bool,
+    max_shown: usize,
 }
 
 impl Style {
     pub fn of_stdout() -> Style {
         Style {
+            max_shown: MAX_SHOWN,
             colours: io::stdout().is_terminal()
                 && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
         }
+    }
+
+    /// Returns a style that truncates no value.
+    pub fn unabridged(self) -> Style {
+        Style {
+            max_shown: usize::MAX,
+            ..self
+        }
+    }
+
+    fn bytes(&self, bytes: &[u8]) -> String {
+        truncate(&bytes_text(bytes), self.max_shown)
+    }
+
+    fn value(&self, value: &Value) -> String {
+        truncate(&value_text(value), self.max_shown)
     }
 
     fn line(&self, output: &mut Output, indent: &str, mark: char, text: &str) -> io::Result<()> {
@@ -42,15 +60,15 @@ impl Style {
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let key = to_line(&difference.key);
         match (&difference.before, &difference.after) {
-            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", shown_bytes(after))),
-            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", shown_bytes(before))),
+            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", self.bytes(after))),
+            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", self.bytes(before))),
             (Some(before), Some(after)) => match difference.documents() {
                 Some((old, new)) => self.paths(output, &key, &old, &new),
                 None => self.line(
                     output,
                     "",
                     '~',
-                    &format!("{key}: {} → {}", shown_bytes(before), shown_bytes(after)),
+                    &format!("{key}: {} → {}", self.bytes(before), self.bytes(after)),
                 ),
             },
             (None, None) => Ok(()),
@@ -59,7 +77,7 @@ impl Style {
 
     /// Prints a key whose previous value is unknown.
     pub fn replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
-        let text = format!("{}: (no longer kept) → {}", to_line(key), shown_bytes(after));
+        let text = format!("{}: (no longer kept) → {}", to_line(key), self.bytes(after));
         self.line(output, "", '~', &text)
     }
 
@@ -73,7 +91,7 @@ impl Style {
                 output,
                 "",
                 '~',
-                &format!("{key}: {} → {}", shown(old), shown(new)),
+                &format!("{key}: {} → {}", self.value(old), self.value(new)),
             );
         }
         self.line(output, "", '~', key)?;
@@ -87,9 +105,12 @@ impl Style {
                         if path.is_empty() { "" } else { ": " }
                     ),
                 ),
-                (Some(before), Some(after)) => ('~', format!("{path}: {} → {}", shown(before), shown(after))),
-                (None, Some(after)) => ('+', format!("{path}: {}", shown(after))),
-                (Some(before), None) => ('-', format!("{path}: {}", shown(before))),
+                (Some(before), Some(after)) => (
+                    '~',
+                    format!("{path}: {} → {}", self.value(before), self.value(after)),
+                ),
+                (None, Some(after)) => ('+', format!("{path}: {}", self.value(after))),
+                (Some(before), None) => ('-', format!("{path}: {}", self.value(before))),
                 (None, None) => continue,
             };
             self.line(output, "    ", mark, &text)?;
@@ -98,22 +119,31 @@ impl Style {
     }
 }
 
-fn shown_bytes(bytes: &[u8]) -> String {
-    Value::of_stored(bytes).map_or_else(|_| truncate(&to_line(bytes)), |value| shown(&value))
+/// Like [`shown`], for a value as it is stored.
+pub fn shown_bytes(bytes: &[u8]) -> String {
+    truncate(&bytes_text(bytes), MAX_SHOWN)
 }
 
 /// Formats a value on one line, hiding sealed values.
 pub fn shown(value: &Value) -> String {
+    truncate(&value_text(value), MAX_SHOWN)
+}
+
+fn bytes_text(bytes: &[u8]) -> String {
+    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| value_text(&value))
+}
+
+fn value_text(value: &Value) -> String {
     if value.is_sealed() {
         "<sealed>".to_owned()
     } else {
-        truncate(&value.to_json())
+        value.to_json()
     }
 }
 
-fn truncate(text: &str) -> String {
+fn truncate(text: &str, max_shown: usize) -> String {
     let text = printable(text);
-    match text.char_indices().nth(MAX_SHOWN) {
+    match text.char_indices().nth(max_shown) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.into_owned(),
     }

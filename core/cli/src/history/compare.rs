@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{check_prefix, range, warn_if_unknown};
 use crate::arguments::{Diff, Rollback};
+use crate::change_sets::report_proposed;
 use crate::documents::{JsonDifference, Style, counts};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -89,9 +90,18 @@ pub async fn rollback(
         to,
         dry_run,
         comment,
+        propose,
     } = arguments;
     if keys.prefix {
         check_prefix("a rollback", &keys.key)?;
+    }
+    if propose.is_set {
+        let set = client.propose_rollback(&range(keys), *to, comment).await?;
+        if keys.prefix {
+            let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
+            warn_of_neighbours(&keys.key, &changes, 0, output);
+        }
+        return report_proposed(&set, output);
     }
     let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
     let differences = &done.changes;

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use cfgstore_client::seal::{Keyring, is_envelope, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 
+use super::proposals::{self, Proposer};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
@@ -92,8 +94,10 @@ pub struct Resealed {
     pub sealed: u64,
     /// Values that already used the primary key.
     pub current: u64,
-    /// Values that could not be decrypted or kept changing.
+    /// Values that could not be decrypted, kept changing, are protected, or wait in a change set.
     pub left: u64,
+    /// The change sets that were created for protected keys.
+    pub change_sets: Vec<i64>,
 }
 
 /// Seals with the primary key all values that use another key, and all plaintext values that match a pattern.
@@ -102,14 +106,40 @@ pub async fn reseal(
     client: &Client,
     prefix: &str,
     keyring: &Keyring,
+    mut proposer: Option<Proposer>,
     output: &mut Output,
 ) -> Result<Resealed, Failure> {
     let mut done = Resealed::default();
+    let mut change_sets = BTreeMap::new();
+    for pending in proposals::pending(client, prefix).await? {
+        if let Some(id) = pending.sealed_with.filter(|id| id != keyring.primary()) {
+            done.left += 1;
+            output.warn(&format!(
+                "change set {} seals {} with key {id}; publish or discard it, and run this again",
+                pending.change_set,
+                to_line(&pending.key)
+            ));
+        }
+        change_sets.insert(pending.key, pending.change_set);
+    }
     let mut pages = pages(client, prefix);
     while let Some(page) = pages.next().await? {
         for kv in page {
-            reseal_one(client, keyring, kv, &mut done, output).await?;
+            let change_set = change_sets.get(&kv.key).copied();
+            reseal_one(
+                client,
+                keyring,
+                kv,
+                change_set,
+                proposer.as_mut(),
+                &mut done,
+                output,
+            )
+            .await?;
         }
+    }
+    if let Some(proposer) = proposer {
+        done.change_sets = proposer.finish(client).await?;
     }
     Ok(done)
 }
@@ -118,6 +148,8 @@ async fn reseal_one(
     client: &Client,
     keyring: &Keyring,
     mut kv: KeyValue,
+    change_set: Option<i64>,
+    proposer: Option<&mut Proposer>,
     done: &mut Resealed,
     output: &mut Output,
 ) -> Result<(), Failure> {
@@ -130,13 +162,20 @@ async fn reseal_one(
             done.current += 1;
             return Ok(());
         }
+        if let Some(id) = change_set {
+            done.left += 1;
+            output.warn(&format!(
+"resealing {} would put change set {id} in conflict; publish or discard it, and run this again",
+to_line(&kv.key)));
+            return Ok(());
+        }
         let opened = if was_sealed {
             keyring.open(&kv.key, &kv.value)
         } else {
             Ok(kv.value.to_vec())
         };
         let sealed = match opened.and_then(|plain| keyring.seal(&kv.key, &plain)) {
-            Ok(sealed) => sealed,
+            Ok(sealed) => Bytes::from(sealed),
             Err(error) => {
                 done.left += 1;
                 output.warn(&error.to_string());
@@ -149,7 +188,7 @@ async fn reseal_one(
             ttl: None,
             comment: "sealed with another key".to_owned(),
         };
-        match client.put(&kv.key, sealed, &options).await {
+        match client.put(&kv.key, sealed.clone(), &options).await {
             Ok(_) => {
                 let (count, how) = if was_sealed {
                     (&mut done.resealed, "resealed")
@@ -168,6 +207,17 @@ async fn reseal_one(
                     Some(now) => kv = now,
                     None => return Ok(()),
                 }
+            }
+            Err(error) if error.kind == ErrorKind::Protected => {
+                if let Some(proposer) = proposer {
+                    return Ok(proposer.add(client, &kv, sealed).await?);
+                }
+                done.left += 1;
+                output.warn(&format!(
+                    "{} is protected; use `cfgctl keys reseal --propose --comment TEXT`",
+                    to_line(&kv.key)
+                ));
+                return Ok(());
             }
             Err(error) => return Err(error.into()),
         }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cfgstore_client::{Client, KeyValue, Range, WatchOptions};
+use cfgstore_common::namespace::{Namespace, Writers};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::{Record, State, prefix_range_end};
 
@@ -197,12 +198,14 @@ impl Pages {
             }
         };
         self.last = self.page.back().map(|last| last.key.clone());
-        if let Backend::File(state) = &self.from {
-            // No client may write these keys, so the copy would fail at the first of them.
-            self.page.retain(|found| !state.is_server_key(&found.key));
-        }
+        self.page.retain(|found| !is_server_key(&found.key));
         Ok(more)
     }
+}
+
+/// No client may write these keys, so the copy would fail at the first of them.
+pub fn is_server_key(key: &[u8]) -> bool {
+    Namespace::of(key).is_some_and(|namespace| namespace.writers == Writers::Server)
 }
 
 fn key_value(record: &Record) -> KeyValue {

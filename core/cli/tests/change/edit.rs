@@ -32,6 +32,20 @@ fn resuming(output: &str) -> &str {
 }
 
 #[test]
+fn the_edit_of_a_protected_key_is_kept_and_can_be_proposed() {
+    let server = Server::cfgstored();
+    prepare(&server, &["put /p/a 1", "protect set /p/ --approvals 0"]);
+    let (code, output) = with_editor(&server, "sed -i s/1/2/", "cfgctl edit /p/a");
+    assert!(code == 9 && output.contains("add --propose"), "{output}");
+    let line = format!("{} --propose --comment two", resuming(&output));
+    let (code, output) = with_editor(&server, "true", &line);
+    assert!(code == 0 && output.ends_with("change set 1\n"), "{output}");
+    assert_eq!(kept_edits(&server), 0);
+    server.ok(&words("change publish 1"));
+    assert_eq!(server.ok(&words("get /p/a")), "2\n");
+}
+
+#[test]
 fn values_of_every_kind_are_edited() {
     for server in [Server::etcd(), Server::cfgstored()] {
         for (before, options, editor, after) in [

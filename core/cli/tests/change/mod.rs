@@ -1,9 +1,10 @@
-//! `cfgctl cp`, `mv`, `exec` and `edit`, and the hints. tests/terminal has the questions of `edit`.
+//! `cfgctl cp`, `mv`, `exec` and `edit`, change sets, and the hints. tests/terminal has the questions of `edit`.
 
 mod copy;
 mod edit;
 mod exec;
 mod hints;
+mod sets;
 
 use crate::support::*;
 

@@ -33,7 +33,7 @@ pub const MEMORY_BOUNDS_KIB: [u64; 10] = [
 ];
 
 /// The kinds of [`counter::EXCEPTIONS`]. New ones must be appended.
-pub const EXCEPTIONS: [&str; 21] = [
+pub const EXCEPTIONS: [&str; 22] = [
     "AccessDenied",
     "Authentication",
     "Canceled",
@@ -55,6 +55,7 @@ pub const EXCEPTIONS: [&str; 21] = [
     "Type",
     "Unavailable",
     "Unsupported",
+    "Protected",
 ];
 
 /// Positions in [`Counters`].

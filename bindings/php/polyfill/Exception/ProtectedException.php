@@ -1,0 +1,9 @@
+<?php
+
+// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// phpcs:ignoreFile
+
+namespace Cfgstore\Exception;
+
+/** The key changes only through a change set, or a change set lacks approvals. Nothing was written; do not retry. */
+class ProtectedException extends StoreException {}

@@ -1,0 +1,79 @@
+//! Arguments of `cfgctl change`, `cfgctl protect` and `--propose`.
+
+use clap::{Args, Subcommand};
+
+#[derive(Debug, Args)]
+pub struct Propose {
+    /// Do not write, but create a change set that --comment describes, and print its id
+    #[arg(id = "propose", long, requires = "comment")]
+    pub is_set: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ChangeSetCommand {
+    /// Print the open change sets, newest first
+    List {
+        /// Include those that are published, rejected or discarded
+        #[arg(long)]
+        all: bool,
+        /// Maximum number of change sets [default: all]
+        #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+        limit: Option<u16>,
+    },
+    /// Print a change set with its reviews, differences, conflicts and schema violations
+    Show {
+        /// The change set
+        id: i64,
+        /// Open sealed values with --keyring, and print their plaintext
+        #[arg(long)]
+        reveal: bool,
+    },
+    /// Approve the change set of another user
+    Approve(Step),
+    /// Reject a change set, which closes it
+    Reject(Step),
+    /// Close your own change set without publishing it
+    Discard(Step),
+    /// Write all changes in one revision, and print it
+    ///
+    /// If a key has changed since the proposal, the command prints its base, current and proposed values and exits
+    /// with 4. If approvals are missing, it exits with 9.
+    Publish {
+        /// The change set
+        id: i64,
+        /// As root, publish without the approvals; the reason is recorded and notified
+        #[arg(long, value_name = "REASON")]
+        emergency: Option<String>,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Step {
+    /// The change set
+    pub id: i64,
+    /// Comment, recorded with the step
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub comment: String,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ProtectCommand {
+    /// Protect a prefix, or replace its rule
+    Set {
+        /// Key prefix; a key must satisfy the rules of all its prefixes
+        prefix: String,
+        /// Number of other users who must approve, up to 5; with 0, a change set needs no second person
+        #[arg(long, value_name = "COUNT")]
+        approvals: u32,
+        /// The role that they must have; required unless --approvals is 0
+        #[arg(long, default_value = "", hide_default_value = true)]
+        role: String,
+    },
+    /// Print the rules
+    List,
+    /// Remove the rule for a prefix
+    Remove {
+        /// The prefix
+        prefix: String,
+    },
+}

@@ -1,0 +1,119 @@
+//! `cfgctl change`, and `--propose` of the commands that write.
+
+mod json;
+mod text;
+
+use std::process::ExitCode;
+
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, Txn};
+
+use crate::arguments::{ChangeSetCommand, Connection};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::{connect, connect_with_keyring};
+
+pub async fn run(
+    connection: &Connection,
+    command: ChangeSetCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // The environment may name a keyring, and the output may go to a log.
+    let client = &match command {
+        ChangeSetCommand::Show { reveal: true, .. } => connect_with_keyring(connection)?,
+        _ => connect(connection)?,
+    };
+    let set = match command {
+        ChangeSetCommand::List { all, limit } => return list(client, all, limit, output).await,
+        ChangeSetCommand::Show { id, reveal } => return show(client, id, reveal, output).await,
+        ChangeSetCommand::Publish { id, emergency } => return publish(client, id, emergency, output).await,
+        ChangeSetCommand::Approve(step) => client.approve(step.id, &step.comment).await?,
+        ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
+        ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,
+    };
+    match output.is_json() {
+        true => Ok(output.json(&json::Summary::of(&set))?),
+        false => Ok(output.line(&text::heading(&set))?),
+    }
+}
+
+async fn list(client: &Client, all: bool, limit: Option<u16>, output: &mut Output) -> Result<(), Failure> {
+    let state = (!all).then_some(ChangeSetState::Open);
+    let sets = client
+        .change_sets(state.as_slice(), limit.map_or(0, usize::from))
+        .await?;
+    if output.is_json() {
+        let sets = Vec::from_iter(sets.iter().map(json::Summary::of));
+        return Ok(output.json(&serde_json::json!({ "change_sets": sets }))?);
+    }
+    Ok(text::list(&sets, output)?)
+}
+
+async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Result<(), Failure> {
+    if reveal && client.options().keyring.is_none() {
+        return Err(Failure::invalid(
+            "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
+        ));
+    }
+    let set = client.change_set(id).await?;
+    match output.is_json() {
+        true => output.json(&json::Details::of(&set))?,
+        false => text::details(&set, output)?,
+    }
+    let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);
+    unopened.map_or(Ok(()), |error| Err((*error).into()))
+}
+
+async fn publish(
+    client: &Client,
+    id: i64,
+    emergency: Option<String>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let error = match client.publish(id, emergency.as_deref()).await {
+        Ok(set) => return Ok(output.written(set.revision)?),
+        Err(error) => error,
+    };
+    if error.kind == ErrorKind::Protected {
+        return Err(
+            Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`")
+        );
+    }
+    if error.kind == ErrorKind::Conflict
+        && let Ok(set) = client.change_set(id).await
+    {
+        // A closed output must not turn the refusal into a success.
+        let _ = match output.is_json() {
+            true => output.json(&json::Details::of(&set)),
+            false => text::conflicts(&set, output),
+        };
+    }
+    Err(error.into())
+}
+
+/// Ends a command with `--propose`.
+pub async fn propose(
+    client: &Client,
+    txn: &Txn,
+    description: &str,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    report_proposed(&client.propose(txn, description).await?, output)
+}
+
+/// Prints the id and no value, because the client may have opened sealed ones.
+pub fn report_proposed(set: &ChangeSet, output: &mut Output) -> Result<ExitCode, Failure> {
+    if set.violations.count > 0 && !output.is_json() {
+        let violations = text::violations(set).join("\n");
+        output.warn(&format!(
+            "warning: the schemas refuse its publication:\n{violations}"
+        ));
+    }
+    let json =
+        serde_json::json!({ "change_set": set.id, "keys": set.keys, "violations": set.violations.count });
+    output.print(format!("change set {}", set.id), json)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn state_name(set: &ChangeSet) -> String {
+    set.state.as_str_name().to_lowercase()
+}

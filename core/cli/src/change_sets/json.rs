@@ -1,0 +1,101 @@
+//! Change sets as JSON.
+
+use cfgstore_client::{ChangeSet, ProposedChange, Requirement, Review, Violation};
+use serde::Serialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::documents::JsonDifference;
+use crate::history::JsonAuthor;
+use crate::protect::rule_json;
+use crate::time::utc;
+use crate::value::to_json;
+
+#[derive(Serialize)]
+pub struct Summary<'a> {
+    id: i64,
+    state: String,
+    description: &'a str,
+    author: JsonAuthor<'a>,
+    time: String,
+    time_unix_ms: i64,
+    revision: i64,
+    keys: u64,
+    prefix: String,
+    conflicts: u64,
+    reviews: Vec<Value>,
+    requirements: Vec<Value>,
+}
+
+#[derive(Serialize)]
+pub struct Details<'a> {
+    #[serde(flatten)]
+    summary: Summary<'a>,
+    changes: Vec<Change>,
+    violations: Vec<Value>,
+    violation_count: u64,
+}
+
+#[derive(Serialize)]
+struct Change {
+    #[serde(flatten)]
+    difference: JsonDifference,
+    conflict: bool,
+    current: Option<Box<RawValue>>,
+}
+
+impl Summary<'_> {
+    pub fn of(set: &ChangeSet) -> Summary<'_> {
+        let review = |review: &Review| {
+            json!({
+                "kind": review.kind.name(),
+                "author": JsonAuthor::from(&review.author),
+                "time": utc(review.time_unix_ms),
+                "time_unix_ms": review.time_unix_ms,
+                "comment": review.comment,
+            })
+        };
+        let requirement = |requirement: &Requirement| {
+            let mut json = rule_json(&requirement.rule);
+            json["approved_by"] = json!(requirement.approved_by);
+            json
+        };
+        Summary {
+            id: set.id,
+            state: super::state_name(set),
+            description: &set.description,
+            author: (&set.author).into(),
+            time: utc(set.time_unix_ms),
+            time_unix_ms: set.time_unix_ms,
+            revision: set.revision,
+            keys: set.keys,
+            prefix: String::from_utf8_lossy(&set.prefix).into_owned(),
+            conflicts: set.conflicts,
+            reviews: set.reviews.iter().map(review).collect(),
+            requirements: set.requirements.iter().map(requirement).collect(),
+        }
+    }
+}
+
+impl Details<'_> {
+    pub fn of(set: &ChangeSet) -> Details<'_> {
+        let change = |proposed: &ProposedChange| Change {
+            difference: JsonDifference::of(&proposed.change),
+            conflict: proposed.conflict,
+            current: proposed.current.as_deref().map(|value| to_json(value).0),
+        };
+        let violation = |violation: &Violation| {
+            json!({
+                "key": String::from_utf8_lossy(&violation.key),
+                "path": violation.path,
+                "message": violation.message,
+            })
+        };
+        Details {
+            summary: Summary::of(set),
+            changes: set.differences.iter().map(change).collect(),
+            violations: set.violations.list.iter().map(violation).collect(),
+            violation_count: set.violations.count,
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Change sets as text. What users have written is escaped, so that it cannot imitate a line with an approval.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use cfgstore_client::paths::json;
+use cfgstore_client::{ChangeSet, ChangeSetState, ProposedChange};
+use cfgstore_common::printable;
+use cfgstore_documents::{Value, diff};
+
+use crate::documents::{Style, shown_bytes};
+use crate::history::author_text;
+use crate::output::Output;
+use crate::protect::rule_line;
+use crate::schema::violation_line;
+use crate::time::utc;
+use crate::value::to_line;
+
+/// A longer cell shifts the rest of its own row only.
+const MAX_COLUMN_WIDTH: usize = 60;
+/// Each row searches three documents.
+const MAX_CONFLICT_ROWS: usize = 100;
+
+fn status(set: &ChangeSet) -> String {
+    let mut rules = set.requirements.iter();
+    let obstacle = match () {
+        () if set.conflicts > 0 => ", in conflict",
+        () if set.violations.count > 0 => ", violates a schema",
+        () if rules.any(|it| it.approved_by.len() < it.rule.approvals as usize) => ", needs approval",
+        () if set.requirements.iter().any(|it| it.rule.approvals > 0) => ", approved",
+        () => "",
+    };
+    super::state_name(set) + obstacle
+}
+
+pub fn heading(set: &ChangeSet) -> String {
+    match set.state {
+        ChangeSetState::Published => format!("change set {}: published as revision {}", set.id, set.revision),
+        _ => format!("change set {}: {}", set.id, status(set)),
+    }
+}
+
+pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
+    let rows = sets.iter().map(|set| {
+        let keys = match set.keys {
+            1 => to_line(&set.prefix),
+            count => format!("{}* ({count} keys)", to_line(&set.prefix)),
+        };
+        let title = set.description.lines().next().unwrap_or_default().to_owned();
+        [
+            set.id.to_string(),
+            status(set),
+            utc(set.time_unix_ms),
+            author_text(&set.author),
+            keys,
+            title,
+        ]
+    });
+    table("", rows, output)
+}
+
+pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    output.line(&heading(set))?;
+    for line in set.description.lines() {
+        output.line(&format!("> {}", printable(line)))?;
+    }
+    let step = |name: &str, time_unix_ms, author, comment: &str| {
+        [
+            name.to_owned(),
+            utc(time_unix_ms),
+            author_text(author),
+            comment.to_owned(),
+        ]
+    };
+    let reviews = set
+        .reviews
+        .iter()
+        .map(|it| step(it.kind.name(), it.time_unix_ms, &it.author, &it.comment));
+    let proposal = step("proposed", set.time_unix_ms, &set.author, "");
+    table("", [proposal].into_iter().chain(reviews), output)?;
+    for requirement in &set.requirements {
+        let mut line = rule_line(&requirement.rule);
+        if !requirement.approved_by.is_empty() {
+            line += &format!("; approved by {}", printable(&requirement.approved_by.join(", ")));
+        }
+        output.line(&line)?;
+    }
+    output.line("")?;
+    // A reviewer must see all that is approved.
+    let style = Style::of_stdout().unabridged();
+    for difference in &set.differences {
+        style.change(output, &difference.change)?;
+    }
+    violations(set).iter().try_for_each(|line| output.line(line))?;
+    conflicts(set, output)
+}
+
+pub fn violations(set: &ChangeSet) -> Vec<String> {
+    let listed = set.violations.list.iter();
+    let more = set.violations.count.saturating_sub(listed.len() as u64);
+    listed
+        .map(|it| format!("violation in {}: {}", to_line(&it.key), violation_line(it)))
+        .chain((more > 0).then(|| format!("and {more} more violations")))
+        .collect()
+}
+
+/// Prints the three values of each key that has changed since the proposal.
+pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    for ProposedChange { change, current, .. } in set.differences.iter().filter(|it| it.conflict) {
+        output.line(&format!("conflict in {}:", to_line(&change.key)))?;
+        let sides = [&change.before, current, &change.after].map(Option::as_deref);
+        let row = |name: &str, values: [Option<&[u8]>; 3]| {
+            let [base, current, proposed] = values.map(|it| it.map_or("(absent)".to_owned(), shown_bytes));
+            [name.to_owned(), base, current, proposed]
+        };
+        let mut rows = vec![["PATH", "BASE", "CURRENT", "PROPOSED"].map(str::to_owned)];
+        let paths = differing_paths(sides);
+        if paths.is_empty() {
+            rows.push(row("(value)", sides));
+        }
+        for path in paths.iter().take(MAX_CONFLICT_ROWS) {
+            rows.push(match path.as_str() {
+                "" => row("(value)", sides),
+                path => row(path, sides.map(|side| json::find(side?, path.as_bytes()))),
+            });
+        }
+        table("    ", rows, output)?;
+        if paths.len() > MAX_CONFLICT_ROWS {
+            output.line("    and more paths; --json prints the whole values")?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns nothing unless all three values are documents that are not sealed.
+fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
+    let documents = sides.map(|side| Value::of_stored(side?).ok().filter(|value| !value.is_sealed()));
+    let [Some(base), Some(current), Some(proposed)] = &documents else {
+        return BTreeSet::new();
+    };
+    let differences = diff(base, current).into_iter().chain(diff(base, proposed));
+    differences.map(|difference| difference.path).collect()
+}
+
+fn table<const N: usize>(
+    indent: &str,
+    rows: impl IntoIterator<Item = [String; N]>,
+    output: &mut Output,
+) -> io::Result<()> {
+    let escaped = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
+    let rows = Vec::from_iter(rows.into_iter().map(escaped));
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let lengths = rows.iter().map(|row| row[column].chars().count());
+        lengths.max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
+    });
+    for row in &rows {
+        let cells = Vec::from_iter(
+            row.iter()
+                .zip(widths)
+                .map(|(cell, width)| format!("{cell:width$}")),
+        );
+        output.line(format!("{indent}{}", cells.join("  ")).trim_end())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! `cfgctl change`, `cfgctl protect` and `--propose`.
+
+use std::fs;
+
+use super::*;
+
+#[track_caller]
+fn prints(server: &Server, line: &str, part: &str) -> String {
+    let output = server.ok(&words(line));
+    assert!(output.contains(part), "{line}: {output}");
+    output
+}
+
+/// Runs a command with `--propose`, and returns the id.
+#[track_caller]
+fn propose(server: &Server, line: &str) -> i64 {
+    let output = server.ok(&words(&format!("{line} --propose --comment why --json")));
+    json(&output)["change_set"].as_i64().unwrap()
+}
+
+/// Returns the exit code and both outputs.
+fn outcome(server: &Server, line: &str) -> (i32, String) {
+    let output = server.run(&words(line));
+    let text = String::from_utf8([output.stdout, output.stderr].concat());
+    (output.status.code().unwrap(), text.unwrap())
+}
+
+#[test]
+fn a_second_user_approves() {
+    let server = &Server::cfgstored_with(&["--bcrypt-cost", "4"]);
+    prepare(
+        server,
+        &[
+            "user add root:r",
+            "user add author:a",
+            "user add lead:l",
+            "role add leads",
+            "role grant-permission leads readwrite --prefix /p/",
+            "user grant-role author leads",
+            "user grant-role lead leads",
+            "auth enable",
+            "--user root:r protect set /p/ --approvals 1 --role leads",
+        ],
+    );
+    prints(server, "--user lead:l protect list", "/p/ needs 1 approval by");
+    refused(server, "--user root:r put /p/a 1", 9, "add --propose");
+    let (_, error) = server.fails(&words("--user author:a put /p/a 1 --json"));
+    assert_eq!(json(&error)["error"], "Protected");
+    assert_eq!(propose(server, "--user author:a put /p/a 1.10"), 1);
+    refused(server, "--user author:a change publish 1", 9, "change approve");
+    refused(server, "--user author:a change approve 1", 5, "author");
+    prints(server, "--user lead:l change list", "1  open, needs approval");
+    prints(
+        server,
+        "--user lead:l change approve 1 --comment fine",
+        "approved",
+    );
+    let shown = json(&prints(server, "--user lead:l change show 1 --json", ":1.10,"));
+    assert_eq!(shown["requirements"][0]["approved_by"][0], "lead");
+    assert_eq!(shown["reviews"][0]["comment"], "fine");
+    prints(server, "--user author:a change publish 1", "revision ");
+    prints(server, "--user lead:l get /p/a", "1.10");
+
+    for id in 2..=4 {
+        assert_eq!(propose(server, "--user author:a del /p/a"), id);
+    }
+    prints(server, "--user lead:l change reject 2", "2: rejected");
+    prints(server, "--user author:a change discard 3", "3: discarded");
+    refused(server, "--user root:r change publish 4 --emergency=", 2, "reason");
+    prepare(server, &["--user root:r change publish 4 --emergency outage"]);
+    prints(server, "--user lead:l change show 4", "root    outage");
+    assert_eq!(server.ok(&words("--user lead:l change list")), "");
+    let listed = prints(
+        server,
+        "--user lead:l change list --all --limit 2",
+        "3  discarded",
+    );
+    assert_eq!(listed.lines().count(), 2);
+    prepare(
+        server,
+        &["--user root:r protect remove /p/", "--user author:a put /p/a 2"],
+    );
+}
+
+#[test]
+fn every_write_can_be_proposed() {
+    let server = &Server::cfgstored();
+    prepare(server, &["put /p/a {\"x\":1}", "protect set /p/ --approvals 0"]);
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("c.yaml"), "z: 3").unwrap();
+    let apply = format!("apply -f {} --prefix /p/ --prune --yes", folder.path().display());
+    assert_eq!(outcome(server, &format!("{apply} --dry-run")).0, 1);
+    let stored = || {
+        server
+            .ok(&words("get --prefix /p/"))
+            .replace(['"', '\t', '\n'], "")
+    };
+    let mut before = "/p/a{x:1}";
+    for (line, after) in [
+        ("set /p/a.y 2", "/p/a{x:1,y:2}"),
+        ("unset /p/a.x", "/p/a{y:2}"),
+        ("cp /p/a /p/d/b", "/p/a{y:2}/p/d/b{y:2}"),
+        ("mv --prefix /p/d /p/e", "/p/a{y:2}/p/e/b{y:2}"),
+        ("rollback --prefix /p/ --to 2", "/p/a{x:1}"),
+        (&apply, "/p/c{z:3}"),
+    ] {
+        refused(server, line, 9, "add --propose");
+        let id = propose(server, line);
+        assert_eq!(stored(), before, "{line}");
+        server.ok(&words(&format!("change publish {id}")));
+        assert_eq!(stored(), after, "{line}");
+        before = after;
+    }
+    prints(
+        server,
+        &format!("{apply} --propose --comment x"),
+        "nothing differs",
+    );
+    refused(server, "put /p/a 1 --propose", 2, "--comment");
+    for (line, code, cause) in [
+        ("put /p/c 1 --if-absent", 4, "/p/c"),
+        ("put /p/c 1 --ttl 9", 2, "--ttl"),
+        ("del /p/none", 2, "nothing would change"),
+        ("cp /p/none /p/b", 1, "does not exist"),
+    ] {
+        refused(server, &format!("{line} --propose --comment x"), code, cause);
+    }
+
+    let target = Server::cfgstored();
+    let migrate = format!("migrate --from {} --prefix /_cfgstore/", server.endpoint);
+    assert!(prints(&target, &migrate, "nor are protection").starts_with("copied 0 keys"));
+}
+
+#[test]
+fn a_reviewer_sees_conflicts_violations_and_whole_values() {
+    let server = &Server::cfgstored();
+    prepare(server, &[r#"put /db {"host":"db1","same":1}"#]);
+    propose(server, "set /db.host db2");
+    prepare(server, &[r#"put /db {"host":"db3","same":1,"port":5}"#]);
+    let (code, output) = outcome(server, "change publish 1");
+    let table = r#"conflict in /db:
+    PATH  BASE      CURRENT  PROPOSED
+    host  "db1"     "db3"    "db2"
+    port  (absent)  5        (absent)
+"#;
+    assert!(code == 4 && output.starts_with(table), "{output}");
+    prints(server, "change show 1 --json", r#""current":{"host":"db3""#);
+
+    bind_schema(server, "/n", r#"{"type":"integer"}"#);
+    let long = "x".repeat(500);
+    let (code, output) = outcome(
+        server,
+        &format!("put /n \"{long}\" --propose --comment a\x1b[2J\napproved"),
+    );
+    assert!(code == 0 && output.contains("violation in /n"), "{output}");
+    let shown = prints(server, "change show 2", &long);
+    assert!(
+        !shown.contains('\x1b') && !shown.contains("\napproved"),
+        "{shown}"
+    );
+    refused(server, "change publish 2", 2, "schema");
+    refused(server, "change show 3", 1, "no change set 3");
+}
+
+#[test]
+fn sealed_values_stay_hidden_and_survive_a_rotation() {
+    let server = &Server::cfgstored();
+    let keyring = keyring(server);
+    let with = |line: &str| format!("{keyring} {line}");
+    for line in [
+        "keys rotate --id old",
+        "put /secret/a 1",
+        "protect set /secret/p/ --approvals 0",
+    ] {
+        server.ok(&words(&with(line)));
+    }
+    propose(server, &with("put /secret/p/b hidden-text"));
+    propose(server, &with("mv /secret/a /secret/c"));
+    assert!(!prints(server, &with("change show 1"), "<sealed>").contains("hidden-text"));
+    assert!(!prints(server, &with("change show 1 --json"), "$sealed").contains("hidden-text"));
+    prints(server, &with("change show 1 --reveal"), "hidden-text");
+
+    let (code, output) = outcome(server, &with("keys rotate --id new --reseal"));
+    assert!(
+        code == 10 && output.contains("change set 2 in conflict"),
+        "{output}"
+    );
+    refused(
+        server,
+        &with("keys drop old --prefix /secret/p/"),
+        10,
+        "change set 1",
+    );
+    prepare(server, &["change publish 1", "change publish 2"]);
+    let (code, output) = outcome(server, &with("keys reseal"));
+    assert!(
+        code == 10 && output.contains("/secret/p/b is protected"),
+        "{output}"
+    );
+    prints(server, &with("keys reseal --propose --comment x"), "change set 3");
+    prepare(server, &["change publish 3", &with("keys drop old")]);
+    prints(
+        server,
+        &with("get --prefix /secret/"),
+        "/secret/c\t1\n/secret/p/b\thidden-text",
+    );
+}
+
+#[test]
+fn etcd_is_named_as_the_cause() {
+    let server = &Server::etcd();
+    for line in ["change list", "protect list", "put a 1 --propose --comment x"] {
+        refused(server, line, 10, "have no change sets");
+    }
+    refused(server, "get a", 1, "does not exist");
+}

@@ -1,0 +1,121 @@
+//! The enums and data classes of a change set's properties.
+
+use bytes::Bytes;
+use cfgstore_client::{self as client, NotificationKind};
+use ext_php_rs::class::RegisteredClass;
+use ext_php_rs::php_enum;
+use ext_php_rs::types::Zval;
+
+use crate::api::diff::DifferenceType;
+use crate::api::exceptions::SealedError;
+use crate::engine::class::data_class;
+use crate::engine::convert::{ToPhp, Type, plain};
+use crate::engine::json::Stored;
+
+#[php_enum]
+#[php(name = "Cfgstore\\ChangeSetState")]
+#[derive(Clone, Copy)]
+pub enum ChangeSetState {
+    #[php(value = "open")]
+    Open,
+    #[php(value = "published")]
+    Published,
+    #[php(value = "rejected")]
+    Rejected,
+    #[php(value = "discarded")]
+    Discarded,
+}
+
+impl ToPhp for client::ChangeSetState {
+    const TYPE: Type = Type::class(ChangeSetState::CLASS_NAME);
+
+    fn to_php(&self) -> Zval {
+        plain(match self {
+            Self::Open => ChangeSetState::Open,
+            Self::Published => ChangeSetState::Published,
+            Self::Rejected => ChangeSetState::Rejected,
+            Self::Discarded => ChangeSetState::Discarded,
+        })
+    }
+}
+
+data_class! {
+    /// The three values of one key.
+    pub struct ProposedChange {
+        r#type: DifferenceType,
+        key: Bytes,
+        base: Stored,
+        current: Stored,
+        proposed: Stored,
+        conflict: bool,
+        error: Option<SealedError>,
+    }
+}
+
+data_class! {
+    /// An approval, or the step that closed a change set.
+    pub struct Review {
+        r#type: NotificationKind,
+        author: String,
+        verified: bool,
+        time: f64,
+        comment: String,
+    }
+}
+
+data_class! {
+    /// A rule that a change set must satisfy.
+    pub struct Requirement {
+        prefix: Bytes,
+        approvals: u64,
+        role: String,
+        approved_by: Vec<String>,
+    }
+}
+
+impl From<client::ProposedChange> for ProposedChange {
+    fn from(
+        client::ProposedChange {
+            change,
+            conflict,
+            current,
+        }: client::ProposedChange,
+    ) -> ProposedChange {
+        let value = |bytes: Option<Bytes>| match change.unopened {
+            Some(_) => Stored::Unreadable,
+            None => bytes.into(),
+        };
+        ProposedChange {
+            r#type: DifferenceType::of(&change.before, &change.after),
+            key: change.key,
+            base: value(change.before),
+            current: value(current),
+            proposed: value(change.after),
+            conflict,
+            error: change.unopened.map(SealedError),
+        }
+    }
+}
+
+impl From<client::Review> for Review {
+    fn from(review: client::Review) -> Review {
+        Review {
+            r#type: review.kind,
+            author: review.author.name().to_owned(),
+            verified: !review.author.user.is_empty(),
+            time: review.time_unix_ms as f64 / 1000.0,
+            comment: review.comment,
+        }
+    }
+}
+
+impl From<client::Requirement> for Requirement {
+    fn from(client::Requirement { rule, approved_by }: client::Requirement) -> Requirement {
+        Requirement {
+            prefix: rule.prefix,
+            approvals: rule.approvals.into(),
+            role: rule.role,
+            approved_by,
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Protected prefixes.
+
+use bytes::Bytes;
+use cfgstore_client::ProtectionRule;
+
+use super::session::Session;
+use crate::engine::class::data_class;
+use crate::failure::{Result, invalid};
+
+data_class! {
+    /// The rule for one prefix.
+    pub struct Protection {
+        prefix: Bytes,
+        approvals: u64,
+        role: String,
+    }
+}
+
+pub fn set(session: &Session, prefix: &[u8], approvals: i64, role: &[u8]) -> Result {
+    let rule = ProtectionRule {
+        prefix: session.scope.prefixed(prefix).into(),
+        approvals: u32::try_from(approvals)
+            .map_err(|_| invalid(format!("approvals is {approvals}; expected 0 to 5")))?,
+        role: String::from_utf8(role.to_vec()).map_err(|_| invalid("the role is not UTF-8"))?,
+    };
+    session.run(async |client| client.protect(&rule).await)
+}
+
+pub fn remove(session: &Session, prefix: &[u8]) -> Result {
+    session.run(async |client| client.unprotect(&session.scope.prefixed(prefix)).await)
+}
+
+/// Returns the rules below the client's prefix.
+pub fn list(session: &Session) -> Result<Vec<Protection>> {
+    let mut rules = session.run(async |client| client.protection().await)?;
+    rules.retain(|rule| rule.prefix.starts_with(session.scope.prefix()));
+    let rules = rules.into_iter().map(|rule| Protection {
+        prefix: session.relative(&rule.prefix),
+        approvals: rule.approvals.into(),
+        role: rule.role,
+    });
+    Ok(rules.collect())
+}
