@@ -26,6 +26,11 @@ pub async fn run(
         ChangeSetCommand::List { all, limit } => return list(client, all, limit, output).await,
         ChangeSetCommand::Show { id, reveal } => return show(client, id, reveal, output).await,
         ChangeSetCommand::Publish { id, emergency } => return publish(client, id, emergency, output).await,
+        ChangeSetCommand::Erase { id } => {
+            client.erase_change_set(id).await?;
+            let text = format!("change set {id} erased; its values leave the store with the next compaction");
+            return output.print(text, serde_json::json!({ "id": id, "erased": true }));
+        }
         ChangeSetCommand::Approve(step) => client.approve(step.id, &step.comment).await?,
         ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
         ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,

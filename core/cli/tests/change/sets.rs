@@ -159,7 +159,9 @@ fn a_reviewer_sees_conflicts_violations_and_whole_values() {
         "{shown}"
     );
     refused(server, "change publish 2", 2, "schema");
-    refused(server, "change show 3", 1, "no change set 3");
+    refused(server, "change erase 2", 2, "is open");
+    prepare(server, &["change discard 2", "change erase 2"]);
+    refused(server, "change show 2", 1, "no change set 2");
 }
 
 #[test]

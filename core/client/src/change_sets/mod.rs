@@ -143,6 +143,14 @@ impl Client {
         )
     }
 
+    /// Deletes the values of a closed change set, which the other calls then no longer find. Only root may do so.
+    pub async fn erase_change_set(&self, id: i64) -> Result<()> {
+        let request = pb::EraseChangeSetRequest { id };
+        let call = Call::write("erasing the change set", b"");
+        let response = self.call(call, attempt!(ChangeSetsClient, erase, request)).await;
+        response.map(drop).map_err(explain_unsupported)
+    }
+
     fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
         let response = response.map_err(explain_unsupported)?;
         self.record_cluster_id(response.header.as_ref());
