@@ -36,6 +36,7 @@
    <file name="core/cli/src/arguments/backup.rs" role="src"/>
    <file name="core/cli/src/arguments/browse.rs" role="src"/>
    <file name="core/cli/src/arguments/change.rs" role="src"/>
+   <file name="core/cli/src/arguments/change_sets.rs" role="src"/>
    <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
    <file name="core/cli/src/arguments/history.rs" role="src"/>
@@ -47,6 +48,7 @@
    <file name="core/cli/src/arguments/schema.rs" role="src"/>
    <file name="core/cli/src/arguments/security.rs" role="src"/>
    <file name="core/cli/src/arguments/tls.rs" role="src"/>
+   <file name="core/cli/src/arguments/ui.rs" role="src"/>
    <file name="core/cli/src/arguments/users.rs" role="src"/>
    <file name="core/cli/src/arguments/wait.rs" role="src"/>
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
@@ -63,6 +65,9 @@
    <file name="core/cli/src/change/merge.rs" role="src"/>
    <file name="core/cli/src/change/text.rs" role="src"/>
    <file name="core/cli/src/change/variables.rs" role="src"/>
+   <file name="core/cli/src/change_sets.rs" role="src"/>
+   <file name="core/cli/src/change_sets/json.rs" role="src"/>
+   <file name="core/cli/src/change_sets/text.rs" role="src"/>
    <file name="core/cli/src/completion.rs" role="src"/>
    <file name="core/cli/src/completion/bash.sh" role="src"/>
    <file name="core/cli/src/completion/keys.rs" role="src"/>
@@ -107,6 +112,7 @@
    <file name="core/cli/src/input.rs" role="src"/>
    <file name="core/cli/src/keyring.rs" role="src"/>
    <file name="core/cli/src/keyring/file.rs" role="src"/>
+   <file name="core/cli/src/keyring/proposals.rs" role="src"/>
    <file name="core/cli/src/keyring/values.rs" role="src"/>
    <file name="core/cli/src/keys.rs" role="src"/>
    <file name="core/cli/src/lease.rs" role="src"/>
@@ -122,6 +128,7 @@
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/paths.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
+   <file name="core/cli/src/protect.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
    <file name="core/cli/src/schema.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
@@ -133,6 +140,8 @@
    <file name="core/cli/src/sys/host.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/tls.rs" role="src"/>
+   <file name="core/cli/src/ui.rs" role="src"/>
+   <file name="core/cli/src/ui/browser.rs" role="src"/>
    <file name="core/cli/src/users.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
    <file name="core/cli/src/zookeeper.rs" role="src"/>
@@ -168,6 +177,8 @@
    <file name="core/client/src/browse/spans.rs" role="src"/>
    <file name="core/client/src/by_path.rs" role="src"/>
    <file name="core/client/src/call.rs" role="src"/>
+   <file name="core/client/src/change_sets/mod.rs" role="src"/>
+   <file name="core/client/src/change_sets/types.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
    <file name="core/client/src/cluster.rs" role="src"/>
    <file name="core/client/src/comment.rs" role="src"/>
@@ -205,10 +216,12 @@
    <file name="core/client/src/login.rs" role="src"/>
    <file name="core/client/src/maintenance.rs" role="src"/>
    <file name="core/client/src/metrics.rs" role="src"/>
+   <file name="core/client/src/notification_kind.rs" role="src"/>
    <file name="core/client/src/notification_target.rs" role="src"/>
    <file name="core/client/src/notifications.rs" role="src"/>
    <file name="core/client/src/options.rs" role="src"/>
    <file name="core/client/src/pin.rs" role="src"/>
+   <file name="core/client/src/protection.rs" role="src"/>
    <file name="core/client/src/readable.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
@@ -257,6 +270,156 @@
    <file name="core/common/src/printable.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
    <file name="core/common/src/text.rs" role="src"/>
+   <file name="core/console/.gitignore" role="src"/>
+   <file name="core/console/Cargo.toml" role="src"/>
+   <file name="core/console/build.rs" role="src"/>
+   <file name="core/console/page/.gitignore" role="src"/>
+   <file name="core/console/src/guard.rs" role="src"/>
+   <file name="core/console/src/lib.rs" role="src"/>
+   <file name="core/console/src/local/mod.rs" role="src"/>
+   <file name="core/console/src/local/relay.rs" role="src"/>
+   <file name="core/console/src/local/sealing.rs" role="src"/>
+   <file name="core/console/src/local/sessions.rs" role="src"/>
+   <file name="core/console/src/page.rs" role="src"/>
+   <file name="core/console/src/server.rs" role="src"/>
+   <file name="core/console/web/.gitignore" role="src"/>
+   <file name="core/console/web/.npmrc" role="src"/>
+   <file name="core/console/web/build.mjs" role="src"/>
+   <file name="core/console/web/generate.mjs" role="src"/>
+   <file name="core/console/web/package-lock.json" role="src"/>
+   <file name="core/console/web/package.json" role="src"/>
+   <file name="core/console/web/src/api/codec.ts" role="src"/>
+   <file name="core/console/web/src/api/history.ts" role="src"/>
+   <file name="core/console/web/src/api/http.ts" role="src"/>
+   <file name="core/console/web/src/api/index.ts" role="src"/>
+   <file name="core/console/web/src/api/keyring.ts" role="src"/>
+   <file name="core/console/web/src/lib/bytes.ts" role="src"/>
+   <file name="core/console/web/src/lib/format.ts" role="src"/>
+   <file name="core/console/web/src/lib/lines.ts" role="src"/>
+   <file name="core/console/web/src/lib/ranges.ts" role="src"/>
+   <file name="core/console/web/src/lib/values.ts" role="src"/>
+   <file name="core/console/web/src/main.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/authentication.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/directory.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/own-rights.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/password.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/role-select.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/role.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/roles.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/scope.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/user.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/users.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/activity.css" role="src"/>
+   <file name="core/console/web/src/screens/activity/feed.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/filters.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/pager.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/revision.tsx" role="src"/>
+   <file name="core/console/web/src/screens/activity/revisions.ts" role="src"/>
+   <file name="core/console/web/src/screens/changes/actions.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/change-set.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/changes.css" role="src"/>
+   <file name="core/console/web/src/screens/changes/difference.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/draft-entry.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/draft.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/step-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/summary.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/alarms.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/chart.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/cluster.css" role="src"/>
+   <file name="core/console/web/src/screens/cluster/fleet.ts" role="src"/>
+   <file name="core/console/web/src/screens/cluster/hosts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/leases.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/locks.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/marks.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/members.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/parts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/cluster/pools.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/history.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/key.css" role="src"/>
+   <file name="core/console/web/src/screens/key/layers.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/problems.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/subject.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/text.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/use-edit.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/value.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/browse.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/keys.css" role="src"/>
+   <file name="core/console/web/src/screens/keys/layers.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/pages.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/path.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/protection.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/revisions.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/rollback-plan.ts" role="src"/>
+   <file name="core/console/web/src/screens/keys/rollback.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/search.tsx" role="src"/>
+   <file name="core/console/web/src/screens/keys/virtual-list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/overview/hosts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/overview/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/overview/overview.css" role="src"/>
+   <file name="core/console/web/src/screens/overview/proposals.tsx" role="src"/>
+   <file name="core/console/web/src/screens/overview/start.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/dead-letters.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/notification-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/notification-form.ts" role="src"/>
+   <file name="core/console/web/src/screens/rules/notifications.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/protection.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/retention-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/retention.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/rule-list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/rules.css" role="src"/>
+   <file name="core/console/web/src/screens/rules/schema-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/rules/schemas.tsx" role="src"/>
+   <file name="core/console/web/src/shell/app.tsx" role="src"/>
+   <file name="core/console/web/src/shell/login.tsx" role="src"/>
+   <file name="core/console/web/src/shell/shell.css" role="src"/>
+   <file name="core/console/web/src/shell/sidebar.tsx" role="src"/>
+   <file name="core/console/web/src/state/draft.ts" role="src"/>
+   <file name="core/console/web/src/state/edits.ts" role="src"/>
+   <file name="core/console/web/src/state/form.ts" role="src"/>
+   <file name="core/console/web/src/state/live.ts" role="src"/>
+   <file name="core/console/web/src/state/load.ts" role="src"/>
+   <file name="core/console/web/src/state/router.ts" role="src"/>
+   <file name="core/console/web/src/state/session.ts" role="src"/>
+   <file name="core/console/web/src/state/stored.ts" role="src"/>
+   <file name="core/console/web/src/state/theme.ts" role="src"/>
+   <file name="core/console/web/src/styles/base.css" role="src"/>
+   <file name="core/console/web/src/styles/css.d.ts" role="src"/>
+   <file name="core/console/web/src/styles/forms.css" role="src"/>
+   <file name="core/console/web/src/styles/index.css" role="src"/>
+   <file name="core/console/web/src/styles/layout.css" role="src"/>
+   <file name="core/console/web/src/styles/states.css" role="src"/>
+   <file name="core/console/web/src/styles/tokens.css" role="src"/>
+   <file name="core/console/web/src/styles/values.css" role="src"/>
+   <file name="core/console/web/src/ui/comment.tsx" role="src"/>
+   <file name="core/console/web/src/ui/confirm.tsx" role="src"/>
+   <file name="core/console/web/src/ui/dialog.tsx" role="src"/>
+   <file name="core/console/web/src/ui/diff.tsx" role="src"/>
+   <file name="core/console/web/src/ui/editor-setup.ts" role="src"/>
+   <file name="core/console/web/src/ui/editor.tsx" role="src"/>
+   <file name="core/console/web/src/ui/form.tsx" role="src"/>
+   <file name="core/console/web/src/ui/icon.tsx" role="src"/>
+   <file name="core/console/web/src/ui/index.ts" role="src"/>
+   <file name="core/console/web/src/ui/layout.tsx" role="src"/>
+   <file name="core/console/web/src/ui/paged.tsx" role="src"/>
+   <file name="core/console/web/src/ui/states.tsx" role="src"/>
+   <file name="core/console/web/src/ui/time.tsx" role="src"/>
+   <file name="core/console/web/src/ui/toast.tsx" role="src"/>
+   <file name="core/console/web/src/ui/value.tsx" role="src"/>
+   <file name="core/console/web/static/icon.svg" role="src"/>
+   <file name="core/console/web/static/index.html" role="src"/>
+   <file name="core/console/web/tsconfig.json" role="src"/>
    <file name="core/documents/Cargo.toml" role="src"/>
    <file name="core/documents/src/budget.rs" role="src"/>
    <file name="core/documents/src/diff.rs" role="src"/>
@@ -372,6 +535,7 @@
    <file name="core/notify/src/allowed.rs" role="src"/>
    <file name="core/notify/src/dogstatsd.rs" role="src"/>
    <file name="core/notify/src/email.rs" role="src"/>
+   <file name="core/notify/src/event.rs" role="src"/>
    <file name="core/notify/src/failure.rs" role="src"/>
    <file name="core/notify/src/http.rs" role="src"/>
    <file name="core/notify/src/lib.rs" role="src"/>
@@ -413,6 +577,7 @@
    <file name="core/proto/proto/cfgstore/peer/v1.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/access.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/agent.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/change_sets.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
@@ -634,6 +799,11 @@
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/mod.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/proposal.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/records.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
    <file name="core/server/src/features/history/mod.rs" role="src"/>
@@ -641,6 +811,7 @@
    <file name="core/server/src/features/hosts/mod.rs" role="src"/>
    <file name="core/server/src/features/hosts/roster.rs" role="src"/>
    <file name="core/server/src/features/hosts/table.rs" role="src"/>
+   <file name="core/server/src/features/hosts/traffic.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/member.rs" role="src"/>
@@ -649,12 +820,14 @@
    <file name="core/server/src/features/monitoring/etcd/store.rs" role="src"/>
    <file name="core/server/src/features/monitoring/mod.rs" role="src"/>
    <file name="core/server/src/features/monitoring/prefixes.rs" role="src"/>
+   <file name="core/server/src/features/notifications/events.rs" role="src"/>
    <file name="core/server/src/features/notifications/history.rs" role="src"/>
    <file name="core/server/src/features/notifications/metrics.rs" role="src"/>
    <file name="core/server/src/features/notifications/mod.rs" role="src"/>
    <file name="core/server/src/features/notifications/service.rs" role="src"/>
    <file name="core/server/src/features/notifications/stats.rs" role="src"/>
    <file name="core/server/src/features/notifications/task.rs" role="src"/>
+   <file name="core/server/src/features/protection/mod.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/flags/agent.rs" role="src"/>
    <file name="core/server/src/flags/auth.rs" role="src"/>
@@ -696,6 +869,7 @@
    <file name="core/server/src/host/placed.rs" role="src"/>
    <file name="core/server/src/host/pools/metrics.rs" role="src"/>
    <file name="core/server/src/host/pools/mod.rs" role="src"/>
+   <file name="core/server/src/host/pools/series.rs" role="src"/>
    <file name="core/server/src/host/pools/totals.rs" role="src"/>
    <file name="core/server/src/host/report.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
@@ -707,6 +881,7 @@
    <file name="core/server/src/http/vars.rs" role="src"/>
    <file name="core/server/src/lib.rs" role="src"/>
    <file name="core/server/src/listeners/accept.rs" role="src"/>
+   <file name="core/server/src/listeners/console.rs" role="src"/>
    <file name="core/server/src/listeners/endpoint.rs" role="src"/>
    <file name="core/server/src/listeners/mod.rs" role="src"/>
    <file name="core/server/src/listeners/socket.rs" role="src"/>
@@ -895,6 +1070,7 @@
    <file name="core/store/src/map.rs" role="src"/>
    <file name="core/store/src/outcome.rs" role="src"/>
    <file name="core/store/src/prefetch.rs" role="src"/>
+   <file name="core/store/src/protection.rs" role="src"/>
    <file name="core/store/src/queues.rs" role="src"/>
    <file name="core/store/src/range.rs" role="src"/>
    <file name="core/store/src/record/map.rs" role="src"/>
@@ -989,6 +1165,8 @@
    <file name="php-ext/c/value.c" role="src"/>
    <file name="php-ext/c/value.h" role="src"/>
    <file name="php-ext/config.m4" role="src"/>
+   <file name="php-ext/src/api/change_set.rs" role="src"/>
+   <file name="php-ext/src/api/change_set/parts.rs" role="src"/>
    <file name="php-ext/src/api/client.rs" role="src"/>
    <file name="php-ext/src/api/client/array_access.rs" role="src"/>
    <file name="php-ext/src/api/client/constructor.rs" role="src"/>
@@ -1001,6 +1179,7 @@
    <file name="php-ext/src/api/lock.rs" role="src"/>
    <file name="php-ext/src/api/mod.rs" role="src"/>
    <file name="php-ext/src/api/notifications.rs" role="src"/>
+   <file name="php-ext/src/api/protection.rs" role="src"/>
    <file name="php-ext/src/api/recipes.rs" role="src"/>
    <file name="php-ext/src/api/retention.rs" role="src"/>
    <file name="php-ext/src/api/schema.rs" role="src"/>
@@ -1041,9 +1220,11 @@
    <file name="php-ext/src/stats.rs" role="src"/>
    <file name="php-ext/src/trace.rs" role="src"/>
    <file name="php-ext/src/unit.rs" role="src"/>
+   <file name="scripts/build-console.sh" role="src"/>
    <file name="scripts/build.sh" role="src"/>
    <file name="scripts/check-tools.sh" role="src"/>
    <file name="scripts/install.sh" role="src"/>
+   <file name="scripts/npm-packages.mjs" role="src"/>
    <file name="tests/Cargo.toml" role="src"/>
    <file name="tests/src/lib.rs" role="src"/>
   </dir>
