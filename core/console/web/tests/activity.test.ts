@@ -8,7 +8,8 @@ const lists = (page: Page, expected: string[]) => until(async () => assert.deepE
 
 test("an empty store helps to start, and its changes are found", { fresh: true }, async ({ world, open, inspect }) => {
   const page = await open("/overview");
-  await sees(page, "The store is empty");
+  await sees(page, "Start in three steps");
+  await sees(page, "none is behind");
   await sees(page, "No changes yet");
   await inspect(page, "overview-empty");
   await world.put("/blog/title", '"News"', { comment: "Name the blog" });
@@ -38,6 +39,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true }
   await page.goBack();
   assert.equal(await field(page, "Until").inputValue(), minute(0));
   await link(page, "Clear").click();
+  await sees(page, "Name the blog");
   await link(page, "Import").click();
   await button(page, "Show more keys").click();
   await link(page, "/shop/174").waitFor();

@@ -56,10 +56,11 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await Promise.race([outage, lead.waitForEvent("request").catch(() => {})]);
   await until(async () => {
     if (!(await lead.getByRole("dialog").isVisible())) return true;
-    await field(lead, "Comment (optional)").press("Enter", { timeout: 2000 });
+    await lead.keyboard.press("Enter");
     return false;
   });
   await outage;
+  for (const page of [author, lead]) await until(async () => (await field(page, "Connection").innerText()) === "Live");
 
   await sees(field(author, "Steps"), `Checked ${MARKUP}`);
   assert.equal(await world.get(key), '{"limit":1.10}');
@@ -79,7 +80,7 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await world.put(old, "true");
   await world.call("schemas/bind", { schema: { pattern: port, schema: base64('{"type":"integer"}') } });
   defer(() => world.call("schemas/unbind", { pattern: port }));
-  const values = { [host]: '"db2"', [port]: '"high"', [secret]: '{"$sealed":"v1.ciphertext"}' };
+  const values = { [host]: '"db2"', [port]: '"high"', [secret]: '{"$sealed":"v1.key.nonce.ciphertext"}' };
   const id = await propose(world, "Move to db2", values, [old]);
   const page = await open(`/changes?id=${id}`, { user: "author" });
   await sees(page, "1 schema violation");
@@ -135,9 +136,12 @@ test("a viewer only reads, and root rejects or publishes with a reason", { only:
   await submit(root);
   assert.equal(await world.get(`${prefix}checkout`), "false");
   await go(root, `/changes?id=${wrong}`);
+  await sees(root, "Give everything away");
   await perform(root, "Reject", { "Comment (optional)": "Too cheap" });
   await sees(root, "root rejected");
   assert.equal(await world.get(`${prefix}price`), undefined);
+  await perform(root, "Erase");
+  await assert.rejects(world.call("changesets/get", { id: wrong }), { status: 404 });
   await sees(viewer, "Published in an emergency");
   await sees(viewer, `Payments fail ${MARKUP}`);
 });

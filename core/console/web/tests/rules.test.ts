@@ -43,6 +43,11 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await link(page, "All schemas").click();
   await perform(page, `Unbind the schema of ${pattern}`);
   await world.put(key, "true");
+  await button(page, "Bind a schema").click();
+  await fill(page, { Pattern: `${own}secret` });
+  await field(page, "Requires").selectOption("Sealed values");
+  await submit(page);
+  await assert.rejects(world.put(`${own}secret`, "1"), /sealed/);
 
   await link(page, "Protection").click();
   await button(page, "Protect a prefix").click();

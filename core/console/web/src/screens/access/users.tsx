@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { call } from "../../api";
 import { href, navigate } from "../../state/router";
-import { Badge, Checkbox, Dialog, TextField, toast } from "../../ui";
+import { Checkbox, Dialog, TextField, toast } from "../../ui";
 import { Directory } from "./directory";
 import { useNewPassword } from "./password";
 
@@ -9,17 +9,7 @@ const list = async (signal: AbortSignal) => (await call("auth/user/list", {}, { 
 
 async function detail(name: string, signal: AbortSignal) {
   const { roles } = await call("auth/user/get", { name }, { signal });
-  return (
-    roles.length > 0 && (
-      <div class="row">
-        {roles.map((role) => (
-          <Badge key={role} tone={role === "root" ? "warn" : "neutral"}>
-            {role}
-          </Badge>
-        ))}
-      </div>
-    )
-  );
+  return roles.join(", ");
 }
 
 export function Users() {

@@ -48,7 +48,7 @@ function ListPage() {
                 >
                   You see the changes of the keys that you may read, as far back as the{" "}
                   <a href={href("rules", { tab: "retention" })}>retention rules</a> keep them.
-                  {author && " The author's name must match exactly."}
+                  {author && " The author must be the whole name of a user or a client, not an address."}
                 </Empty>
               )}
             </Card>

@@ -41,7 +41,7 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
         {first && <Origin exact change={first} />}
         {prefix && (
           <span>
-            Only below <code>{prefix}</code> (<a href={href("activity", { revision })}>show all keys</a>)
+            {first && "· "}Only below <code>{prefix}</code> (<a href={href("activity", { revision })}>show all keys</a>)
           </span>
         )}
       </PageHeader>

@@ -44,6 +44,11 @@ export function Actions({ set }: { set: ChangeSet }) {
           Publish
         </Button>
       )}
+      {identity.value.root && set.state !== "OPEN" && (
+        <Button kind="danger" onClick={ask("erase")}>
+          Erase
+        </Button>
+      )}
       {form && <StepDialog id={set.id} form={form} />}
     </>
   );

@@ -1,9 +1,10 @@
 import { call } from "../../api";
 import type { OpenForm } from "../../state/form";
+import { href, navigate } from "../../state/router";
 import { Dialog, TextField, toast } from "../../ui";
 
 export interface StepForm {
-  step: "approve" | "reject" | "discard" | "publish" | "emergency";
+  step: "approve" | "reject" | "discard" | "publish" | "emergency" | "erase";
   comment: string;
 }
 
@@ -51,6 +52,14 @@ const STEPS: Record<StepForm["step"], Step> = {
       "The changes take effect without the required approvals. Your name and reason are recorded, and sent to every notification rule that covers the keys.",
     send: (id, emergency_reason) => call("changesets/publish", { id, emergency_reason }),
   },
+  erase: {
+    action: "Erase",
+    done: "erased",
+    danger: true,
+    effect:
+      "This removes the change set for good, for example because it contains a secret. Published values stay in the keys and their history.",
+    send: (id) => call("changesets/erase", { id }).then(() => navigate(href("changes"))),
+  },
 };
 
 /** A repeated step does nothing, so the user can submit again after an outage. */
@@ -72,7 +81,7 @@ export function StepDialog({ id, form }: { id: bigint; form: OpenForm<StepForm> 
       onClose={form.close}
     >
       <p>{effect}</p>
-      {step !== "publish" && (
+      {step !== "publish" && step !== "erase" && (
         <TextField
           label={emergency ? "Reason" : "Comment (optional)"}
           required={emergency}

@@ -15,7 +15,7 @@ import { Proposals } from "./proposals";
 import { Start } from "./start";
 import "./overview.css";
 
-const RECENT_REVISIONS = 8;
+const RECENT_REVISIONS = 6;
 
 async function countKeys(signal: AbortSignal) {
   const ranges = rangesBelow(EMPTY, identity.value.readable);

@@ -23,7 +23,7 @@ export function Start() {
     );
   }
   return (
-    <Card title="The store is empty. Start in three steps">
+    <Card title="Start in three steps">
       <ol class="columns first-steps">
         <li>
           <h3>1. Store a value</h3>
