@@ -273,6 +273,7 @@ impl Client {
             range_end: span.range_end,
             revision,
             dry_run,
+            if_unchanged_since: 0,
         };
         let comment = Comment::new(comment)?;
         let attempt = |connection: Connection| {

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal};
 
 use cfgstore_client::KeyDifference;
+use cfgstore_client::seal::is_envelope;
 use cfgstore_common::printable;
 use cfgstore_documents::{Value, diff};
 
@@ -15,32 +16,48 @@ const MAX_SHOWN: usize = 120;
 /// Output style. Colours are used only on a terminal.
 pub struct Style {
     colours: bool,
-    max_shown: usize,
+    is_unabridged: bool,
 }
 
 impl Style {
     pub fn of_stdout() -> Style {
         Style {
-            max_shown: MAX_SHOWN,
+            is_unabridged: false,
             colours: io::stdout().is_terminal()
                 && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
         }
     }
 
-    /// Returns a style that truncates no value.
+    /// Returns a style that truncates no value, and does not hide one that merely looks sealed.
     pub fn unabridged(self) -> Style {
         Style {
-            max_shown: usize::MAX,
+            is_unabridged: true,
             ..self
         }
     }
 
     fn bytes(&self, bytes: &[u8]) -> String {
-        truncate(&bytes_text(bytes), self.max_shown)
+        if self.is_unabridged && !is_envelope(bytes) {
+            to_line(bytes)
+        } else {
+            shown_bytes(bytes)
+        }
     }
 
     fn value(&self, value: &Value) -> String {
-        truncate(&value_text(value), self.max_shown)
+        if self.is_unabridged {
+            printable(&value.to_json()).into_owned()
+        } else {
+            shown(value)
+        }
+    }
+
+    /// Returns the two documents, unless their paths would show a seal, or nothing of a change of the format.
+    fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
+        let needs_whole = |(old, new): &(Value, Value)| old == new || old.is_sealed() || new.is_sealed();
+        difference
+            .documents()
+            .filter(|both| !(self.is_unabridged && needs_whole(both)))
     }
 
     fn line(&self, output: &mut Output, indent: &str, mark: char, text: &str) -> io::Result<()> {
@@ -62,7 +79,7 @@ impl Style {
         match (&difference.before, &difference.after) {
             (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", self.bytes(after))),
             (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", self.bytes(before))),
-            (Some(before), Some(after)) => match difference.documents() {
+            (Some(before), Some(after)) => match self.documents(difference) {
                 Some((old, new)) => self.paths(output, &key, &old, &new),
                 None => self.line(
                     output,
@@ -121,29 +138,21 @@ impl Style {
 
 /// Like [`shown`], for a value as it is stored.
 pub fn shown_bytes(bytes: &[u8]) -> String {
-    truncate(&bytes_text(bytes), MAX_SHOWN)
+    Value::of_stored(bytes).map_or_else(|_| truncate(&to_line(bytes)), |value| shown(&value))
 }
 
 /// Formats a value on one line, hiding sealed values.
 pub fn shown(value: &Value) -> String {
-    truncate(&value_text(value), MAX_SHOWN)
-}
-
-fn bytes_text(bytes: &[u8]) -> String {
-    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| value_text(&value))
-}
-
-fn value_text(value: &Value) -> String {
     if value.is_sealed() {
         "<sealed>".to_owned()
     } else {
-        value.to_json()
+        truncate(&value.to_json())
     }
 }
 
-fn truncate(text: &str, max_shown: usize) -> String {
+fn truncate(text: &str) -> String {
     let text = printable(text);
-    match text.char_indices().nth(max_shown) {
+    match text.char_indices().nth(MAX_SHOWN) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text.into_owned(),
     }

@@ -165,8 +165,9 @@ async fn reseal_one(
         if let Some(id) = change_set {
             done.left += 1;
             output.warn(&format!(
-"resealing {} would put change set {id} in conflict; publish or discard it, and run this again",
-to_line(&kv.key)));
+                "resealing {} would put change set {id} in conflict; publish or discard it, and run this again",
+                to_line(&kv.key)
+            ));
             return Ok(());
         }
         let opened = if was_sealed {

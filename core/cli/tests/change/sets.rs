@@ -216,3 +216,16 @@ fn etcd_is_named_as_the_cause() {
     }
     refused(server, "get a", 1, "does not exist");
 }
+
+#[test]
+fn a_reviewer_sees_what_only_looks_sealed_or_unchanged() {
+    let server = &Server::cfgstored_with(&[]);
+    for (before, after, shown) in [
+        ("{}", r#"{"roles":{"$sealed":"admin"}}"#, "admin"),
+        ("db1", r#""db1""#, r#"db1 → "db1""#),
+    ] {
+        server.ok(&["put", "/a", before]);
+        let id = propose(server, &format!("put /a {after}"));
+        prints(server, &format!("change show {id}"), shown);
+    }
+}

@@ -41,6 +41,7 @@ impl Client {
                 range_end: span.range_end,
                 revision,
                 dry_run: false,
+                if_unchanged_since: 0,
             }),
             ..Default::default()
         };

@@ -273,6 +273,7 @@ fn as_apply(state: &State, request: &pb::RollbackRequest, max_bytes: usize) -> O
         key: request.key.clone(),
         range_end: request.range_end.clone(),
         entries: then.iter().map(entry).collect(),
+        if_unchanged_since: request.if_unchanged_since,
         ..pb::ApplyRequest::default()
     };
     let edit = apply(state, &request).ok()?;
@@ -306,7 +307,8 @@ pub(crate) fn rollback(
         .puts
         .iter()
         .map(|old| put(&old.key_bytes(), &old.value_bytes(), state.get(old.key())));
-    let changes = puts.chain(plan.deletes.iter().map(deletion)).collect();
+    let changes: Vec<_> = puts.chain(plan.deletes.iter().map(deletion)).collect();
+    check_unchanged(&changes, request.if_unchanged_since)?;
     // The values are not written to the log, because each member finds them in its own history.
     let command = Command::Rollback(Rollback {
         key: request.key.clone(),
@@ -445,6 +447,9 @@ mod tests {
                             ..pb::RollbackRequest::default()
                         };
                         let edit = rollback(&store.state(), &request, max_bytes).unwrap();
+                        let guarded = pb::RollbackRequest { if_unchanged_since: 1, ..request };
+                        let overwrites = edit.changes.iter().any(|change| change.has_previous_value);
+                        prop_assert_eq!(rollback(&store.state(), &guarded, max_bytes).is_err(), overwrites);
                         let level = FeatureLevel::of(&Caller::default(), &edit.command);
                         prop_assert!(edit.is_empty() || (level == FeatureLevel::Keys) == (max_bytes > 0));
                         let result = with_prefix(&before, below_prefix(&at[revision]));
