@@ -4,7 +4,7 @@ import { base64, test } from "./harness";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
 
-test("root manages users, roles and permissions", { only: "cluster" }, async ({
+test("root manages users, roles and permissions", { only: "cluster", slow: true }, async ({
   world,
   prefix,
   open,

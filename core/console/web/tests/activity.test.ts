@@ -6,7 +6,11 @@ import { base64, go, passwordOf, test, until } from "./harness";
 const titles = (page: Page) => field(page, "Revisions").locator(".entry-title").allInnerTexts();
 const lists = (page: Page, expected: string[]) => until(async () => assert.deepEqual(await titles(page), expected));
 
-test("an empty store helps to start, and its changes are found", { fresh: true }, async ({ world, open, inspect }) => {
+test("an empty store helps to start, and its changes are found", { fresh: true, slow: true }, async ({
+  world,
+  open,
+  inspect,
+}) => {
   const page = await open("/overview");
   await sees(page, "Start in three steps");
   await sees(page, "none is behind");

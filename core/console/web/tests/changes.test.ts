@@ -110,7 +110,10 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await inspect(page, "change-sets");
 });
 
-test("a viewer only reads, and root rejects or publishes with a reason", { only: "cluster" }, async (task) => {
+test("a viewer only reads, and root rejects or publishes with a reason", {
+  only: "cluster",
+  slow: true,
+}, async (task) => {
   const { world, prefix, open, allow } = task;
   await protect(task);
   const urgent = await propose(world, "Turn off the checkout", { [`${prefix}checkout`]: "false" });

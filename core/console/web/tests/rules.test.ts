@@ -86,7 +86,7 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await gone(row(page, prefix));
 });
 
-test("a notification rule takes each target, and keeps a hidden URL intact", async (task) => {
+test("a notification rule takes each target, and keeps a hidden URL intact", { slow: true }, async (task) => {
   const { world, prefix, open, inspect } = task;
   const hook = await receiver(task, 200);
   const stored = async () => (await world.call("notifications/list")).notifications[0].notification;
