@@ -128,13 +128,42 @@ test("protected keys lead to a proposal or to the draft", async ({ world, prefix
   assert.deepEqual(await proposed(), [`${prefix}b`, undefined]);
 });
 
+test("a slow write loses neither a later edit nor its error", { slow: true }, async ({ world, prefix, open }) => {
+  const key = `${prefix}limit`;
+  const page = await open(`/key?key=${key}`);
+  const held: (() => Promise<void>)[] = [];
+  await page.route("**/kv/txn", (route) => held.push(() => route.continue()));
+  const release = async () => (await until(() => held.shift() ?? false))();
+  await write(page, "11");
+  await button(page, "Save").click();
+  await link(page, "History").click();
+  await shows(page, "No history");
+  await link(page, "Value").click();
+  await write(page, "22");
+  await shows(editor(page), "22");
+  await release();
+  await shows(page, "changed while you were editing");
+
+  await button(page, "Delete…").click();
+  await button(page, "Delete").click();
+  await world.put(key, "33");
+  await page.keyboard.press("Escape");
+  await page.keyboard.press("Escape");
+  await release();
+  await shows(page.getByRole("dialog"), "nothing was written");
+  await page.keyboard.press("Escape");
+  await page.locator("dialog").waitFor({ state: "detached" });
+  assert.equal(await editor(page).innerText(), "22");
+});
+
 test("a document of 1 MB is edited, compared and blamed", { slow: true }, async ({ world, prefix, open }) => {
   const key = `${prefix}catalogue`;
   const value = JSON.stringify(Array.from({ length: 30_000 }, (_, id) => ({ id, name: `article ${id}` })));
   assert.ok(value.length > 1_000_000);
   await world.put(key, value);
   const page = await open(`/key?key=${key}`);
-  await write(page, "1.10,", ["Control+Home", "ArrowRight"]);
+  await write(page, "1.", ["Control+Home", "ArrowRight"]);
+  await page.keyboard.type("10,");
   await page.reload();
   await page.getByLabel("Comment").fill("Add a number");
   await save(page);

@@ -3,7 +3,7 @@ import { base64, go, test } from "./harness";
 import { button, confirm, editor, HTML, link, shows } from "./key-page";
 
 test("browse, search, layers and a long list", async ({ world, prefix, open, inspect }) => {
-  await world.put(`${prefix}base/database`, '{"host":"localhost","port":5432}');
+  await world.put(`${prefix}base/database`, '{"host":"localhost\u202e","port":5432}');
   await world.put(`${prefix}base/currency`, '"EUR"');
   await world.put(`${prefix}prod/database`, '{"host":"DB2.internal"}');
   const page = await open(`/keys?prefix=${prefix}`, { user: "author" });
@@ -34,6 +34,7 @@ test("browse, search, layers and a long list", async ({ world, prefix, open, ins
   await inspect(page, "layers");
   await link(page, `database overrides ${prefix}base/ ${prefix}prod/`).click();
   await shows(page.locator(".card", { hasText: "Supplies the value" }), "DB2.internal");
+  await shows(page, "localhost⟨U+202e⟩");
   await inspect(page, "key-layers");
   await go(page, `/keys?layers=${prefix}prod/,${prefix}`);
   await shows(page, "No layer may begin with another");

@@ -104,6 +104,13 @@ test("an edit survives a restart of cfgctl ui", { slow: true }, async ({
   assert.doesNotMatch(page.url(), /code=/);
 });
 
+test("a tab that nobody uses keeps using its token", { only: "cluster", slow: true }, async ({ open }) => {
+  const page = await open("/nowhere");
+  await shows(page, "Page not found");
+  await shows(page, /^Live$/);
+  assert.equal((await page.waitForResponse("**/v3/access/identity")).status(), 200);
+});
+
 test("one stream follows several ranges and their rights", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix } = task;
   const [name, keys] = ["auditor", [`${prefix}first`, `${prefix}second`]];
@@ -118,7 +125,7 @@ test("one stream follows several ranges and their rights", { only: "cluster", sl
     await world.put(key, key);
     await link(page, key).waitFor();
   }
-  task.allow(/status of 40[03]/);
+  task.allow(/status of 403/);
   await world.call("auth/role/revoke", { role: name, key: base64(keys[0]) });
   await link(page, "first").waitFor({ state: "detached" });
 

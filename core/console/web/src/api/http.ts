@@ -1,9 +1,13 @@
 import { storedSignal } from "../state/stored";
 
+/** Ends a write that gets no response, so that its form can be used again. */
+const TIMEOUT_MS = 120_000;
+
 /** The codes of gRPC that the page tells apart. */
 export enum Code {
   Unknown = 2,
   InvalidArgument = 3,
+  DeadlineExceeded = 4,
   NotFound = 5,
   PermissionDenied = 7,
   FailedPrecondition = 9,
@@ -23,6 +27,9 @@ export class ApiError extends Error {
 }
 
 export const hasCode = (error: unknown, code: Code): boolean => error instanceof ApiError && error.code === code;
+
+export const isOutage = (error: unknown): boolean =>
+  hasCode(error, Code.Unavailable) || hasCode(error, Code.DeadlineExceeded);
 
 /** Empty while a login is needed. */
 export const token = storedSignal("token", "");
@@ -47,11 +54,16 @@ export async function post(path: string, body: string, options: Options = {}): P
   const headers = new Headers({ "Content-Type": "application/json", ...options.headers });
   if (sentToken) headers.set("Authorization", sentToken);
   if (options.comment) headers.set("Cfgstore-Comment", encodeURIComponent(options.comment));
-  const response = await fetch(path, { method: "POST", headers, body, signal: options.signal }).catch(disconnected);
+  const response = await fetch(path, {
+    method: "POST",
+    headers,
+    body,
+    signal: options.signal ?? AbortSignal.timeout(TIMEOUT_MS),
+  }).catch(disconnected);
   if (response.ok) return response;
   const error = refusal(response.status, await response.text().catch(disconnected));
-  // A change of users or roles outdates a JSON Web Token, whereas a simple token stays valid.
-  const outdated = sentToken.startsWith("eyJ") && error.message === "etcdserver: revision of auth store is old";
+  // The password has changed, or a change of users or roles has outdated a JSON Web Token.
+  const outdated = error.message === "etcdserver: revision of auth store is old";
   const expired = outdated || (response.status === 401 && !options.anonymous);
   // A late response must not end a newer session.
   if (expired && token.peek() === sentToken) token.value = "";

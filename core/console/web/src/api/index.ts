@@ -4,7 +4,7 @@ import { decode, encode, type Init } from "./codec";
 import { ApiError, disconnected, type Options, post, postJson } from "./http";
 
 export type * from "../gen/api";
-export { ApiError, Code, hasCode } from "./http";
+export { ApiError, Code, hasCode, isOutage } from "./http";
 export type { Init };
 
 export async function call<P extends keyof Calls>(

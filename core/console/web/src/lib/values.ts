@@ -51,3 +51,8 @@ export function readable(value: Bytes): string {
   const text = plainText(value);
   return text === undefined ? hexLines(value) : pretty(text);
 }
+
+/** Names the characters that are invisible or reorder text, because they could hide a change from its reviewer. */
+export function visible(text: string): string {
+  return text.replace(/(?![\t\n])[\p{Cc}\p{Cf}]/gu, (each) => `⟨U+${each.codePointAt(0)?.toString(16)}⟩`);
+}

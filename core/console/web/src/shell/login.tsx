@@ -1,4 +1,4 @@
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { token } from "../api/http";
 import { heartbeat, heartbeatError } from "../state/live";
 import { useAction } from "../state/load";
@@ -46,7 +46,7 @@ function Login({ withCode, earlierError }: { withCode: boolean; earlierError: un
     await loadInfo();
     await (withCode ? logInWithCode(secret.replace(/.*#code=/, "").trim()) : logInWithPassword(user, secret));
   });
-  useEffect(() => document.querySelector<HTMLElement>(".entrance:not(:focus-within) input:invalid")?.focus(), []);
+  useLayoutEffect(() => document.querySelector<HTMLElement>(".entrance:not(:focus-within) input:invalid")?.focus(), []);
   return (
     <Card>
       <Form onSubmit={login.run}>

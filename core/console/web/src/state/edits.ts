@@ -1,5 +1,5 @@
 // The unsaved edit of each key.
-import { signal } from "@preact/signals";
+import { batch, signal } from "@preact/signals";
 import type { Bytes } from "../lib/bytes";
 import { storedSignal, volatile } from "./stored";
 
@@ -30,7 +30,9 @@ export function dropEdit(key: Bytes): void {
 }
 
 export function keepEdit(edit: Edit): void {
-  dropEdit(edit.key);
   const edits = edit.secret ? secretEdits : plainEdits;
-  edits.value = [...edits.value, edit];
+  batch(() => {
+    dropEdit(edit.key);
+    edits.value = [...edits.value, edit];
+  });
 }

@@ -1,6 +1,6 @@
 // One watch stream for each visible tab tells the screens when to load again.
 import { computed, effect, signal } from "@preact/signals";
-import { Code, hasCode, stream } from "../api";
+import { isOutage, stream } from "../api";
 import { token } from "../api/http";
 import type { Bytes, Range } from "../lib/bytes";
 import { identify, identity, loggedIn } from "./session";
@@ -17,7 +17,7 @@ export const listeners = new Set<Listener>();
 export const connection = signal<"connecting" | "live" | "lost">("connecting");
 /** Why the last request for the identity failed. */
 export const heartbeatError = signal<unknown>(undefined);
-const unreachable = computed(() => hasCode(heartbeatError.value, Code.Unavailable));
+const unreachable = computed(() => isOutage(heartbeatError.value));
 const visible = signal(!document.hidden);
 
 /** Makes the screens load again: all of them, or those that show one of the keys. */

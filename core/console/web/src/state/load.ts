@@ -1,5 +1,5 @@
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Code, hasCode } from "../api";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { Code, hasCode, isOutage } from "../api";
 import type { Bytes } from "../lib/bytes";
 import { listeners, refresh } from "./live";
 import { loggedIn } from "./session";
@@ -29,7 +29,8 @@ export function useLoad<T>(
   const subject = useMemo(() => ({ load, live, pollMs }), [...dependencies, pollMs]);
   const [result, setResult] = useState<Load<T> & { subject?: unknown }>({});
 
-  useEffect(() => {
+  // An ordinary effect would wait for the next frame before it sends the request.
+  useLayoutEffect(() => {
     const { load, live, pollMs } = subject;
     const stop = new AbortController();
     let data: T | undefined;
@@ -64,7 +65,7 @@ export function useLoad<T>(
       const now = performance.now();
       restedAt = now + Math.max(MIN_PAUSE_MS, Math.min(3 * (now - startedAt), 5000));
       if (dueAt > 0) dueAt = Math.max(dueAt, restedAt);
-      schedule(now + (hasCode(error, Code.Unavailable) ? RETRY_MS : (pollMs ?? Infinity)));
+      schedule(now + (isOutage(error) ? RETRY_MS : (pollMs ?? Infinity)));
     }
 
     function listener(keys?: Bytes[]) {
@@ -113,7 +114,7 @@ export function useAction<A extends unknown[]>(action: (...parameters: A) => unk
 /** Returns the value once it has stayed the same for a while. */
 export function useSettled<T>(value: T, delayMs: number): T {
   const [settled, setSettled] = useState(value);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const timer = setTimeout(() => setSettled(value), delayMs);
     return () => clearTimeout(timer);
   }, [value, delayMs]);

@@ -1,12 +1,20 @@
 // State that lasts as long as the tab: it survives navigation, a reload and a new login.
 import { type Signal, signal } from "@preact/signals";
 
+/** Storing a large document at each keystroke would slow the editor, so that is done once a second. */
+const LARGE_LENGTH = 50_000;
+const LARGE_DELAY_MS = 1000;
+
+const large = new Set<string>();
+const postponed = new Map<string, unknown>();
 const signals = new Map<string, Signal<unknown>>();
 
 /** The names of unsaved work that exists only in memory. The browser asks before it leaves the page with any. */
 export const volatile = new Set<string>();
 
+document.addEventListener("visibilitychange", flush);
 addEventListener("beforeunload", (event) => {
+  flush();
   if (volatile.size) event.preventDefault();
 });
 
@@ -23,6 +31,8 @@ function write(name: string, value: unknown): void {
     // If the new value does not fit, a reload must not bring back an older one.
     sessionStorage.removeItem(name);
     const json = JSON.stringify(value, (_, item) => (typeof item === "bigint" ? { $int: String(item) } : item));
+    if (json?.length > LARGE_LENGTH) large.add(name);
+    else large.delete(name);
     if (json) sessionStorage.setItem(name, json);
     volatile.delete(name);
   } catch {
@@ -30,12 +40,24 @@ function write(name: string, value: unknown): void {
   }
 }
 
+function flush(): void {
+  for (const [name, value] of postponed) write(name, value);
+  postponed.clear();
+}
+
+function store(name: string, value: unknown): void {
+  if (large.has(name)) {
+    if (!postponed.size) setTimeout(flush, LARGE_DELAY_MS);
+    postponed.set(name, value);
+  } else write(name, value);
+}
+
 /** Returns the same signal for the same name, so a component may call it while it renders. */
 export function storedSignal<T>(name: string, initial: T): Signal<T> {
   let stored = signals.get(name);
   if (!stored) {
     stored = signal(read(name) ?? initial);
-    stored.subscribe((value) => write(name, value === initial ? undefined : value));
+    stored.subscribe((value) => store(name, value === initial ? undefined : value));
     signals.set(name, stored);
   }
   return stored as Signal<T>;
@@ -43,6 +65,7 @@ export function storedSignal<T>(name: string, initial: T): Signal<T> {
 
 /** Forgets everything but the named values. The reload also clears the page's memory. */
 export function restart(...kept: string[]): void {
+  postponed.clear();
   sessionStorage.clear();
   for (const name of kept) write(name, signals.get(name)?.peek());
   volatile.clear();

@@ -37,16 +37,29 @@ export function Dialog({ title, action, onSubmit, onClose, danger, disabled, wid
     if (input?.type === "text") input.setSelectionRange(input.value.length, input.value.length);
     return () => dialog?.close();
   }, [shown]);
+  // A running write cannot be cancelled, so the dialog stays to show its outcome. A browser lets a second Escape
+  // close it anyway.
+  const cancel = (event: Event) => (submit.busy ? event.preventDefault() : onClose());
+  const reopen = () =>
+    loggedIn.value && element.current?.isConnected && !element.current.open && element.current.showModal();
   return (
-    <dialog ref={element} class={wide ? "dialog wide" : "dialog"} aria-labelledby={id} onCancel={onClose}>
+    <dialog
+      ref={element}
+      class={wide ? "dialog wide" : "dialog"}
+      aria-labelledby={id}
+      onCancel={cancel}
+      onClose={() => (submit.busy || submit.error) && reopen()}
+    >
       <Form onSubmit={submit.run}>
         <h2 id={id}>{title}</h2>
         {children}
         <div class="stack dialog-footer">
           <ErrorNotice error={submit.error} />
           <div class="row end">
-            <Button onClick={onClose}>Cancel</Button>
-            {extra}
+            <Button disabled={submit.busy} onClick={onClose}>
+              Cancel
+            </Button>
+            {!submit.busy && extra}
             <Button submit kind={danger ? "danger" : "primary"} disabled={disabled || submit.busy}>
               {action}
             </Button>

@@ -3,7 +3,7 @@ import { useMemo, useState } from "preact/hooks";
 import type { Bytes } from "../lib/bytes";
 import { count } from "../lib/format";
 import { compareLines, type Line, linesOf } from "../lib/lines";
-import { isSealed, plainText } from "../lib/values";
+import { isSealed, plainText, visible } from "../lib/values";
 import { Button } from "./form";
 import { Notice } from "./states";
 
@@ -65,13 +65,11 @@ export function Diff({ before, after }: Versions) {
 
 function DiffLine({ text, before, after }: Line) {
   const Tag = !before ? "ins" : !after ? "del" : "span";
-  // Invisible characters, and those that reorder text, could hide a change from its reviewer.
-  const visible = text.replace(/(?!\t)[\p{Cc}\p{Cf}]/gu, (each) => `⟨U+${each.codePointAt(0)?.toString(16)}⟩`);
   return (
     <div class={`diff-line diff-${Tag}`}>
       <span class="line-number">{before}</span>
       <span class="line-number">{after}</span>
-      <Tag class="diff-text">{visible}</Tag>
+      <Tag class="diff-text">{visible(text)}</Tag>
     </div>
   );
 }

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { Code, hasCode } from "../api";
+import { isOutage } from "../api";
 import { connection, refresh } from "../state/live";
 import type { Load } from "../state/load";
 import { Button } from "./form";
@@ -65,7 +65,7 @@ export function ErrorNotice({ error, onRetry }: { error: unknown; onRetry?: () =
 export function Loaded<T>({ load, children }: { load: Load<T>; children: (data: T) => ComponentChildren }) {
   const { data, error } = load;
   // The shell reports an outage once for the whole page.
-  const reported = data !== undefined && hasCode(error, Code.Unavailable) && connection.value !== "live";
+  const reported = data !== undefined && isOutage(error) && connection.value !== "live";
   return (
     <>
       {!reported && <ErrorNotice error={error} onRetry={refresh} />}

@@ -1,7 +1,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { type Bytes, showKey } from "../lib/bytes";
 import { formatSize } from "../lib/format";
-import { readable } from "../lib/values";
+import { readable, visible } from "../lib/values";
 import { keyHref } from "../state/router";
 import { Button } from "./form";
 
@@ -18,7 +18,7 @@ export function KeyLink({ name }: { name: Bytes }) {
 /** Shows a stored value. Undefined means that the key does not exist. */
 export function Value({ value }: { value: Bytes | undefined }) {
   const [whole, setWhole] = useState(false);
-  const text = useMemo(() => (value ? readable(value) : ""), [value]);
+  const text = useMemo(() => (value ? visible(readable(value)) : ""), [value]);
   if (!value) return <div class="value muted">{value === undefined ? "Does not exist" : "Empty value"}</div>;
   const cut = !whole && text.length > PREVIEW_LENGTH;
   return (

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { type Change, type KeyValue, stream } from "../../api";
 import { authorName, count } from "../../lib/format";
 import { compareLines, linesOf } from "../../lib/lines";
-import { isSealed } from "../../lib/values";
+import { isSealed, visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { Button, Card, Empty, Loaded, Time } from "../../ui";
@@ -68,7 +68,7 @@ export function Blame({ subject: { stored } }: { subject: Subject }) {
               {(at === 0 || lines[at - 1]?.change !== change) && <Origin change={change} />}
               <div class="diff-line">
                 <span class="line-number">{number}</span>
-                <span class="diff-text">{text}</span>
+                <span class="diff-text">{visible(text)}</span>
               </div>
             </div>
           ))

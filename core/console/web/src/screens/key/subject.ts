@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { Code, call, hasCode, type KeyValue, type ProtectionRule, type Schema } from "../../api";
+import { call, isOutage, type KeyValue, type ProtectionRule, type Schema } from "../../api";
 import { keyringCovers } from "../../api/keyring";
 import { type Bytes, toBytes } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
@@ -40,9 +40,9 @@ async function write({ key, value, baseRevision }: DraftEntry, keepLease: boolea
   const { header, succeeded, responses } = await call(
     "kv/txn",
     { compare: [{ key, target: "MOD", mod_revision: baseRevision }], success: [change, { request_range: { key } }] },
-    { comment: checkedComment(comment), signal: AbortSignal.timeout(120_000) },
+    { comment: checkedComment(comment) },
   ).catch((error) => {
-    if (!hasCode(error, Code.Unavailable)) throw error;
+    if (!isOutage(error)) throw error;
     throw new Error(`The store did not confirm the change. It is safe to try again.\n${error.message}`);
   });
   if (!succeeded) throw new Error("The key has changed in the meantime, so nothing was written. Check its new value.");

@@ -1,7 +1,7 @@
 import { useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { toStored } from "../../api/keyring";
 import type { Bytes } from "../../lib/bytes";
-import { addToDraft, removeFromDraft } from "../../state/draft";
+import { addToDraft, draft, removeFromDraft } from "../../state/draft";
 import { dropEdit, type Edit, editOf, keepEdit } from "../../state/edits";
 import { useAction, useLoad, useSettled } from "../../state/load";
 import { storedSignal } from "../../state/stored";
@@ -42,6 +42,7 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
   const attempted = useRef<Edit>(null);
   const finish = useAction(async (target: "store" | "draft") => {
     attempted.current = edit;
+    const drafted = draft.value.find((entry) => entry.key === key);
     const plain = bytesOf(edit);
     if (plain === undefined) throw new Error(formatAdvice(edit.format));
     const value = await toStored(key, plain, secret || edit.secret);
@@ -51,9 +52,10 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
       toast("Added to the draft");
     } else {
       await subject.submit(entry, comment.value);
-      removeFromDraft(key);
+      if (drafted && draft.value.includes(drafted)) removeFromDraft(key);
     }
-    discard();
+    // During a slow write, the user can leave, return and edit again.
+    if ((editOf(key) ?? edit) === edit) discard();
   });
 
   // A write whose response was lost is no conflict.

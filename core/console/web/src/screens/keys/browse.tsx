@@ -2,7 +2,7 @@ import { useCallback, useRef, useState } from "preact/hooks";
 import { call, type KeyEntry, type ProtectionRule } from "../../api";
 import { type Bytes, showKey, toBytes } from "../../lib/bytes";
 import { count, formatSize } from "../../lib/format";
-import { isSealed, plainText } from "../../lib/values";
+import { isSealed, plainText, visible } from "../../lib/values";
 import { useLoad, useSettled } from "../../state/load";
 import { keyHref, prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
@@ -24,7 +24,7 @@ function usePreviews(rows: KeyEntry[]): Map<Bytes, string> {
       const success = small.slice(0, MAX_PREVIEWS).map(({ name }) => ({ request_range: { key: name } }));
       const responses = success.length ? (await call("kv/txn", { success }, { signal })).responses : [];
       const found = responses.flatMap(({ response_range }) => response_range?.kvs ?? []);
-      return new Map(found.map(({ key, value }) => [key, preview(value)]));
+      return new Map(found.map(({ key, value }) => [key, visible(preview(value))]));
     },
     [rows],
     { live: false },
@@ -45,11 +45,11 @@ export function Browse({ prefix, rules }: { prefix: Bytes; rules: ProtectionRule
     const { entries, cursor } = await call("keys/list", { prefix: onlyRoot ? ROOT : prefix, ...position }, { signal });
     return { rows: entries, cursor };
   });
-  const [visible, setVisible] = useState<KeyEntry[]>([]);
-  const previews = usePreviews(useSettled(visible, 100));
+  const [rendered, setRendered] = useState<KeyEntry[]>([]);
+  const previews = usePreviews(useSettled(rendered, 100));
   const onWindow = useCallback(
     (rows: KeyEntry[], first: number) => {
-      setVisible(rows);
+      setRendered(rows);
       loadMore(rows, first);
     },
     [loadMore],

@@ -37,6 +37,7 @@ export async function planRollback(prefix: Bytes, revision: bigint, signal: Abor
   };
 }
 
+const guarded = ({ request, preview }: Plan) => ({ ...request, if_unchanged_since: preview.header?.revision });
 const outline = ({ changes }: ApplyResponse) => changes.map((each) => [btoa(each.key), each.previous_revision]).join();
 
 async function checkUnchanged({ request, preview }: Plan): Promise<void> {
@@ -46,10 +47,10 @@ async function checkUnchanged({ request, preview }: Plan): Promise<void> {
   );
 }
 
-/** Returns the new revision. The call has no condition, so the plan is compared both before and after it. */
+/** Returns the new revision. The condition does not notice a deletion, so the plan is also compared here. */
 export async function rollBack(plan: Plan, comment: string): Promise<bigint | undefined> {
   await checkUnchanged(plan);
-  const result = await call("history/rollback", plan.request, { comment: checkedComment(comment) });
+  const result = await call("history/rollback", guarded(plan), { comment: checkedComment(comment) });
   const revision = result.header?.revision;
   if (outline(result) === outline(plan.preview)) return revision;
   throw new Error(`The rollback also undid a change of the same moment. Check revision ${revision} in Activity.`);
@@ -58,5 +59,5 @@ export async function rollBack(plan: Plan, comment: string): Promise<bigint | un
 /** Returns the id of the change set. */
 export async function proposeRollback(plan: Plan, description: string): Promise<bigint | undefined> {
   await checkUnchanged(plan);
-  return (await call("changesets/propose", { description, rollback: plan.request })).change_set?.id;
+  return (await call("changesets/propose", { description, rollback: guarded(plan) })).change_set?.id;
 }

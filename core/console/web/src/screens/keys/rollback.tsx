@@ -18,6 +18,7 @@ import {
   KeyLink,
   Loaded,
   Notice,
+  Paged,
   PageHeader,
   TextField,
   toast,
@@ -27,7 +28,6 @@ import { Revisions } from "./revisions";
 import { type Plan, planRollback, proposeRollback, rollBack, versionsOf } from "./rollback-plan";
 
 const RECENT_CHANGES = 200n;
-const PAGE_KEYS = 25;
 
 export function Rollback({ prefix }: { prefix: Bytes }) {
   const revision = parseInteger(route.value.query.revision);
@@ -68,7 +68,6 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
   const load = useLoad((signal) => planRollback(prefix, revision, signal), [], {
     live: (key) => key.startsWith(prefix),
   });
-  const [shown, setShown] = useState(PAGE_KEYS);
   // The dialog keeps the plan that the user has seen.
   const [chosen, setChosen] = useState<Plan>();
 
@@ -85,17 +84,20 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
         <Notice actions={start}>
           Going back to revision {revision} changes {count(changes.length, "key")}.
         </Notice>
-        {changes.slice(0, shown).map((change) => (
-          <Card
-            flush
-            key={change.key}
-            title={<KeyLink name={change.key} />}
-            actions={change.kind === "DELETE" && <Badge tone="bad">Will be deleted</Badge>}
-          >
-            <Diff {...versionsOf(change)} />
-          </Card>
-        ))}
-        {changes.length > shown && <Button onClick={() => setShown(2 * shown)}>Show more keys</Button>}
+        <Paged items={changes}>
+          {(shown) =>
+            shown.map((change) => (
+              <Card
+                flush
+                key={change.key}
+                title={<KeyLink name={change.key} />}
+                actions={change.kind === "DELETE" && <Badge tone="bad">Will be deleted</Badge>}
+              >
+                <Diff {...versionsOf(change)} />
+              </Card>
+            ))
+          }
+        </Paged>
       </>
     );
   }

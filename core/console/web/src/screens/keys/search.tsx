@@ -1,4 +1,4 @@
-import { useEffect } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 import { call, type KeyMatch } from "../../api";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { href, keyHref, route, setQuery } from "../../state/router";
@@ -22,7 +22,7 @@ function focusOnSlash(event: KeyboardEvent): void {
 
 export function SearchBar() {
   const { query } = route.value;
-  useEffect(() => {
+  useLayoutEffect(() => {
     addEventListener("keydown", focusOnSlash);
     return () => removeEventListener("keydown", focusOnSlash);
   }, []);
