@@ -83,6 +83,12 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             wait,
         } => {
             let (value, warning) = Input::of_argument(&value)?.into_stored(format)?;
+            let verb = if propose.is_set {
+                "was proposed"
+            } else {
+                "was stored"
+            };
+            let warning = warning.map(|text| text.replacen("was stored", verb, 1));
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let warn = async |output: &mut Output| {
                 if let Some(warning) = warning {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 
 use cfgstore_client::paths::json;
-use cfgstore_client::{ChangeSet, ChangeSetState, ProposedChange};
+use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange};
 use cfgstore_common::printable;
-use cfgstore_documents::{Value, diff};
+use cfgstore_documents::{Format, Value, diff};
 
 use crate::documents::{Style, shown_bytes};
 use crate::history::author_text;
@@ -24,6 +24,13 @@ const MAX_CONFLICT_ROWS: usize = 100;
 fn status(set: &ChangeSet) -> String {
     let mut rules = set.requirements.iter();
     let obstacle = match () {
+        () if set
+            .reviews
+            .iter()
+            .any(|it| it.kind == NotificationKind::Emergency) =>
+        {
+            " in an emergency"
+        }
         () if set.conflicts > 0 => ", in conflict",
         () if set.violations.count > 0 => ", violates a schema",
         () if rules.any(|it| it.approved_by.len() < it.rule.approvals as usize) => ", needs approval",
@@ -89,7 +96,13 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     // A reviewer must see all that is approved.
     let style = Style::of_stdout().unabridged();
     for difference in &set.differences {
-        style.change(output, &difference.change)?;
+        let change = &difference.change;
+        style.change(output, change)?;
+        let is_json = |value: Option<&[u8]>| value.map(|value| Format::Json.parse(value).is_ok());
+        if is_json(change.before.as_deref()) == Some(true) && is_json(change.after.as_deref()) == Some(false)
+        {
+            output.line("    warning: the new value is not JSON, so programs read it as a string")?;
+        }
     }
     violations(set).iter().try_for_each(|line| output.line(line))?;
     conflicts(set, output)

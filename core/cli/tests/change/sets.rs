@@ -222,6 +222,7 @@ fn a_reviewer_sees_what_only_looks_sealed_or_unchanged() {
     let server = &Server::cfgstored_with(&[]);
     for (before, after, shown) in [
         ("{}", r#"{"roles":{"$sealed":"admin"}}"#, "admin"),
+        ("{}", "{,}", "is not JSON"),
         ("db1", r#""db1""#, r#"db1 → "db1""#),
     ] {
         server.ok(&["put", "/a", before]);

@@ -80,7 +80,7 @@ impl Client {
             };
             let call = Call::read("listing the change sets", b"");
             let page = self.call(call, attempt!(ChangeSetsClient, list, request)).await;
-            let page = page.map_err(explain_unsupported)?;
+            let page = page.map_err(with_own_advice)?;
             let is_last = !page.more || page.change_sets.is_empty();
             for wire in page.change_sets {
                 found.push(ChangeSet::from_wire(self.keyspace(), wire)?);
@@ -149,18 +149,26 @@ impl Client {
         let request = pb::EraseChangeSetRequest { id };
         let call = Call::write("erasing the change set", b"");
         let response = self.call(call, attempt!(ChangeSetsClient, erase, request)).await;
-        response.map(drop).map_err(explain_unsupported)
+        response.map(drop).map_err(with_own_advice)
     }
 
     fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
-        let response = response.map_err(explain_unsupported)?;
+        let response = response.map_err(with_own_advice)?;
         self.record_cluster_id(response.header.as_ref());
         ChangeSet::from_wire(self.keyspace(), response.change_set.unwrap_or_default())
     }
 }
 
-/// Replaces the general advice for a missing call, which suggests a newer etcd.
-pub(crate) fn explain_unsupported(mut error: Error) -> Error {
+/// Replaces the general advice for a missing call, which suggests a newer etcd, and drops that for a refused step, which
+/// has its own.
+pub(crate) fn with_own_advice(mut error: Error) -> Error {
+    if let Some(cause) = error
+        .message
+        .strip_suffix(advice(ErrorKind::Denied))
+        .filter(|cause| cause.contains("; "))
+    {
+        error.message = cause.to_owned();
+    }
     if let Some(cause) = error.message.strip_suffix(advice(ErrorKind::Unsupported)) {
         error.message = format!(
             "{cause}; etcd and older versions of cfgstored have no change sets and no protection: run a current \

@@ -133,7 +133,7 @@ fn check_request(
     }
     if description.trim().is_empty() || description.len() > MAX_DESCRIPTION_BYTES {
         return Err(invalid(format_args!(
-            "a change set needs a description of at most {MAX_DESCRIPTION_BYTES} bytes"
+            "a change set needs a description, of 1 to {MAX_DESCRIPTION_BYTES} bytes"
         )));
     }
     if apply.iter().any(|apply| apply.dry_run) || rollback.iter().any(|rollback| rollback.dry_run) {

@@ -109,10 +109,7 @@ fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
         Kind::Rejected => (view.check_rejecter(), State::Rejected),
         Kind::Discarded => (view.check_discarder(), State::Discarded),
         Kind::Published => (view.check_writer(), State::Published),
-        Kind::Emergency => (
-            view.access.check_root().map_err(errors::of_auth),
-            State::Published,
-        ),
+        Kind::Emergency => (view.check_emergency(), State::Published),
         Kind::Unspecified | Kind::Proposed => {
             return Err(Status::invalid_argument(
                 "cfgstore: a review needs the verdict APPROVE or REJECT",

@@ -94,9 +94,13 @@ impl<'a> View<'a> {
 
     pub fn check_approver(&self) -> Result<(), Status> {
         let Some(name) = self.user() else {
-            return Err(Status::failed_precondition(
-                "cfgstore: an approval needs an authenticated user; enable authentication, and log in as the approver",
-            ));
+            let advice = match self.state.auth().is_enabled() {
+                true => "log in as the reviewer, in cfgctl with --user",
+                false => "add users and enable authentication",
+            };
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: a review needs an authenticated user; {advice}"
+            )));
         };
         if *name == self.set.steps[0].user {
             return denied("the author of a change set cannot review it; ask another user, or discard it");
@@ -113,7 +117,7 @@ impl<'a> View<'a> {
             None => self.check_writer(),
             Some(_) if rules.iter().any(|rule| self.access.has_role(&rule.role)) => Ok(()),
             Some(rule) => denied(format_args!(
-                "a review of this change set needs the role {:?}",
+                "a review of this change set needs the role {:?}; ask a user who has it",
                 rule.role
             )),
         }
@@ -125,6 +129,13 @@ impl<'a> View<'a> {
         } else {
             self.check_approver()
         }
+    }
+
+    pub fn check_emergency(&self) -> Result<(), Status> {
+        if self.access.is_root() {
+            return Ok(());
+        }
+        denied("only root can publish in an emergency; get the approvals, or ask an administrator")
     }
 
     pub fn check_discarder(&self) -> Result<(), Status> {

@@ -42,6 +42,9 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
     if !(1..=MAX_PREFIX_BYTES).contains(&rule.prefix.len()) {
         return invalid(&format!("a protected prefix has 1 to {MAX_PREFIX_BYTES} bytes"));
     }
+    if rule.prefix.ends_with(b"*") {
+        return invalid("a prefix is not a pattern, and covers all keys that begin with it; leave out the *");
+    }
     if is_reserved(&rule.prefix) {
         return invalid("the keys below /_cfgstore/ are cfgstore's own, and cannot be protected");
     }

@@ -172,7 +172,12 @@ async fn roles_and_schemas_count_as_they_are_at_the_publication() {
     assert_eq!(b.ok("ChangeSets/List", "").await, json!({}));
     assert_eq!(b.ok("Protection/List", "").await, json!({}));
     a.fails("ChangeSets/Publish", "'id':1", PROTECTED).await;
-    a.expect("ChangeSets/Publish", emergency, DENIED).await;
+    a.fails(
+        "ChangeSets/Publish",
+        emergency,
+        "PermissionDenied: cfgstore: only root",
+    )
+    .await;
     root.fails(
         "ChangeSets/Publish",
         "'id':1,'emergency_reason':' '",
@@ -233,6 +238,7 @@ async fn refused_calls_store_nothing_and_keep_the_feature_level() {
     root.ok("Lease/LeaseGrant", "'ID':1,'TTL':3600").await;
     root.ok("KV/Put", "'key':<a/leased>,'lease':1").await;
     for (rule, part) in [
+        ("'prefix':<b/*>", "leave out the *"),
         ("", "1 to 1024 bytes"),
         ("'prefix':<a/>", "a/leased has a lease"),
         ("'prefix':<b/>,'approvals':6", "at most 5"),
