@@ -3,12 +3,23 @@ import { installed } from "./processes";
 import { TIMEOUT_MS } from "./wait";
 import { passwordOf } from "./world";
 
+const DISABLED_FEATURES = [
+  // Each window would start further renderers, which cost as much as the page under test.
+  "InitialWebUI,WebUIReloadButton,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,PreloadTopChromeWebUI",
+  "SpareRendererForSitePerProcess",
+  // Our list replaces that of Playwright, which needs these.
+  "AcceptCHFrame,AvoidUnnecessaryBeforeUnloadCheckSync,DestroyProfileOnBrowserClose,DialMediaRouteProvider",
+  "GlobalMediaControls,HttpsUpgrades,LensOverlay,MediaRouter,PaintHolding,RenderDocument,Translate",
+];
+
 export function launch(): Promise<Browser> {
   const setting = process.env.CFGSTORE_CHROMIUM;
   return chromium.launch({
     executablePath: setting ? installed(setting) : installed("chromium", "chromium-browser", "google-chrome"),
     args: [
       "--disable-gpu",
+      "--disable-software-rasterizer",
+      `--disable-features=${DISABLED_FEATURES.join()}`,
       "--disable-quic",
       "--no-first-run",
       "--disable-background-networking",

@@ -21,6 +21,7 @@ interface Options {
 type Body<W extends World = World> = (task: Task<W>) => Promise<void>;
 type Test = Options & { name: string; body: Body };
 
+const WORLDS: WorldName[] = ["embedded", "cluster"];
 const CREATE = { embedded: async () => new Embedded(), cluster: Cluster.create };
 const declared: Test[] = [];
 
@@ -34,7 +35,7 @@ export function test(name: string, ...rest: [Body] | [Options, Body<Cluster>]): 
 
 function worldsOf({ world = "embedded", only, slow }: Options, all?: boolean): WorldName[] {
   if (!all) return slow ? [] : [only ?? world];
-  return only ? [only] : ["embedded", "cluster"];
+  return only ? [only] : WORLDS;
 }
 
 const explain = (error: unknown) => (error instanceof Error && error.stack) || String(error);
@@ -60,28 +61,31 @@ export async function run(files: Record<string, () => Promise<unknown>>): Promis
   const causes: string[] = [];
   process.on("unhandledRejection", (error) => causes.push(explain(error)));
   let [passed, failed] = [0, 0];
+  const tests: Test[] = [];
   for (const [file, load] of Object.entries(files)) {
     await load();
-    for (const each of declared.splice(0)) {
-      for (const kind of worldsOf(each, depth.all)) {
-        const [name, began] = [`${file}: ${each.name} [${kind}]`, Date.now()];
-        if (filters.length > 0 && !filters.some((filter) => name.includes(filter))) continue;
-        try {
-          const worlds: typeof shared = each.fresh ? {} : shared;
-          worlds[kind] ??= CREATE[kind]();
-          const world = await worlds[kind];
-          causes.push(...(await attempt(new Task(world, browser, depth), each.body)));
-          if (each.fresh) await world.stop();
-        } catch (error) {
-          causes.push(explain(error));
-        }
-        if (causes.length === 0) {
-          passed++;
-          console.log(`ok   ${name} ${((Date.now() - began) / 1000).toFixed(1)} s`);
-        } else {
-          failed++;
-          console.log(`FAIL ${name}\n${causes.splice(0).join("\n").replace(/^/gm, "    ")}`);
-        }
+    tests.push(...declared.splice(0).map((each) => ({ ...each, name: `${file}: ${each.name}` })));
+  }
+  // The cluster starts last, because idle members use the processor too.
+  for (const kind of WORLDS) {
+    for (const each of tests.filter((each) => worldsOf(each, depth.all).includes(kind))) {
+      const [name, began] = [`${each.name} [${kind}]`, Date.now()];
+      if (filters.length > 0 && !filters.some((filter) => name.includes(filter))) continue;
+      try {
+        const worlds: typeof shared = each.fresh ? {} : shared;
+        worlds[kind] ??= CREATE[kind]();
+        const world = await worlds[kind];
+        causes.push(...(await attempt(new Task(world, browser, depth), each.body)));
+        if (each.fresh) await world.stop();
+      } catch (error) {
+        causes.push(explain(error));
+      }
+      if (causes.length === 0) {
+        passed++;
+        console.log(`ok   ${name} ${((Date.now() - began) / 1000).toFixed(1)} s`);
+      } else {
+        failed++;
+        console.log(`FAIL ${name}\n${causes.splice(0).join("\n").replace(/^/gm, "    ")}`);
       }
     }
   }
