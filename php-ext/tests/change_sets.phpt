@@ -4,16 +4,22 @@ Change sets: protection, review by a second user, conflicts, schemas, sealed val
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/change_sets
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
 require __DIR__ . '/keyring.inc';
 use Cfgstore\{ChangeSetState, ChangeType, Client, DifferenceType, EventType, Exception};
 
 $directory = ini_get('cfgstore.data_dir');
-$store = proc_open([getenv('CFGSTORED'), '--data-dir', $directory, '--bcrypt-cost', '4'], [1 => ['file', '/dev/null', 'w'], ['redirect', 1]], $pipes);
+$command = [getenv('CFGSTORED'), '--data-dir', $directory, '--bcrypt-cost', '4'];
+$store = proc_open($command, [1 => ['file', '/dev/null', 'w'], ['redirect', 1]], $pipes);
 register_shutdown_function(fn () => proc_terminate($store));
 await('the store', fn () => file_exists("$directory/cfgstore.sock"));
-foreach (['user add root:x', 'user add author:x', 'user add lead:x', 'role add leads', 'role grant-permission leads readwrite --prefix /p/',
-    'user grant-role author leads', 'user grant-role lead leads', 'auth enable'] as $line) {
+$setup = [
+    'user add root:x', 'user add author:x', 'user add lead:x', 'role add leads',
+    'role grant-permission leads readwrite --prefix /p/',
+    'user grant-role author leads', 'user grant-role lead leads', 'auth enable',
+];
+foreach ($setup as $line) {
     cfgctl(...explode(' ', $line));
 }
 $as = fn (string $user, ...$more) => new Client(...$more, prefix: '/p/', user: $user, password: 'x');
@@ -25,21 +31,25 @@ echo json_encode($author->protection()), "\n";
 try {
     $root->set('db.host', 'db2');
 } catch (Exception\ProtectedException $e) {
-    check('a refusal is final', !$e instanceof Exception\ConflictException && !$e->isRetryable() && !$e->mayHaveHappened());
+    check('a refusal is final', !$e instanceof Exception\ConflictException
+        && !$e->isRetryable() && !$e->mayHaveHappened());
 }
 echo failure(fn () => $author->call('kv/put', ['key' => base64_encode('/p/db')])), "\n";
 
 $id = $author->transaction()->put('db', ['host' => 'db2'])->delete('old')->propose('Move to db2');
 $rival = $author->transaction()->put('db', 3)->propose('Another');
 $change = $author->changeSet($id);
-check('proposed', [$change->state, $change->description, $change->author, $change->verified, $change->prefix, $change->differences[1]->type]
-    === [ChangeSetState::Open, 'Move to db2', 'author', true, '/p/', DifferenceType::Deleted] && $author->has('old'));
+check('proposed', [$change->state, $change->description, $change->author, $change->verified, $change->prefix]
+    === [ChangeSetState::Open, 'Move to db2', 'author', true, '/p/']
+    && $change->differences[1]->type === DifferenceType::Deleted && $author->has('old'));
 echo failure($change->publish(...)), "\n", failure($change->approve(...)), "\n";
 $approved = $lead->changeSet($id)->approve('Checked');
 [$review] = $approved->reviews;
-check('approved', [$review->type, $review->author, $review->comment, $approved->requirements[0]->approvedBy] === [EventType::Approved, 'lead', 'Checked', ['lead']]);
+check('approved', [$review->type, $review->author, $review->comment, $approved->requirements[0]->approvedBy]
+    === [EventType::Approved, 'lead', 'Checked', ['lead']]);
 $author->pin();
-check('a pinned reader sees its publication', $change->publish() === $author->entry('db')->revision && !$author->has('old'));
+check('a pinned reader sees its publication', $change->publish() === $author->entry('db')->revision
+    && !$author->has('old'));
 $author->unpin();
 
 $change = $lead->changeSet($rival);
@@ -48,12 +58,15 @@ check('rejected', $change->conflicts === 1 && $change->reject()->state === Chang
 
 $root->bindSchema('n', ['type' => 'integer']);
 $change = $author->changeSet($author->transaction()->put('n', 'text')->propose('Wrong'));
-check('violations', $change->violations[0]['key'] === '/p/n' && $change->discard()->state === ChangeSetState::Discarded);
+check('violations', $change->violations[0]['key'] === '/p/n'
+    && $change->discard()->state === ChangeSetState::Discarded);
 
 $sealing = $as('author', keyring: write_keyring("$directory.one", ['one' => random_bytes(32)]));
 $id = $sealing->transaction()->put('secret', 'hidden')->propose('Sealed');
-[$unopened] = $as('lead', keyring: write_keyring("$directory.two", ['two' => random_bytes(32)]))->changeSet($id)->differences;
-check('sealed', $sealing->changeSet($id)->differences[0]->proposed === 'hidden' && isset($lead->changeSet($id)->differences[0]->proposed['$sealed'])
+$stranger = $as('lead', keyring: write_keyring("$directory.two", ['two' => random_bytes(32)]));
+[$unopened] = $stranger->changeSet($id)->differences;
+check('sealed', $sealing->changeSet($id)->differences[0]->proposed === 'hidden'
+    && isset($lead->changeSet($id)->differences[0]->proposed['$sealed'])
     && $unopened->error instanceof Exception\SealedException && !isset($unopened->proposed));
 $root->changeSet($id)->publish(emergency: 'Outage');
 check('emergency', $root->changeSet($id)->reviews[0]->type === EventType::Emergency);
@@ -62,10 +75,11 @@ check('listed by state', array_column($lead->changeSets([ChangeSetState::Publish
 for ($i = 0; $i < 98; $i++) {
     $author->transaction()->put('a', $i)->propose('One of many');
 }
-check('listed beyond a page', array_column($lead->changeSets(), 'id') === range(102, 1) && count($lead->changeSets(limit: 101)) === 101);
+check('listed beyond a page', array_column($lead->changeSets(), 'id') === range(102, 1)
+    && count($lead->changeSets(limit: 101)) === 101);
 echo failure(fn () => $lead->changeSets(limit: 1)[0]->differences), "\n";
 
-foreach ([
+$refused = [
     fn () => $author->transaction()->ifAbsent('db')->put('a', 1)->propose('x'),
     fn () => $author->transaction()->ifExists('db')->put('a', 1)->propose('x'),
     fn () => $author->transaction()->put('a', 1, ttl: 60)->propose('x'),
@@ -73,7 +87,8 @@ foreach ([
     fn () => $author->changeSets(['open']),
     fn () => $author->changeSet(-1),
     fn () => $root->protect('', -1),
-] as $call) {
+];
+foreach ($refused as $call) {
     echo failure($call), "\n";
 }
 check('the interface has not grown', !method_exists(Cfgstore\TransactionInterface::class, 'propose'));
@@ -96,9 +111,9 @@ $receiver = stream_socket_server('tcp://127.0.0.1:0');
 $kinds = [ChangeType::Delete, ...EventType::cases()];
 $url = 'http://' . stream_socket_get_name($receiver, false);
 $root->setNotification('a', ['webhook' => ['url' => $url]], kinds: $kinds);
-cfgctl('notify', 'set', 'b', '--prefix', '/p/', '--webhook', $url, '--kinds', implode(',', array_column($kinds, 'value')));
+$names = implode(',', array_column($kinds, 'value'));
+cfgctl('notify', 'set', 'b', '--prefix', '/p/', '--webhook', $url, '--kinds', $names);
 check('kinds of notification', array_column($root->notifications(), 'kinds') === [$kinds, $kinds]);
-?>
 --EXPECTF--
 cfgctl: note: %s
 [{"prefix":"","approvals":1,"role":"leads"}]

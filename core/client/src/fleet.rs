@@ -19,7 +19,7 @@ pub use report::{REPORT_INTERVAL, ReportStream};
 
 /// How long a check at least waits for a further member once a majority has responded.
 const CHECK_GRACE: Duration = Duration::from_millis(250);
-/// A list waits longer, because only the member of a host knows its pools.
+/// A list waits longer, because only the member of a host is sure to know its pools.
 const LIST_GRACE: Duration = Duration::from_secs(2);
 
 /// The last report of an agent, or of a member that keeps a mirror. Only `user` is verified.

@@ -12,7 +12,7 @@ const SKEW: Duration = Duration::from_secs(1);
 /// Returns the newest report of each host, sorted by name and data directory.
 pub(super) fn newest(mut hosts: Vec<Host>) -> Vec<Host> {
     hosts.sort_by(|a, b| {
-        // The copies that members share have no pools.
+        // The copies that members share may lack the pools.
         let recency = |host: &Host| Reverse((host.uptime, host.is_stopped, host.pools.len()));
         (process(a), recency(a)).cmp(&(process(b), recency(b)))
     });
