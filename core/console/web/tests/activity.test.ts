@@ -25,6 +25,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
   await sees(page, "The store has 251 keys");
 
   await link(page, "All activity").click();
+  await sees(page, "Who changed what");
   await fill(page, { Prefix: "/shop/" });
   await page.keyboard.press("Enter");
   await lists(page, [MARKUP, "Import"]);
@@ -51,7 +52,7 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
 
 test("a user with a few ranges sees only those, on every screen", { only: "cluster" }, async (task) => {
   const { world, prefix, open, inspect } = task;
-  const name = "auditor";
+  const name = "analyst";
   await world.call("auth/user/add", { name, password: passwordOf(name) });
   await world.call("auth/role/add", { name });
   await world.call("auth/user/grant", { user: name, role: name });

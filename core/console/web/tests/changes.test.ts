@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
-import type { Page } from "playwright-core";
+import type { Page, Route } from "playwright-core";
 import { button, card, field, fill, gone, link, MARKUP, perform, sees, submit } from "./controls";
 import { base64, go, logIn, passwordOf, type Task, test, until, type World } from "./harness";
+import { openKey, write } from "./key-page";
 
 async function propose(world: World, description: string, values: Record<string, string>, deleted: string[] = []) {
   const entries = Object.entries(values).map(([key, value]) => ({ key: base64(key), value: base64(value) }));
@@ -15,12 +16,11 @@ async function protect({ world, prefix, defer }: Task) {
 }
 
 async function draftValue(page: Page, key: string, value: string) {
-  await go(page, `/key?key=${encodeURIComponent(key)}`);
-  await page.getByRole("textbox", { name: "Value" }).click();
-  await page.keyboard.press("Control+a");
-  await page.keyboard.insertText(value);
+  await openKey(page, key);
+  await write(page, value);
   await button(page, "Add to draft").click();
   await link(page, "Review and propose the draft").click();
+  await page.getByRole("heading", { name: "Your draft", level: 1 }).waitFor();
 }
 
 const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
@@ -51,15 +51,18 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await inspect(lead, "change-set");
   await button(lead, "Approve").press("Enter");
   await fill(lead, { "Comment (optional)": `Checked ${MARKUP}` });
-  // The approval races with the outage. Whether it fails or not, the user only has to send it again.
-  const outage = killLeader();
-  await Promise.race([outage, lead.waitForEvent("request").catch(() => {})]);
+  // The approval is under way while the leader dies. If it fails, the user only has to send it again.
+  const held: Route[] = [];
+  await lead.route("**/changesets/review", (route) => (held.push(route) > 1 ? route.continue() : undefined));
+  await lead.keyboard.press("Enter");
+  await until(() => held.length > 0);
+  await killLeader();
+  await held[0]?.continue();
   await until(async () => {
     if (!(await lead.getByRole("dialog").isVisible())) return true;
     await lead.keyboard.press("Enter");
     return false;
   });
-  await outage;
   for (const page of [author, lead]) await until(async () => (await field(page, "Connection").innerText()) === "Live");
 
   await sees(field(author, "Steps"), `Checked ${MARKUP}`);
@@ -98,7 +101,14 @@ test("a conflict and a violation are resolved in a new draft", async ({ world, p
   await button(page, "Copy to a new draft").click();
   await sees(page, "1 key below needs your decision");
   assert.ok(await button(page, "Propose 4 changes").isDisabled());
-  await button(page, "Keep the proposed value").click();
+  await world.put(host, values[secret]);
+  await sees(page.getByRole("figure", { name: "Current" }), "<sealed>");
+  await button(page, "Keep the proposed value").press("Enter");
+  await sees(page, "would replace a sealed value by plain text");
+  await world.put(host, '"db3"');
+  await sees(page.getByRole("figure", { name: "Current" }), "db3");
+  await button(page, "Keep the proposed value").press("Enter");
+  await gone(button(page, "Keep the proposed value"));
   await sees(card(page, port), `schema of ${port}`);
   await perform(page, `Remove ${port} from the draft`);
   await button(page, "Propose 3 changes").click();
@@ -128,7 +138,7 @@ test("a viewer only reads, and root rejects or publishes with a reason", {
   await go(viewer, `/changes?id=${hidden}`);
   await sees(viewer, `no change set ${hidden}`);
   await go(viewer, `/changes?id=${urgent}`);
-  await sees(viewer, "Needs approval");
+  await sees(viewer, "0 of 1 approval");
   assert.deepEqual(await actions(viewer), []);
 
   const root = await open(`/changes?id=${urgent}`);

@@ -1,12 +1,13 @@
 // Finds controls as a user does: by their role and their whole name.
 import type { Locator, Page } from "playwright-core";
+import { button } from "./key-page";
 
 type Area = Page | Locator;
 
 /** A test that finds this as text has shown that it did not become elements. */
 export const MARKUP = "<img src=x onerror=alert(1)><b>&amp;";
 
-export const button = (area: Area, name: string) => area.getByRole("button", { name, exact: true });
+export { button };
 export const link = (area: Area, name: string) => area.getByRole("link", { name, exact: true });
 export const field = (area: Area, label: string) => area.getByLabel(label, { exact: true });
 export const sees = (area: Area, text: string | RegExp) =>

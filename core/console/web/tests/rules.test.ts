@@ -41,6 +41,7 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await row(page, pattern).getByRole("link").click();
   await sees(page, "9007199254740993");
   await link(page, "All schemas").click();
+  await perform(page, `Edit ${pattern}`);
   await perform(page, `Unbind the schema of ${pattern}`);
   await world.put(key, "true");
   await button(page, "Bind a schema").click();
@@ -63,6 +64,15 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await page.keyboard.press("Enter");
   await sees(page, "This rule exists already");
   await button(page, "Cancel").click();
+  await button(page, `Edit ${prefix}`).click();
+  await world.call("protection/remove", { prefix: base64(prefix) });
+  await button(page, "Save").click();
+  await sees(page, "changed or removed since you opened it");
+  await button(page, "Cancel").click();
+  await gone(row(page, prefix));
+  await world.call("protection/set", { rule: { prefix: base64(prefix) } });
+  await page.reload();
+  await perform(page, `Edit ${prefix}`);
   await perform(page, `Remove the protection of ${prefix}`);
   await world.put(key, "1");
 

@@ -49,7 +49,7 @@ export function Actions({ set }: { set: ChangeSet }) {
           Erase
         </Button>
       )}
-      {form && <StepDialog id={set.id} form={form} />}
+      {form && <StepDialog set={set} form={form} />}
     </>
   );
 }

@@ -1,4 +1,5 @@
 import { type ChangeSet, call, type Difference } from "../../api";
+import { isSealed } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Card, Loaded, Notice, Paged, PageHeader } from "../../ui";
@@ -56,6 +57,11 @@ function Content({ set }: { set: ChangeSet }) {
         {set.state === "OPEN" && <Checks set={set} />}
         <Steps steps={set.steps} />
       </div>
+      {set.differences.some(({ proposed }) => isSealed(proposed)) && (
+        <Notice>
+          To read the sealed values, run <code>cfgctl change show {String(set.id)} --reveal</code> with the keyring.
+        </Notice>
+      )}
       <Paged items={differences}>
         {(shown) =>
           shown.map((each) => <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} />)

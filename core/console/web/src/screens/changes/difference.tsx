@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Difference, Violation } from "../../api";
+import { isJson } from "../../lib/values";
 import { Badge, Card, Diff, KeyLink, Notice, Value } from "../../ui";
 
 export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
@@ -29,6 +30,9 @@ export function DifferenceCard({ difference, violations, actions }: DifferencePr
             .join("\n")}
         </Notice>
       )}
+      {base !== undefined && proposed !== undefined && isJson(base) && !isJson(proposed) && (
+        <Notice tone="warn">JSON is replaced by a value that is not valid JSON.</Notice>
+      )}
       {conflict ? <Conflict difference={difference} /> : <Diff before={base} after={proposed} />}
     </Card>
   );
@@ -46,6 +50,8 @@ function Conflict({ difference: { base, current, proposed } }: { difference: Dif
           </figure>
         ))}
       </div>
+      <h3>What the other writer changed</h3>
+      <Diff before={base} after={current} />
       <details class="conflict-effect">
         <summary>Compare the current value with the proposed one</summary>
         <Diff before={current} after={proposed} />

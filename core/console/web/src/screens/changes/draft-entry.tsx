@@ -1,10 +1,12 @@
 import { call, type KeyValue } from "../../api";
+import { toStored } from "../../api/keyring";
 import { type Bytes, showKey } from "../../lib/bytes";
+import { isSealed } from "../../lib/values";
 import { addToDraft, type DraftEntry, removeFromDraft } from "../../state/draft";
-import { type Load, useLoad } from "../../state/load";
+import { type Load, useAction, useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { identity, mayRead, mayWrite } from "../../state/session";
-import { Badge, Button, Confirm } from "../../ui";
+import { Badge, Button, Confirm, ErrorNotice } from "../../ui";
 import { DifferenceCard } from "./difference";
 
 /** Well below the default of --max-txn-ops. */
@@ -29,6 +31,12 @@ export function useCurrent(entries: DraftEntry[]): Load<Map<Bytes, KeyValue>> {
   return useLoad(read, [identity.value], { live: (key) => keys.includes(key) });
 }
 
+/** A copied or rebased entry has not passed the editor, and its key may have become a secret. */
+export async function sealEntry(entry: DraftEntry): Promise<DraftEntry> {
+  const { key, value, base } = entry;
+  return value === undefined ? entry : { ...entry, value: await toStored(key, value, isSealed(base)) };
+}
+
 export function EntryCard({ entry, current }: { entry: DraftEntry; current?: KeyValue }) {
   const { key, value, base, baseRevision } = entry;
   const allowed = mayPropose(entry);
@@ -36,11 +44,14 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
   const check = async (signal: AbortSignal) =>
     allowed && value !== undefined ? call("schemas/check", { key, value }, { signal }) : undefined;
   const verdict = useLoad(check, [value, allowed], { live: false });
-  const rebase = () => addToDraft({ ...entry, base: current?.value, baseRevision: current?.mod_revision ?? 0n });
+  const rebase = useAction(async () =>
+    addToDraft(await sealEntry({ ...entry, base: current?.value, baseRevision: current?.mod_revision ?? 0n })),
+  );
   const actions = (
     <>
+      {conflict && <small>Keeping it undoes the other change.</small>}
       {conflict && (
-        <Button small onClick={rebase}>
+        <Button small onClick={rebase.run}>
           Keep the proposed value
         </Button>
       )}
@@ -62,5 +73,10 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
     </>
   );
   const difference = { key, base, base_revision: baseRevision, proposed: value, conflict, current: current?.value };
-  return <DifferenceCard difference={difference} violations={verdict.data?.violations?.violations} actions={actions} />;
+  return (
+    <>
+      <ErrorNotice error={rebase.error} />
+      <DifferenceCard difference={difference} violations={verdict.data?.violations?.violations} actions={actions} />
+    </>
+  );
 }

@@ -1,3 +1,4 @@
+import { Code, hasCode } from "../../api";
 import { count } from "../../lib/format";
 import { type DraftEntry, draft, propose } from "../../state/draft";
 import { useAction } from "../../state/load";
@@ -17,7 +18,7 @@ import {
   PageHeader,
   toast,
 } from "../../ui";
-import { EntryCard, isOutdated, mayPropose, useCurrent } from "./draft-entry";
+import { EntryCard, isOutdated, mayPropose, sealEntry, useCurrent } from "./draft-entry";
 
 export const description = storedSignal<string>("draft-description", "");
 
@@ -73,7 +74,9 @@ function Proposal({ entries }: { entries: DraftEntry[] }) {
     !mayPropose(entry) || (!!load.data && isOutdated(entry, load.data.get(entry.key)));
   const blocking = entries.filter(blocks);
   const submit = useAction(async () => {
-    const id = await propose(entries, description.value.trim());
+    const sealed: DraftEntry[] = [];
+    for (const entry of entries) sealed.push(await sealEntry(entry));
+    const id = await propose(sealed, description.value.trim());
     // The user may have added changes during a slow call.
     const proposed = new Set(entries);
     draft.value = draft.value.filter((entry) => !proposed.has(entry));
@@ -101,6 +104,12 @@ function Proposal({ entries }: { entries: DraftEntry[] }) {
             </Notice>
           )}
           <ErrorNotice error={submit.error} />
+          {[Code.Unavailable, Code.DeadlineExceeded].some((code) => hasCode(submit.error, code)) && (
+            <Notice tone="warn">
+              The proposal may exist nevertheless. Look at the <a href={href("changes")}>open change sets</a> before you
+              try again.
+            </Notice>
+          )}
           <div class="row end">
             <Button submit kind="primary" disabled={submit.busy || blocking.length > 0}>
               Propose {count(entries.length, "change")}

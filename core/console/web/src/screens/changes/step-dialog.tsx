@@ -1,4 +1,5 @@
-import { call } from "../../api";
+import { type ChangeSet, call } from "../../api";
+import { count } from "../../lib/format";
 import type { OpenForm } from "../../state/form";
 import { href, navigate } from "../../state/router";
 import { Dialog, TextField, toast } from "../../ui";
@@ -63,7 +64,7 @@ const STEPS: Record<StepForm["step"], Step> = {
 };
 
 /** A repeated step does nothing, so the user can submit again after an outage. */
-export function StepDialog({ id, form }: { id: bigint; form: OpenForm<StepForm> }) {
+export function StepDialog({ set: { id, keys }, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
   const { step, comment } = form.values;
   const { action, done, effect, danger, send } = STEPS[step];
   const emergency = step === "emergency";
@@ -80,7 +81,9 @@ export function StepDialog({ id, form }: { id: bigint; form: OpenForm<StepForm> 
       onSubmit={submit}
       onClose={form.close}
     >
-      <p>{effect}</p>
+      <p>
+        The change set has <strong>{count(keys, "key")}</strong>. {effect}
+      </p>
       {step !== "publish" && step !== "erase" && (
         <TextField
           label={emergency ? "Reason" : "Comment (optional)"}

@@ -4,7 +4,7 @@ import type { OpenForm } from "../../state/form";
 import { Checkbox, Dialog, Select, TextField, toast } from "../../ui";
 import { ScopeFields } from "../access/scope";
 import { KINDS, type NotificationForm, ruleOf } from "./notification-form";
-import { refuseDuplicate } from "./rule-list";
+import { refuseOverwrite } from "./rule-list";
 
 const TARGETS: [NotificationForm["target"], string][] = [
   ["webhook", "Webhook"],
@@ -15,7 +15,7 @@ const TARGETS: [NotificationForm["target"], string][] = [
 const REFERENCE = "env:CFGSTORE_SECRET_NAME or file:NAME";
 const SECRET_HINT = `Optional: ${REFERENCE}.`;
 
-export function NotificationDialog({ form, names }: { form: OpenForm<NotificationForm>; names: string[] }) {
+export function NotificationDialog({ form }: { form: OpenForm<NotificationForm> }) {
   const { values, field } = form;
   const { isNew, name, target, kinds } = values;
   // A URL may contain a secret, so it stays out of the browser's storage.
@@ -23,7 +23,8 @@ export function NotificationDialog({ form, names }: { form: OpenForm<Notificatio
   const select = (kind: number, checked: boolean) =>
     field("kinds").onChange(checked ? [...kinds, kind] : kinds.filter((other) => other !== kind));
   async function save() {
-    refuseDuplicate(isNew && names.includes(name));
+    const { notifications } = await call("notifications/list", {});
+    refuseOverwrite(values.original, notifications.find((each) => each.notification?.name === name)?.notification);
     if (url.includes("…") && (target === "webhook" || target === "slack")) {
       throw new Error("The store hides the secret part of this URL. Enter the whole URL again.");
     }

@@ -34,7 +34,7 @@ export const NEW_RULE = {
   password: "",
 };
 
-export type NotificationForm = typeof NEW_RULE;
+export type NotificationForm = typeof NEW_RULE & { original?: Notification };
 
 export function formOf(rule: Notification): NotificationForm {
   const { name, values, webhook, slack, email } = rule;

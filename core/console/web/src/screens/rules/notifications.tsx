@@ -91,7 +91,7 @@ export function Notifications() {
         nameOf={({ name }) => name}
         addLabel="Add a rule"
         onAdd={() => open(NEW_RULE)}
-        onEdit={(rule) => open(formOf(rule))}
+        onEdit={(rule) => open({ ...formOf(rule), original: rule.notification })}
         removal={({ name }) => (
           <Confirm
             verb="Remove"
@@ -105,7 +105,7 @@ export function Notifications() {
       >
         A rule reports changes of keys and the steps of change sets to a webhook, Slack, e-mail or DogStatsD.
       </RuleList>
-      {form && load.data && <NotificationDialog form={form} names={load.data.map(({ name }) => name)} />}
+      {form && load.data && <NotificationDialog form={form} />}
     </>
   );
 }

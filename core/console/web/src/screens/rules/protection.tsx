@@ -7,10 +7,11 @@ import { prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
 import { type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
 import { RoleSelect } from "../access/role-select";
-import { POLLED, RuleList, refuseDuplicate } from "./rule-list";
+import { POLLED, RuleList, refuseOverwrite } from "./rule-list";
 
 interface Values {
   isNew: boolean;
+  original?: ProtectionRule;
   prefix: string;
   approvals: string;
   role: string;
@@ -45,7 +46,13 @@ export function Protection() {
         addLabel="Protect a prefix"
         onAdd={() => open({ isNew: true, prefix: "", approvals: auth_enabled ? "1" : "0", role: "" })}
         onEdit={({ prefix, approvals, role }) =>
-          open({ isNew: false, prefix: showKey(prefix), approvals: String(approvals), role })
+          open({
+            isNew: false,
+            original: { prefix, approvals, role },
+            prefix: showKey(prefix),
+            approvals: String(approvals),
+            role,
+          })
         }
         removal={({ prefix }) => (
           <Confirm
@@ -61,18 +68,22 @@ export function Protection() {
         Keys below a protected prefix change only through a change set with the required approvals. That also binds
         root.
       </RuleList>
-      {root && form && load.data && <ProtectionDialog form={form} rules={load.data} />}
+      {root && form && load.data && <ProtectionDialog form={form} />}
     </>
   );
 }
 
-function ProtectionDialog({ form, rules }: { form: OpenForm<Values>; rules: ProtectionRule[] }) {
+function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
   const { isNew, role } = form.values;
   const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
   const { auth_enabled } = identity.value;
   const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
   async function save() {
-    refuseDuplicate(isNew && rules.some((rule) => rule.prefix === prefix));
+    const { rules } = await call("protection/list", {});
+    refuseOverwrite(
+      form.values.original,
+      rules.find((rule) => rule.prefix === prefix),
+    );
     await call("protection/set", { rule: { prefix, approvals, role: approvals ? role : "" } });
     toast("The prefix is protected.");
   }

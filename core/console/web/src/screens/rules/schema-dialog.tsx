@@ -5,10 +5,11 @@ import { compact } from "../../lib/values";
 import type { OpenForm } from "../../state/form";
 import { useAction } from "../../state/load";
 import { Button, Dialog, Editor, ErrorNotice, Notice, Select, TextField, toast } from "../../ui";
-import { refuseDuplicate } from "./rule-list";
+import { refuseOverwrite } from "./rule-list";
 
 export interface SchemaForm {
   isNew: boolean;
+  original?: Schema;
   pattern: string;
   kind: "schema" | "sealed";
   text: string;
@@ -32,11 +33,10 @@ function schemaOf({ pattern, kind, text }: SchemaForm): Schema {
 
 interface SchemaDialogProps {
   form: OpenForm<SchemaForm>;
-  schemas: Schema[];
   onBound: (warnings: string[]) => void;
 }
 
-export function SchemaDialog({ form, schemas, onBound }: SchemaDialogProps) {
+export function SchemaDialog({ form, onBound }: SchemaDialogProps) {
   const { values } = form;
   const [last, setVerdict] = useState<Verdict>();
   const verdict = last?.of === values ? last : undefined;
@@ -48,7 +48,11 @@ export function SchemaDialog({ form, schemas, onBound }: SchemaDialogProps) {
   });
   async function bind() {
     setVerdict(undefined);
-    refuseDuplicate(values.isNew && schemas.some(({ pattern }) => pattern === values.pattern));
+    const { schemas } = await call("schemas/list", {});
+    refuseOverwrite(
+      values.original,
+      schemas.find(({ pattern }) => pattern === values.pattern),
+    );
     onBound((await call("schemas/bind", { schema: schemaOf(values) })).warnings);
     toast("The schema is bound.");
   }

@@ -53,7 +53,13 @@ export function Schemas() {
         addLabel="Bind a schema"
         onAdd={() => open({ isNew: true, pattern: "", kind: "schema", text: TEMPLATE })}
         onEdit={({ pattern, schema, sealed }) =>
-          open({ isNew: false, pattern, kind: sealed ? "sealed" : "schema", text: pretty(toText(schema) || TEMPLATE) })
+          open({
+            isNew: false,
+            original: { pattern, schema, sealed },
+            pattern,
+            kind: sealed ? "sealed" : "schema",
+            text: pretty(toText(schema) || TEMPLATE),
+          })
         }
         removal={({ pattern }) => (
           <Confirm
@@ -68,9 +74,7 @@ export function Schemas() {
       >
         The store refuses a value that violates a schema of its key. Every matching schema applies.
       </RuleList>
-      {identity.value.root && form && load.data && (
-        <SchemaDialog form={form} schemas={load.data} onBound={setWarnings} />
-      )}
+      {identity.value.root && form && load.data && <SchemaDialog form={form} onBound={setWarnings} />}
     </>
   );
 }
