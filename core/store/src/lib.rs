@@ -47,6 +47,7 @@ mod log;
 mod map;
 mod outcome;
 mod prefetch;
+mod prefix_filter;
 mod protection;
 mod queues;
 mod range;

@@ -1,8 +1,8 @@
 //! Protected prefixes, whose keys only [`Command::Publish`](crate::Command::Publish) writes.
 //!
 //! Each rule is a key of the server, so snapshots and backups need no code for it. The state keeps a sorted copy of
-//! the rules, which costs a write one binary search, and nothing in a store without rules. Reserved keys are never
-//! protected, so locks and queues work below a rule for `/`.
+//! the rules, behind a filter that spares most puts the search. A store without rules pays nothing. Reserved keys are
+//! never protected, so locks and queues work below a rule for `/`.
 
 use std::iter::successors;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::command::{Consent, Txn, TxnOp};
 use crate::error::CommandError;
 use crate::feature::FeatureLevel;
 use crate::key::{KeyRange, prefix_range_end};
+use crate::prefix_filter::PrefixFilter;
 use crate::state::State;
 
 /// Followed by the protected prefix.
@@ -91,11 +92,13 @@ pub(crate) struct Protections {
     rules: Vec<Protection>,
     /// For each rule, the index of the nearest rule that contains it.
     parents: Vec<Option<usize>>,
+    filter: PrefixFilter,
 }
 
 impl Protections {
     fn new(rules: Vec<Protection>) -> Protections {
         let mut all = Protections {
+            filter: PrefixFilter::new(rules.iter().map(|rule| rule.prefix.as_ref())),
             rules,
             parents: Vec::new(),
         };
@@ -118,6 +121,9 @@ impl Protections {
     }
 
     fn overlapping(&self, keys: KeyRange<'_>) -> Option<&Protection> {
+        if matches!(keys, KeyRange::Single(key) if !self.filter.may_match(key)) {
+            return None;
+        }
         let start = keys.start();
         if keys.is_empty() || is_reserved(start) && !keys.contains(&prefix_range_end(RESERVED_PREFIX)) {
             return None;

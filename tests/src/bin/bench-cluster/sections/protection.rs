@@ -14,6 +14,8 @@ use crate::rounds::{self, Side, Targets};
 use crate::wire::Endpoint;
 
 const RULES: u64 = 1_000;
+/// The machine's speed drifts by more than the target allows, so the sides take many short turns.
+const REPEATS: u32 = 12;
 
 pub fn run(bench: &Bench, report: &mut Report) {
     let clusters = [(); 2].map(|()| bench.start(Kind::Cfgstored, KEYS));
@@ -21,8 +23,13 @@ pub fn run(bench: &Bench, report: &mut Report) {
         let channel = Calls::new(&clusters[0].endpoints()[0], Duration::MAX).channel();
         let mut client = ProtectionClient::new(channel);
         for number in 0..RULES {
-            // The prefixes lie between the keys, so each put takes its own way through the rules.
-            let prefix = [&data::key(number * KEYS / RULES)[..], b"/"].concat().into();
+            // The prefixes lie between the keys, and have six lengths that a key reaches.
+            let key = data::key(number * KEYS / RULES);
+            let prefix = [
+                &key[..9 + number as usize % 6],
+                &(0x8000 | number as u16).to_be_bytes()[..],
+            ];
+            let prefix = prefix.concat().into();
             let rule = Some(ProtectionRule {
                 prefix,
                 ..ProtectionRule::default()
@@ -47,9 +54,13 @@ pub fn run(bench: &Bench, report: &mut Report) {
         &rounds::title("put by protected prefixes", MANY_CLIENTS),
         &[RULES, 0].map(|rules| format!("{rules} prefixes")),
     );
-    rounds::print(
-        report,
-        &rounds::measure(bench, &mut sides, bench.plan.round),
-        Targets::cpu(1.03),
-    );
+    let mut columns = [Vec::new(), Vec::new()];
+    for _ in 0..REPEATS {
+        let rounds = rounds::measure(bench, &mut sides, bench.plan.round / REPEATS);
+        columns
+            .iter_mut()
+            .zip(rounds)
+            .for_each(|(column, rounds)| column.extend(rounds));
+    }
+    rounds::print(report, &columns, Targets::cpu(1.03));
 }
