@@ -212,7 +212,7 @@ impl Store {
             floor_revision: 0,
             ..rule
         });
-        log.set_retention(&self.state.live, &set.prefix, rule);
+        log.set_retention(&self.state.live, &set.prefix, rule, self.state.feature_level);
         Ok(Outcome::Rules)
     }
 

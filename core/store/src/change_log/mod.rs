@@ -210,7 +210,7 @@ impl ChangeLog {
         self.insert(changes);
         if self.surplus > 0 || self.retention.has_ages() {
             // Checking two changes per new one ensures that the sweep reaches the end of a growing log.
-            self.sweep(live, 2 * count.min(SWEPT_AT_ONCE_MAX));
+            self.sweep(live, 2 * count.min(SWEPT_AT_ONCE_MAX), level);
         }
     }
 
@@ -244,7 +244,7 @@ impl ChangeLog {
         if newest.is_none() && is_ephemeral(record, before, level) {
             return None;
         }
-        let count = self.retention.of_record(record).count;
+        let count = self.retention.of_record(record, level).count;
         if count == 0 {
             self.retention.raise_floor(record.key(), record.mod_revision());
             return None;
@@ -311,14 +311,20 @@ impl ChangeLog {
     }
 
     /// Sets or removes the rule for a prefix, and immediately prunes the whole log.
-    pub fn set_retention(&mut self, live: &Live, prefix: &[u8], rule: Option<Retention>) {
+    pub fn set_retention(
+        &mut self,
+        live: &Live,
+        prefix: &[u8],
+        rule: Option<Retention>,
+        level: FeatureLevel,
+    ) {
         self.retention.set(prefix, rule);
         let positions: Vec<Position> = self.changes.iter().map(|(position, _)| *position).collect();
         for position in positions {
             if let Some(excess) = self
                 .changes
                 .get(&position)
-                .and_then(|change| self.excess(live, position, change))
+                .and_then(|change| self.excess(live, position, change, level))
             {
                 self.prune_through(position, excess);
             }
@@ -359,7 +365,7 @@ impl ChangeLog {
     }
 
     /// Checks the next `count` changes and prunes those that the rules no longer retain.
-    fn sweep(&mut self, live: &Live, mut count: usize) {
+    fn sweep(&mut self, live: &Live, mut count: usize, level: FeatureLevel) {
         while count > 0 {
             let mut rest = self
                 .changes
@@ -370,7 +376,7 @@ impl ChangeLog {
                     (self.swept, self.surplus) = ((0, 0), 0);
                     return;
                 };
-                (self.swept, excess) = (position, self.excess(live, position, change));
+                (self.swept, excess) = (position, self.excess(live, position, change, level));
                 count -= 1;
             }
             if let Some(excess) = excess {
@@ -380,8 +386,14 @@ impl ChangeLog {
     }
 
     /// Returns the limit that a change exceeds, if any.
-    fn excess(&self, live: &Live, position: Position, change: &LoggedChange) -> Option<Excess> {
-        let rule = self.retention.of_record(&change.record);
+    fn excess(
+        &self,
+        live: &Live,
+        position: Position,
+        change: &LoggedChange,
+        level: FeatureLevel,
+    ) -> Option<Excess> {
+        let rule = self.retention.of_record(&change.record, level);
         let age_ms = self.time.age_ms(change.commit.time_unix_ms);
         if rule.max_age_ms().is_some_and(|max_age_ms| age_ms > max_age_ms) {
             return Some(Excess::Age);

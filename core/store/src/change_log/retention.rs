@@ -2,9 +2,11 @@
 
 use std::ops::Bound;
 
+use crate::feature::FeatureLevel;
 use crate::key::KeyRange;
 use crate::map::Map;
 use crate::record::Record;
+use crate::server_keys;
 
 /// Number of changes retained per key by default.
 pub const DEFAULT_RETENTION_COUNT: u32 = 100;
@@ -78,12 +80,21 @@ impl RetentionRules {
         self.find(key).1
     }
 
-    /// Like [`RetentionRules::of`]. In a store with only one rule, it does not read the record.
-    pub fn of_record(&self, record: &Record) -> Retention {
-        match self.rules.last() {
+    /// Like [`RetentionRules::of`], but the server's keys keep at least the default count: their changes record
+    /// approvals and emergencies, and are the source of their notifications. With only the default rule, it does not
+    /// read the record.
+    pub fn of_record(&self, record: &Record, level: FeatureLevel) -> Retention {
+        let mut rule = match self.rules.last() {
             Some((_, only)) if self.rules.len() == 1 => *only,
             _ => self.of(record.key()),
+        };
+        if rule.count < DEFAULT_RETENTION_COUNT
+            && level >= FeatureLevel::ServerKeys
+            && server_keys::prefix_of(KeyRange::Single(record.key())).is_some()
+        {
+            rule.count = DEFAULT_RETENTION_COUNT;
         }
+        rule
     }
 
     /// Returns the longest prefix of `key` that has a rule.

@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn events_reach_only_the_rules_of_their_keys_and_a_pruned_one_counts_as_lost() {
+    fn events_reach_only_the_rules_of_their_keys_and_only_their_age_prunes_them() {
         use cfgstore_proto::cfgstore::v1 as pb;
         use prost::Message;
 
@@ -409,8 +409,19 @@ mod tests {
             prefix: "/_cfgstore/".into(),
             retention,
         }));
-        let missed = fixture.apply(emergency(3, ["app/a", "z"]));
-        assert_eq!(fixture.scan(told, true).lost, Some((missed, missed)));
+        let later = fixture.apply(emergency(3, ["app/a", "z"]));
+        let window = fixture.scan(0, true);
+        assert_eq!((revisions(&window), window.lost), (vec![told, later], None));
+
+        fixture.store.pass_time(60_000);
+        fixture.apply(Command::SetRetention(SetRetention {
+            prefix: "/_cfgstore/".into(),
+            retention: Some(Retention {
+                max_age_secs: 1,
+                ..Retention::default_from(0)
+            }),
+        }));
+        assert_eq!(fixture.scan(told, true).lost, Some((later, later)));
     }
 
     fn revisions(window: &Window) -> Vec<i64> {
