@@ -314,7 +314,7 @@ namespace Cfgstore {
 
         /**
          * Ends the transaction with a change set in place of its writes. The conditions are checked now; the
-         * publication checks that the keys which it changes are still as they are now. TransactionInterface and the
+         * publication checks that the keys which it writes are still as they are now. TransactionInterface and the
          * fake lack this method.
          *
          * @param string $description At most 4,096 bytes. It replaces the text of comment().

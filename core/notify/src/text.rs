@@ -6,7 +6,7 @@ use crate::rule::Kind;
 use crate::time::rfc3339;
 
 /// Replaces control and text-direction characters with spaces, and truncates to `max_chars`.
-pub(crate) fn one_line(text: &str, max_chars: usize) -> String {
+pub fn one_line(text: &str, max_chars: usize) -> String {
     let sanitize = |c: char| match c {
         c if c.is_control() => ' ',
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => ' ',

@@ -3,7 +3,7 @@
 //! A feature is a folder with its state, service, tasks and metrics, and one function `start`. It uses the
 //! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
 
-mod change_sets;
+pub(crate) mod change_sets;
 mod history;
 pub(crate) mod hosts;
 mod keys;

@@ -13,6 +13,7 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
+use crate::features::change_sets;
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 
@@ -293,6 +294,7 @@ impl Auth {
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
         let pb::AuthRoleGrantPermissionRequest { name: role, perm } = request.get_ref().clone();
         let permission = from_wire(perm)?;
+        change_sets::check_grant(&self.0, &request.caller(), &role, &permission).await?;
         let header = self
             .change(&request, AuthCommand::RoleGrantPermission { role, permission })
             .await?;

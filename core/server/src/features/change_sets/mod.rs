@@ -2,8 +2,10 @@
 //!
 //! Each step is one command, so a member can fail at any moment without leaving a step half done.
 
+mod confidential;
 mod proposal;
 pub(super) mod records;
+mod room;
 mod steps;
 mod view;
 
@@ -21,6 +23,7 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
+pub(crate) use confidential::check_grant;
 use view::View;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
@@ -42,7 +45,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> ChangeSets {
 
 /// One step of a change set.
 struct Plan {
-    id: i64,
+    /// The change set after the step, without its differences.
+    set: pb::ChangeSet,
     /// `None` if the step has been taken already.
     command: Option<Command>,
     cost_bytes: usize,
@@ -60,9 +64,9 @@ impl ChangeSets {
         let turn = self.proposing.lock().await;
         let plan =
             move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), max_bytes);
-        let id = self.run(&caller, plan).await?;
+        let stored = self.run(&caller, plan).await?;
         drop(turn);
-        self.respond(caller, id, false).await
+        Ok(self.confirm(caller, stored).await)
     }
 
     pub async fn get(&self, request: Request<pb::GetChangeSetRequest>) -> Reply {
@@ -145,23 +149,23 @@ impl ChangeSets {
         let plan = move |state: &State, caller: &Caller| {
             steps::plan(&View::find(state, caller, id)?, kind, &comment)
         };
-        self.run(&caller, plan).await?;
-        self.respond(caller, id, false).await
+        let stored = self.run(&caller, plan).await?;
+        Ok(self.confirm(caller, stored).await)
     }
 
-    /// Plans and proposes a step until no other write comes between the two. Returns the id of its change set.
+    /// Plans and proposes a step until no other write comes between the two. Returns the change set as stored.
     async fn run(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
-    ) -> Result<i64, Status> {
+    ) -> Result<pb::ChangeSet, Status> {
         let plan = Arc::new(plan);
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             self.ctx.linearizable().await?;
             let (plan, state, planner) = (plan.clone(), self.ctx.member.state(), caller.clone());
             let plan = self.ctx.short_work.run(move || plan(&state, &planner)).await??;
             let Some(command) = &plan.command else {
-                return Ok(plan.id);
+                return Ok(plan.set);
             };
             self.ctx.check_quota(plan.cost_bytes).await?;
             let caller = Caller {
@@ -173,12 +177,25 @@ impl ChangeSets {
                 .propose_authorized(edit::LIMITS, &caller, command)
                 .await?;
             if edit::was_applied(&done.outcome)? {
-                return Ok(plan.id);
+                let revision = done.header.revision;
+                return Ok(pb::ChangeSet { revision, ..plan.set });
             }
         }
         Err(Status::aborted(
             "cfgstore: other writes came first in each attempt; nothing was changed, try again",
         ))
+    }
+
+    /// Responds to a step that has been taken. The caller may have lost a right or its login since, but an error would
+    /// make it repeat the step. It then learns only what it has stored.
+    async fn confirm(&self, caller: Caller, stored: pb::ChangeSet) -> Response<pb::ChangeSetResponse> {
+        let described = self.respond(caller, stored.id, false).await;
+        described.unwrap_or_else(|_| {
+            Response::new(pb::ChangeSetResponse {
+                header: Some(self.ctx.current_header()),
+                change_set: Some(stored),
+            })
+        })
     }
 
     /// After a write, this waits for a free worker, because a refusal would make the client repeat the write.

@@ -1,6 +1,5 @@
-//! Plans a proposal: its differences, its id, and the removal of old change sets.
+//! Plans a proposal: its differences and its id.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -8,24 +7,19 @@ use bytes::Bytes;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
-use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn};
 use pb::change_set_step::Kind;
 use prost::Message;
 use tonic::Status;
 
-use super::{Plan, records, steps};
+use super::room::Author;
+use super::{Plan, confidential, records, room, steps};
 use crate::features::history::edit;
 use crate::violations::{refusal, violations};
 use crate::{auth, errors};
 
 const MAX_DESCRIPTION_BYTES: usize = 4_096;
 const MAX_KEYS: usize = 10_000;
-/// Maximum number of open change sets, and of the closed ones that a proposal keeps.
-const MAX_SETS: usize = 1_000;
-const MAX_OPEN_BYTES: usize = 32 << 20;
-/// Root may exceed the limits of the open ones by a quarter, so that others cannot block an emergency.
-const ROOT_PERCENT: usize = 125;
-const MAX_CLOSED_BYTES: usize = 16 << 20;
 
 fn invalid(text: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("cfgstore: {text}"))
@@ -60,7 +54,7 @@ pub fn plan(
         ..pb::ChangeSet::default()
     };
     check_sealed(state, &differences)?;
-    check_confidential(state, id, &differences)?;
+    confidential::check_proposal(state, id, &differences)?;
     let entries = pb::ChangeSet {
         differences,
         ..pb::ChangeSet::default()
@@ -72,11 +66,16 @@ pub fn plan(
     }
     let entries = Bytes::from(entries.encode_to_vec());
     let cost_bytes = records::cost_bytes(&set, &entries);
-    let is_root = auth::check(state, caller, |access| Ok(access.is_root()))? && state.auth().is_enabled();
-    let mut success = make_room(state, existing, cost_bytes, is_root)?;
+    let author = match &caller.user {
+        _ if !state.auth().is_enabled() => Author::Anybody,
+        Some(name) if !auth::check(state, caller, |access| Ok(access.is_root()))? => Author::User(name),
+        None if caller.roles.is_some() => Author::Anybody,
+        _ => Author::Root,
+    };
+    let mut success = room::make(state, existing, cost_bytes, author)?;
     success.extend([
         records::write(records::entries_key(id), Some(entries)),
-        records::put_state(set),
+        records::put_state(set.clone()),
     ]);
     let txn = Txn {
         compare: vec![records::unused_from(id)],
@@ -84,7 +83,7 @@ pub fn plan(
         failure: Vec::new(),
     };
     Ok(Plan {
-        id,
+        set,
         command: Some(Command::ServerTxn(txn)),
         cost_bytes,
         comment: None,
@@ -185,6 +184,16 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
             add(change.key, is_put.then_some(change.value))?;
         }
     }
+    // A put of the present value belongs to the change, as in a transaction: a move must not lose its target to a later
+    // write. An apply with a range lists all its keys, so only its changes count.
+    let puts = request.apply.iter().filter(|apply| apply.key.is_empty());
+    let mut unchanged = 0;
+    for entry in puts.flat_map(|apply| &apply.entries) {
+        if edit::has_value(state.get(&entry.key), &entry.value) {
+            add(entry.key.clone(), Some(entry.value.clone()))?;
+            unchanged += 1;
+        }
+    }
     let mut deletions: Vec<_> = request
         .deletions
         .iter()
@@ -208,6 +217,9 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
             }
         });
         result?;
+    }
+    if proposed.len() == unchanged {
+        return Ok(Vec::new());
     }
     let difference = |(key, proposed): (Bytes, _)| {
         let base = state.get(&key);
@@ -242,128 +254,4 @@ fn check_sealed(state: &State, differences: &[pb::Difference]) -> Result<(), Sta
         }
     }
     Ok(())
-}
-
-/// Refuses to store values where a role could read them that may not read their keys.
-fn check_confidential(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
-    let stored = [records::entries_key(id), records::state_key(id)];
-    for (role, _) in state.auth().roles() {
-        let narrowed = Caller {
-            roles: Some(vec![role.to_owned()]),
-            ..Caller::internal()
-        };
-        let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
-        let may_read = |key: &Bytes| access.may_read(KeyRange::Single(key));
-        if stored.iter().any(may_read)
-            && let Some(hidden) = differences.iter().find(|difference| !may_read(&difference.key))
-        {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: the role {role:?} may read the proposals below /_cfgstore/change/, but not {}; ask an administrator to narrow the role, or to let it read that key",
-                auth::keys_text(KeyRange::Single(&hidden.key))
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
-fn make_room(
-    state: &State,
-    existing: Vec<pb::ChangeSet>,
-    new_bytes: usize,
-    is_root: bool,
-) -> Result<Vec<TxnOp>, Status> {
-    let cost = |set: &pb::ChangeSet| {
-        records::cost_bytes(
-            set,
-            state
-                .get(&records::entries_key(set.id))
-                .map_or(&[], Record::value),
-        )
-    };
-    let (open, mut closed): (Vec<_>, Vec<_>) = existing
-        .into_iter()
-        .partition(|set| set.state() == pb::change_set::State::Open);
-    let limit = |usual| {
-        if is_root {
-            usual * ROOT_PERCENT / 100
-        } else {
-            usual
-        }
-    };
-    if open.len() >= limit(MAX_SETS)
-        || open.iter().map(cost).sum::<usize>() + new_bytes > limit(MAX_OPEN_BYTES)
-    {
-        return Err(Status::resource_exhausted(format!(
-            "cfgstore: at most {MAX_SETS} change sets of together {} MiB can be open; publish or discard some first",
-            MAX_OPEN_BYTES >> 20
-        )));
-    }
-    closed.sort_by_key(|set| Reverse(set.revision));
-    let mut bytes = 0;
-    let fits = |set: &&pb::ChangeSet| {
-        bytes += cost(set);
-        bytes <= MAX_CLOSED_BYTES
-    };
-    let kept = closed.iter().take(MAX_SETS).take_while(fits).count();
-    let keys = closed[kept..]
-        .iter()
-        .flat_map(|set| [records::entries_key(set.id), records::state_key(set.id)]);
-    Ok(keys.map(|key| records::write(key, None)).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use cfgstore_store::Store;
-    use pb::change_set::State::{Open, Published};
-
-    use super::*;
-
-    fn deleted(
-        count: usize,
-        state: pb::change_set::State,
-        keys: u64,
-        is_root: bool,
-    ) -> Result<Vec<TxnOp>, Status> {
-        // The newest proposal was closed first.
-        let set = |id| pb::ChangeSet {
-            id,
-            revision: 9_999 - id,
-            state: state.into(),
-            keys,
-            ..pb::ChangeSet::default()
-        };
-        make_room(
-            &Store::new().state(),
-            (1..=count as i64).map(set).collect(),
-            100,
-            is_root,
-        )
-    }
-
-    #[test]
-    fn open_change_sets_are_limited_and_never_deleted() {
-        for (allowed, keys, is_root) in [
-            (999, 1, false),
-            (13, 10_000, false),
-            (1_249, 1, true),
-            (16, 10_000, true),
-        ] {
-            assert_eq!(deleted(allowed, Open, keys, is_root).unwrap(), []);
-            assert_eq!(
-                deleted(allowed + 1, Open, keys, is_root).unwrap_err().code(),
-                tonic::Code::ResourceExhausted
-            );
-        }
-    }
-
-    #[test]
-    fn those_that_were_closed_first_make_room() {
-        for (kept, keys) in [(MAX_SETS, 1), (6, 10_000)] {
-            let id = kept as i64 + 1;
-            let expected =
-                [records::entries_key(id), records::state_key(id)].map(|key| records::write(key, None));
-            assert_eq!(deleted(kept + 1, Published, keys, false).unwrap(), expected);
-        }
-    }
 }

@@ -26,6 +26,10 @@ pub fn entries_key(id: i64) -> Bytes {
     format!("{PREFIX}{id:019}/entries").into()
 }
 
+pub fn keys(id: i64) -> [Bytes; 2] {
+    [entries_key(id), state_key(id)]
+}
+
 /// Decodes a change set without its differences, if the record is the state of one.
 pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     let key = record.key();

@@ -1,5 +1,6 @@
 //! Plans the steps after a proposal. Each command requires the state that its plan has seen.
 
+use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, Command, Consent, KeyRange, Publication, Txn, TxnOp};
@@ -15,6 +16,8 @@ use crate::features::history;
 use crate::{auth, errors};
 
 const MAX_COMMENT_BYTES: usize = 1_024;
+/// A comment of the history is one line of at most 1,024 bytes.
+const EXCERPT_CHARS: usize = 240;
 const MAX_APPROVERS: usize = 32;
 
 pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
@@ -32,7 +35,11 @@ pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
     Status::failed_precondition(format!(
         "cfgstore: changed since revision {base_revision}: {} was {} meanwhile; {effect}, compare the values and propose again",
         auth::keys_text(KeyRange::Single(key)),
-        if base_revision == 0 { "created" } else { "modified" },
+        if base_revision == 0 {
+            "created"
+        } else {
+            "modified or deleted"
+        },
     ))
 }
 
@@ -52,54 +59,50 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
     if kind == Kind::Emergency && comment.trim().is_empty() {
         return Err(Status::invalid_argument("cfgstore: an emergency needs a reason"));
     }
-    let (mut set, id) = (view.set.clone(), view.set.id);
+    let (set, id) = (&view.set, view.set.id);
     let mut plan = Plan {
-        id,
+        set: set.clone(),
         command: None,
         cost_bytes: PUT_COST_BYTES + set.encoded_len(),
         comment: None,
     };
-    if set.state() == next && (kind != Kind::Approved || view.has_approved()) {
+    let is_repeated = match kind {
+        Kind::Approved => view.has_approved(),
+        _ => set.state() == next,
+    };
+    if is_repeated {
         return Ok(plan);
     }
     if set.state() != State::Open {
         let state = set.state().as_str_name().to_lowercase();
         return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} was {state}; propose a new one"
+            "cfgstore: change set {id} was {state}; for a further change, propose a new one"
         )));
     }
     if kind == Kind::Approved && set.steps.len() > MAX_APPROVERS {
         return Err(Status::resource_exhausted(format!(
-            "cfgstore: a change set takes at most {MAX_APPROVERS} approvals"
+            "cfgstore: a change set takes at most {MAX_APPROVERS} approvals; publish it, or propose a new one"
         )));
     }
-    set.set_state(next);
-    set.steps.push(step(kind, view.caller, comment));
+    plan.set.set_state(next);
+    plan.set.steps.push(step(kind, view.caller, comment));
     let txn = Txn {
         compare: vec![records::unchanged(records::state_key(id), set.revision)],
-        success: vec![records::put_state(set)],
+        success: vec![records::put_state(plan.set.clone())],
         failure: Vec::new(),
     };
     plan.command = Some(if next == State::Published {
         let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
         plan.cost_bytes += view.differences.iter().map(cost).sum::<usize>();
         plan.comment = Some(match kind {
-            Kind::Emergency => format!("change set {id}, emergency: {}", excerpt(comment)),
-            _ => format!("change set {id}: {}", excerpt(&view.set.description)),
+            Kind::Emergency => format!("change set {id}, emergency: {}", one_line(comment, EXCERPT_CHARS)),
+            _ => format!("change set {id}: {}", one_line(&set.description, EXCERPT_CHARS)),
         });
         publication(view, txn, kind == Kind::Emergency)?
     } else {
         Command::ServerTxn(txn)
     });
     Ok(plan)
-}
-
-/// Makes a text fit into a comment of the history, which is one short line.
-fn excerpt(text: &str) -> String {
-    text.chars()
-        .take(240)
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
 }
 
 /// Checks that the caller may take a step, and returns the state after it.

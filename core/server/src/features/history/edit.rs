@@ -123,6 +123,11 @@ pub(crate) fn was_applied(outcome: &Outcome) -> Result<bool, Status> {
     }
 }
 
+/// Returns whether an apply leaves a key as it is.
+pub(crate) fn has_value(present: Option<&Record>, value: &[u8]) -> bool {
+    present.is_some_and(|present| present.value() == value && present.lease() == 0)
+}
+
 pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, Status> {
     let wanted = wanted(request)?;
     let (mut compare, mut success, mut changes) = (Vec::new(), Vec::new(), Vec::new());
@@ -154,7 +159,7 @@ pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
             // Revision 0 requires that the key does not exist.
             target: CompareTarget::Mod(present.map_or(0, Record::mod_revision)),
         });
-        if present.is_some_and(|present| present.value() == value.as_ref() && present.lease() == 0) {
+        if has_value(present, value) {
             continue;
         }
         changes.push(put(&key, value, present));

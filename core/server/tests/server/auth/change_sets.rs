@@ -87,6 +87,7 @@ async fn only_an_approved_publication_writes_and_repeated_steps_do_nothing() {
 
     let published = a.change_set("Publish", "'id':1").await;
     assert_eq!(a.change_set("Publish", "'id':1").await, published);
+    assert_eq!(b.approve(1).await["state"], "PUBLISHED");
     a.fails("ChangeSets/Discard", "'id':1", "was published").await;
     let history = a.ok("History/Changes", "'key':<a/>,'range_end':<a0>").await;
     let [_, deleted, put] = &history["changes"].as_array().unwrap()[..] else {
@@ -193,6 +194,28 @@ async fn roles_and_schemas_count_as_they_are_at_the_publication() {
         history["changes"][1]["comment"],
         "change set 1, emergency: an outage"
     );
+}
+
+#[tokio::test]
+async fn no_later_permission_reveals_a_proposal() {
+    let (_server, [root, a, _]) = team().await;
+    a.change_set("Propose", &putting("a/k", "secret")).await;
+    root.ok("Auth/RoleAdd", "'name':'ops'").await;
+    let grant = |kind, keys| format!("'name':'ops','perm':{{'permType':'{kind}',{keys}}}");
+    let slash = "'key':</>,'range_end':<0>";
+    for keys in [slash, "'key':</_cfgstore/change/0000000000000000001/entries>"] {
+        root.fails(
+            "Auth/RoleGrantPermission",
+            &grant("READ", keys),
+            "of change set 1",
+        )
+        .await;
+    }
+    a.expect("Auth/RoleGrantPermission", &grant("READ", slash), DENIED)
+        .await;
+    for (kind, keys) in [("WRITE", slash), ("READ", "'key':<a/k>"), ("READ", slash)] {
+        root.ok("Auth/RoleGrantPermission", &grant(kind, keys)).await;
+    }
 }
 
 #[tokio::test]
