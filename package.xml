@@ -799,9 +799,11 @@
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/confidential.rs" role="src"/>
    <file name="core/server/src/features/change_sets/mod.rs" role="src"/>
    <file name="core/server/src/features/change_sets/proposal.rs" role="src"/>
    <file name="core/server/src/features/change_sets/records.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/room.rs" role="src"/>
    <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
@@ -1070,6 +1072,7 @@
    <file name="core/store/src/map.rs" role="src"/>
    <file name="core/store/src/outcome.rs" role="src"/>
    <file name="core/store/src/prefetch.rs" role="src"/>
+   <file name="core/store/src/prefix_filter.rs" role="src"/>
    <file name="core/store/src/protection.rs" role="src"/>
    <file name="core/store/src/queues.rs" role="src"/>
    <file name="core/store/src/range.rs" role="src"/>

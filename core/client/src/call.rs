@@ -66,6 +66,8 @@ impl Call<'_> {
         };
         let next = if maybe_committed {
             "; it may have happened: read before you write again"
+        } else if failure.has_own_advice() {
+            ""
         } else {
             advice(kind)
         };

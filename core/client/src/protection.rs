@@ -5,7 +5,6 @@ pub use cfgstore_proto::cfgstore::v1::ProtectionRule;
 use cfgstore_proto::cfgstore::v1::protection_client::ProtectionClient;
 
 use crate::call::{Call, attempt};
-use crate::change_sets::with_own_advice;
 use crate::client::Client;
 use crate::error::Result;
 
@@ -20,7 +19,7 @@ impl Client {
         };
         let call = Call::write("protection", &rule.prefix);
         let response = self.call(call, attempt!(ProtectionClient, set, request)).await;
-        response.map(drop).map_err(with_own_advice)
+        response.map(drop)
     }
 
     /// Removes the rule of a prefix. Fails with [`NotFound`](crate::ErrorKind::NotFound) if it has none.
@@ -30,7 +29,7 @@ impl Client {
         };
         let call = Call::write("removing the protection", prefix);
         let response = self.call(call, attempt!(ProtectionClient, remove, request)).await;
-        response.map(drop).map_err(with_own_advice)
+        response.map(drop)
     }
 
     /// Lists the rules that cover a key which the caller may read or write, with their full prefixes and sorted by
@@ -39,6 +38,6 @@ impl Client {
         let request = pb::ListProtectionRequest {};
         let call = Call::read("listing the protected prefixes", b"");
         let response = self.call(call, attempt!(ProtectionClient, list, request)).await;
-        Ok(response.map_err(with_own_advice)?.rules)
+        Ok(response?.rules)
     }
 }

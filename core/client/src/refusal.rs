@@ -205,6 +205,13 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
 }
 
 impl Failure {
+    /// Returns whether a member has named the remedy for a missing right or an exhausted limit, where the general
+    /// advice would mislead. Our messages put it after a semicolon.
+    pub fn has_own_advice(&self) -> bool {
+        let own = self.text.split_once("cfgstore: ").map_or("", |(_, own)| own);
+        matches!(self.kind, ErrorKind::Denied | ErrorKind::Exhausted) && own.contains("; ")
+    }
+
     pub fn of(status: &Status) -> Failure {
         // Only local transport errors have a source. A status from the server does not.
         let Some(source) = status.source() else {
@@ -288,8 +295,8 @@ pub(crate) fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::TooLarge => "; store less under one key, or change fewer keys at once",
         ErrorKind::Exhausted => "; free space or wait, then try again",
         ErrorKind::Unsupported => {
-            "; the server does not offer this call: etcd lacks cfgstore's extensions, and old versions \
-             lack some etcd calls; use cfgstored or a newer etcd"
+            "; the server does not offer this call: etcd lacks cfgstore's extensions, and older versions of \
+             both lack some calls; run a current cfgstored on all members and on this host, or a newer etcd"
         }
         ErrorKind::Corrupt => "; contact the cluster's operator",
         ErrorKind::SchemaViolation => "; nothing was written: correct the value, or change the schema first",

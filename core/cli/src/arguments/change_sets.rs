@@ -45,7 +45,7 @@ pub enum ChangeSetCommand {
         #[arg(long, value_name = "REASON")]
         emergency: Option<String>,
     },
-    /// As root, delete the values of a closed change set, such as a secret that was proposed by mistake
+    /// As root, remove a closed change set and its values, such as a secret that was proposed by mistake
     Erase {
         /// The change set
         id: i64,

@@ -98,6 +98,9 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for difference in &set.differences {
         let change = &difference.change;
         style.change(output, change)?;
+        if change.before == change.after {
+            output.line("    the value stays the same")?;
+        }
         let is_json = |value: Option<&[u8]>| value.map(|value| Format::Json.parse(value).is_ok());
         if is_json(change.before.as_deref()) == Some(true) && is_json(change.after.as_deref()) == Some(false)
         {
@@ -137,9 +140,10 @@ pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
                 path => row(path, sides.map(|side| json::find(side?, path.as_bytes()))),
             });
         }
+        let is_cut = rows.iter().flatten().any(|cell| cell.ends_with('…'));
         table("    ", rows, output)?;
-        if paths.len() > MAX_CONFLICT_ROWS {
-            output.line("    and more paths; --json prints the whole values")?;
+        if is_cut || paths.len() > MAX_CONFLICT_ROWS {
+            output.line("    this is an excerpt; --json prints the whole values")?;
         }
     }
     Ok(())

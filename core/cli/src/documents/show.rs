@@ -1,5 +1,6 @@
 //! Prints differences as text: one line per key, followed by one line per changed path.
 
+use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 
 use cfgstore_client::KeyDifference;
@@ -37,7 +38,8 @@ impl Style {
     }
 
     fn bytes(&self, bytes: &[u8]) -> String {
-        if self.is_unabridged && !is_envelope(bytes) {
+        let is_sealed = || is_envelope(bytes) && Value::of_stored(bytes).is_ok_and(|value| value.is_sealed());
+        if self.is_unabridged && !is_sealed() {
             to_line(bytes)
         } else {
             shown_bytes(bytes)
@@ -52,9 +54,11 @@ impl Style {
         }
     }
 
-    /// Returns the two documents, unless their paths would show a seal, or nothing of a change of the format.
+    /// Returns the two documents, unless their paths would show a seal, or hide a change of the format or order.
     fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
-        let needs_whole = |(old, new): &(Value, Value)| old == new || old.is_sealed() || new.is_sealed();
+        let needs_whole = |(old, new): &(Value, Value)| {
+            old == new || old.is_sealed() || new.is_sealed() || is_reordered(old, new)
+        };
         difference
             .documents()
             .filter(|both| !(self.is_unabridged && needs_whole(both)))
@@ -133,6 +137,26 @@ impl Style {
             self.line(output, "    ", mark, &text)?;
         }
         Ok(())
+    }
+}
+
+/// Returns whether some object has the members that it keeps in another order.
+fn is_reordered(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Array(old), Value::Array(new)) => {
+            old.iter().zip(new).any(|(old, new)| is_reordered(old, new))
+        }
+        (Value::Object(old), Value::Object(new)) => {
+            let positions: HashMap<_, _> = new.iter().enumerate().map(|(at, (name, _))| (name, at)).collect();
+            let kept = old
+                .iter()
+                .filter_map(|(name, value)| Some((*positions.get(name)?, value)));
+            !kept.clone().is_sorted_by_key(|(at, _)| at)
+                || kept
+                    .into_iter()
+                    .any(|(at, value)| is_reordered(value, &new[at].1))
+        }
+        _ => false,
     }
 }
 

@@ -139,7 +139,7 @@ pub async fn reseal(
         }
     }
     if let Some(proposer) = proposer {
-        done.change_sets = proposer.finish(client).await?;
+        done.change_sets = proposer.finish(client, output).await?;
     }
     Ok(done)
 }
@@ -211,7 +211,7 @@ async fn reseal_one(
             }
             Err(error) if error.kind == ErrorKind::Protected => {
                 if let Some(proposer) = proposer {
-                    return Ok(proposer.add(client, &kv, sealed).await?);
+                    return Ok(proposer.add(client, &kv, sealed, output).await?);
                 }
                 done.left += 1;
                 output.warn(&format!(

@@ -48,7 +48,8 @@ fn a_second_user_approves() {
     assert_eq!(json(&error)["error"], "Protected");
     assert_eq!(propose(server, "--user author:a put /p/a 1.10"), 1);
     refused(server, "--user author:a change publish 1", 9, "change approve");
-    refused(server, "--user author:a change approve 1", 5, "author");
+    let (code, output) = outcome(server, "--user author:a change approve 1");
+    assert!(code == 5 && output.ends_with("or discard it\n"), "{output}");
     prints(server, "--user lead:l change list", "1  open, needs approval");
     prints(
         server,
@@ -212,15 +213,40 @@ fn sealed_values_stay_hidden_and_survive_a_rotation() {
 fn etcd_is_named_as_the_cause() {
     let server = &Server::etcd();
     for line in ["change list", "protect list", "put a 1 --propose --comment x"] {
-        refused(server, line, 10, "have no change sets");
+        refused(server, line, 10, "etcd lacks cfgstore's extensions");
     }
     refused(server, "get a", 1, "does not exist");
+
+    // An older agent looks the same, but its members can have change sets.
+    let keyring = keyring(server);
+    let rotate = |id| format!("{keyring} keys rotate --id {id}");
+    prepare(server, &[&rotate("a"), &rotate("b"), &rotate("c")]);
+    prepare(
+        server,
+        &[
+            &format!("{keyring} keys drop a"),
+            "put /_cfgstore/change/1/state x",
+        ],
+    );
+    refused(
+        server,
+        &format!("{keyring} keys drop b"),
+        10,
+        "a current cfgstored",
+    );
 }
 
 #[test]
 fn a_reviewer_sees_what_only_looks_sealed_or_unchanged() {
     let server = &Server::cfgstored_with(&[]);
+    let padded = format!(r#"{{"$sealed":"v1.{}","host":"other"}}"#, "x".repeat(200));
     for (before, after, shown) in [
+        ("text", padded.as_str(), "other"),
+        (
+            r#"{"a":1,"b":2,"c":3}"#,
+            r#"{"b":2,"a":1,"c":4}"#,
+            r#"{"b":2,"a":1,"#,
+        ),
         ("{}", r#"{"roles":{"$sealed":"admin"}}"#, "admin"),
         ("{}", "{,}", "is not JSON"),
         ("db1", r#""db1""#, r#"db1 → "db1""#),
@@ -229,4 +255,41 @@ fn a_reviewer_sees_what_only_looks_sealed_or_unchanged() {
         let id = propose(server, &format!("put /a {after}"));
         prints(server, &format!("change show {id}"), shown);
     }
+}
+
+#[test]
+fn a_move_onto_an_equal_value_conflicts_with_a_later_write() {
+    let server = &Server::cfgstored();
+    let long = "x".repeat(200);
+    prepare(server, &[&format!("put /a {long}1"), &format!("put /b {long}1")]);
+    propose(server, "mv /a /b --force");
+    prints(server, "change show 1", "the value stays the same");
+    prepare(server, &[&format!("put /b {long}2")]);
+    let (code, output) = outcome(server, "change publish 1");
+    assert!(code == 4 && output.starts_with("conflict in /b"), "{output}");
+    assert!(output.contains("--json prints the whole values"), "{output}");
+    prints(server, "get /a", "x1");
+}
+
+#[test]
+fn resealing_proposes_one_change_set_for_each_rule_and_names_the_plaintext() {
+    let server = &Server::cfgstored();
+    prepare(
+        server,
+        &["put /secret/a/1 1", "put /secret/a/2 2", "put /secret/b/1 3"],
+    );
+    prepare(
+        server,
+        &[
+            "protect set /secret/a/ --approvals 0",
+            "protect set /secret/b/ --approvals 0",
+        ],
+    );
+    let (_, output) = outcome(
+        server,
+        &format!("{} keys reseal --propose --comment x", keyring(server)),
+    );
+    assert!(output.contains("`cfgctl change erase 2`"), "{output}");
+    prints(server, "change list", "/secret/a/* (2 keys)");
+    prints(server, "change list", "/secret/b/1");
 }

@@ -1,5 +1,5 @@
 //! Change sets: proposals that are reviewed and then published as one revision. These calls are cfgstore
-//! extensions, and fail with [`ErrorKind::Unsupported`] against etcd.
+//! extensions, and fail with [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
 
 mod types;
 
@@ -10,17 +10,16 @@ use cfgstore_proto::cfgstore::v1::review_change_set_request::Verdict;
 use crate::call::{Call, attempt};
 use crate::client::Client;
 use crate::comment::checked_comment;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::kv::Range;
-use crate::refusal::advice;
 use crate::txn::Txn;
 pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
 
 impl Client {
     /// Proposes the writes of a transaction, with values sealed as for a put. Its conditions are checked now. The
-    /// publication checks only that the keys which it changes are still as they are now.
+    /// publication checks only that the keys which it writes are still as they are now.
     ///
-    /// Fails with [`ErrorKind::InvalidArgument`] if nothing would change, or if the transaction has a lease, a
+    /// Fails with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if nothing would change, or if the transaction has a lease, a
     /// time to live, or a condition that names no revision.
     pub async fn propose(&self, txn: &Txn, description: &str) -> Result<ChangeSet> {
         self.send_proposal(txn.to_proposal(self.keyspace())?, description)
@@ -61,7 +60,7 @@ impl Client {
         )
     }
 
-    /// Returns a change set. Fails with [`ErrorKind::NotFound`] unless the caller may read all its keys.
+    /// Returns a change set. Fails with [`NotFound`](crate::ErrorKind::NotFound) unless the caller may read all its keys.
     pub async fn change_set(&self, id: i64) -> Result<ChangeSet> {
         let request = pb::GetChangeSetRequest { id };
         let call = Call::read("reading the change set", b"");
@@ -79,8 +78,7 @@ impl Client {
                 limit: 0,
             };
             let call = Call::read("listing the change sets", b"");
-            let page = self.call(call, attempt!(ChangeSetsClient, list, request)).await;
-            let page = page.map_err(with_own_advice)?;
+            let page = self.call(call, attempt!(ChangeSetsClient, list, request)).await?;
             let is_last = !page.more || page.change_sets.is_empty();
             for wire in page.change_sets {
                 found.push(ChangeSet::from_wire(self.keyspace(), wire)?);
@@ -127,7 +125,7 @@ impl Client {
 
     /// Writes all changes in one revision. With the reason for an `emergency`, root needs no approvals.
     ///
-    /// Fails with [`ErrorKind::Protected`] if approvals are missing, and with [`ErrorKind::Conflict`] if a key has
+    /// Fails with [`Protected`](crate::ErrorKind::Protected) if approvals are missing, and with [`Conflict`](crate::ErrorKind::Conflict) if a key has
     /// changed since the proposal. [`Client::change_set`] then has the three values.
     pub async fn publish(&self, id: i64, emergency: Option<&str>) -> Result<ChangeSet> {
         let emergency_reason = checked_comment(emergency.unwrap_or_default().as_bytes())?.to_owned();
@@ -149,31 +147,12 @@ impl Client {
         let request = pb::EraseChangeSetRequest { id };
         let call = Call::write("erasing the change set", b"");
         let response = self.call(call, attempt!(ChangeSetsClient, erase, request)).await;
-        response.map(drop).map_err(with_own_advice)
+        response.map(drop)
     }
 
     fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
-        let response = response.map_err(with_own_advice)?;
+        let response = response?;
         self.record_cluster_id(response.header.as_ref());
         ChangeSet::from_wire(self.keyspace(), response.change_set.unwrap_or_default())
     }
-}
-
-/// Replaces the general advice for a missing call, which suggests a newer etcd, and drops that for a refused step, which
-/// has its own.
-pub(crate) fn with_own_advice(mut error: Error) -> Error {
-    if let Some(cause) = error
-        .message
-        .strip_suffix(advice(ErrorKind::Denied))
-        .filter(|cause| cause.contains("; "))
-    {
-        error.message = cause.to_owned();
-    }
-    if let Some(cause) = error.message.strip_suffix(advice(ErrorKind::Unsupported)) {
-        error.message = format!(
-            "{cause}; etcd and older versions of cfgstored have no change sets and no protection: run a current \
-             cfgstored on all members and on this host"
-        );
-    }
-    error
 }
