@@ -5,10 +5,11 @@ mod text;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, Txn};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, Range, Txn};
 
-use crate::arguments::{ChangeSetCommand, Connection};
+use crate::arguments::{ChangeSetCommand, Connection, Wait};
 use crate::failure::Failure;
+use crate::hosts::{Waiter, report_written};
 use crate::output::Output;
 use crate::{connect, connect_with_keyring};
 
@@ -25,7 +26,9 @@ pub async fn run(
     let set = match command {
         ChangeSetCommand::List { all, limit } => return list(client, all, limit, output).await,
         ChangeSetCommand::Show { id, reveal } => return show(client, id, reveal, output).await,
-        ChangeSetCommand::Publish { id, emergency } => return publish(client, id, emergency, output).await,
+        ChangeSetCommand::Publish { id, emergency, wait } => {
+            return publish(client, id, emergency, &wait, output).await;
+        }
         ChangeSetCommand::Erase { id } => {
             client.erase_change_set(id).await?;
             let text = format!("change set {id} erased; its values leave the store with the next compaction");
@@ -72,16 +75,31 @@ async fn publish(
     client: &Client,
     id: i64,
     emergency: Option<String>,
+    wait: &Wait,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    let mut waiter = None;
+    if wait.wait {
+        let ChangeSet { keys, prefix, .. } = client.change_set(id).await?;
+        let range = if keys == 1 {
+            Range::key(&prefix)
+        } else {
+            Range::prefix(&prefix)
+        };
+        waiter = Waiter::prepare(client, &range, wait).await?;
+    }
     let error = match client.publish(id, emergency.as_deref()).await {
-        Ok(set) => return Ok(output.written(set.revision)?),
+        Ok(set) => return report_written(set.revision, waiter, output).await,
         Err(error) => error,
     };
     if error.kind == ErrorKind::Protected {
         return Err(
             Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`")
         );
+    }
+    if error.kind == ErrorKind::SchemaViolation {
+        return Err(Failure::from(error)
+            .with_hint("a change set cannot be amended: discard it, and propose a valid value"));
     }
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await

@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
 use crate::output::Output;
-pub use wait::Waiter;
+pub use wait::{Waiter, report_written};
 
 /// How long hosts get to report the current revision, so that healthy ones do not appear to be behind.
 const REFRESH_TIME: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, Watc
 
 use crate::arguments::KeysCommand;
 use crate::failure::Failure;
-use crate::hosts::Waiter;
+use crate::hosts::{Waiter, report_written};
 use crate::input::Input;
 use crate::output::Output;
 use crate::paths::Shape;
@@ -120,12 +120,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 )
                 .await?;
             warn(output).await;
-            // A closed output ends the command successfully, so it must not skip the wait.
-            let printed = output.written(revision);
-            if let Some(waiter) = waiter {
-                waiter.wait(revision, output).await?;
-            }
-            printed?;
+            report_written(revision, waiter, output).await?;
         }
         KeysCommand::Del {
             key,

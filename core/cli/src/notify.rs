@@ -143,6 +143,10 @@ fn rule_line(status: &NotificationStatus) -> String {
         "{}: {what}; done through revision {}, {} dead letters",
         status.name, status.done_through_revision, status.dead_letters
     );
+    if let Some(rule) = status.rule.as_ref().filter(|rule| !rule.kinds.is_empty()) {
+        let kinds = Vec::from_iter(rule.kinds.iter().map(|kind| kind.name()));
+        line += &format!("; kinds {}", kinds.join(","));
+    }
     if !status.last_error.is_empty() {
         line += &format!("; last error: {}", status.last_error);
     }

@@ -285,6 +285,7 @@ fn notifications_are_set_listed_retried_and_removed() {
     let listed = server.ok(&["notify", "list"]);
     for line in [
         format!("ops: prefix \"app/\" to webhook http://127.0.0.1:{}/?…, not signed; done through revision ", sink.port()),
+        " dead letters; kinds put".to_owned(),
         "mail: prefix \"never/\" to e-mail to b@example.com, c@example.com by smtp://127.0.0.1:1; done through".to_owned(),
     ] {
         assert!(listed.contains(&line), "{listed}");

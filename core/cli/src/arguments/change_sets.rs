@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 #[derive(Debug, Args)]
 pub struct Propose {
     /// Do not write, but create a change set that --comment describes, and print its id
-    #[arg(id = "propose", long, requires = "comment")]
+    #[arg(id = "propose", long, requires = "comment", group = "now_or_later")]
     pub is_set: bool,
 }
 
@@ -44,6 +44,8 @@ pub enum ChangeSetCommand {
         /// As root, publish without the approvals; the reason is recorded and notified
         #[arg(long, value_name = "REASON")]
         emergency: Option<String>,
+        #[command(flatten)]
+        wait: super::Wait,
     },
     /// As root, remove a closed change set and its values, such as a secret that was proposed by mistake
     Erase {

@@ -7,7 +7,7 @@ use super::positive_seconds;
 #[derive(Debug, Args)]
 pub struct Wait {
     /// Wait until every live host that may read the change shows it, or else name the others and exit with 8
-    #[arg(long, conflicts_with = "propose")]
+    #[arg(long, group = "now_or_later")]
     pub wait: bool,
     /// Seconds until --wait gives up
     #[arg(long, requires = "wait", default_value = "30", value_parser = positive_seconds, value_name = "SECONDS")]

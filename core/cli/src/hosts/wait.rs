@@ -24,6 +24,20 @@ pub struct Waiter {
     lost_after: Duration,
 }
 
+/// Prints the revision of a write, and waits for it.
+pub async fn report_written(
+    revision: i64,
+    waiter: Option<Waiter>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // A closed output ends the command successfully, so it must not skip the wait.
+    let printed = output.written(revision);
+    if let Some(waiter) = waiter {
+        waiter.wait(revision, output).await?;
+    }
+    Ok(printed?)
+}
+
 impl Waiter {
     /// Returns `None` without `--wait`. Call it before the write, which must not happen if waiting is impossible.
     pub async fn prepare(client: &Client, keys: &Range, arguments: &Wait) -> Result<Option<Waiter>, Failure> {

@@ -293,3 +293,17 @@ fn resealing_proposes_one_change_set_for_each_rule_and_names_the_plaintext() {
     prints(server, "change list", "/secret/a/* (2 keys)");
     prints(server, "change list", "/secret/b/1");
 }
+
+#[test]
+fn a_publication_waits_for_the_hosts_and_a_proposal_cannot() {
+    let server = &Server::cfgstored();
+    refused(
+        server,
+        "put /a 1 --wait --propose --comment x",
+        2,
+        "cannot be used with",
+    );
+    propose(server, "put /a 1");
+    let (code, output) = outcome(server, "change publish 1 --wait");
+    assert!(code == 0 && output.contains("show revision 3"), "{output}");
+}

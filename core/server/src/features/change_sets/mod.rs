@@ -144,7 +144,7 @@ impl ChangeSets {
 
 impl ChangeSets {
     async fn step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
-        request.describe(|_| format!("change set {id}, {}", kind.as_str_name().to_lowercase()));
+        request.describe(|_| format!("change set {id}, step {}", kind.as_str_name().to_lowercase()));
         let (caller, comment) = (request.caller(), comment.to_owned());
         let plan = move |state: &State, caller: &Caller| {
             steps::plan(&View::find(state, caller, id)?, kind, &comment)

@@ -8,8 +8,8 @@ use pb::change_set_step::Kind;
 use tonic::Status;
 
 use super::records;
-use crate::errors;
 use crate::features::protection;
+use crate::{auth, errors};
 
 const MAX_LISTED: usize = 100;
 
@@ -88,8 +88,14 @@ impl<'a> View<'a> {
     }
 
     pub fn check_writer(&self) -> Result<(), Status> {
-        let check = |key| self.access.check_write(KeyRange::Single(key));
-        self.keys().try_for_each(check).map_err(errors::of_auth)
+        let is_refused = |keys: &KeyRange<'_>| self.access.check_write(*keys).is_err();
+        match self.keys().map(KeyRange::Single).find(is_refused) {
+            None => Ok(()),
+            Some(keys) => denied(format_args!(
+                "this step needs the permission to write {}; ask a user who has it",
+                auth::keys_text(keys)
+            )),
+        }
     }
 
     pub fn check_approver(&self) -> Result<(), Status> {

@@ -83,7 +83,12 @@ async fn only_an_approved_publication_writes_and_repeated_steps_do_nothing() {
     let approved = b.approve(1).await;
     assert_eq!(approved["requirements"][0]["approvedBy"], json!(["b"]));
     assert_eq!(b.approve(1).await, approved);
-    b.expect("ChangeSets/Publish", "'id':1", DENIED).await;
+    b.fails(
+        "ChangeSets/Publish",
+        "'id':1",
+        "PermissionDenied: cfgstore: this step needs the permission to write",
+    )
+    .await;
 
     let published = a.change_set("Publish", "'id':1").await;
     assert_eq!(a.change_set("Publish", "'id':1").await, published);
