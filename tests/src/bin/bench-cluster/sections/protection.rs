@@ -25,11 +25,8 @@ pub fn run(bench: &Bench, report: &mut Report) {
         for number in 0..RULES {
             // The prefixes lie between the keys, and have six lengths that a key reaches.
             let key = data::key(number * KEYS / RULES);
-            let prefix = [
-                &key[..9 + number as usize % 6],
-                &(0x8000 | number as u16).to_be_bytes()[..],
-            ];
-            let prefix = prefix.concat().into();
+            let letters = [number / 32, number % 32].map(|digit| b'A' + digit as u8);
+            let prefix = [&key[..9 + number as usize % 6], &letters].concat().into();
             let rule = Some(ProtectionRule {
                 prefix,
                 ..ProtectionRule::default()
