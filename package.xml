@@ -166,6 +166,7 @@
    <file name="core/client/src/blocking/mod.rs" role="src"/>
    <file name="core/client/src/blocking/pollable.rs" role="src"/>
    <file name="core/client/src/blocking/recipes.rs" role="src"/>
+   <file name="core/client/src/blocking/share.rs" role="src"/>
    <file name="core/client/src/blocking/watch.rs" role="src"/>
    <file name="core/client/src/blocking/watch/background.rs" role="src"/>
    <file name="core/client/src/blocking/watch/on_call.rs" role="src"/>
@@ -211,6 +212,7 @@
    <file name="core/client/src/listed_members.rs" role="src"/>
    <file name="core/client/src/lock.rs" role="src"/>
    <file name="core/client/src/lock/agent.rs" role="src"/>
+   <file name="core/client/src/lock/dependent.rs" role="src"/>
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
    <file name="core/client/src/login.rs" role="src"/>
@@ -232,6 +234,10 @@
    <file name="core/client/src/recipes/read_write.rs" role="src"/>
    <file name="core/client/src/recipes/requests.rs" role="src"/>
    <file name="core/client/src/recipes/semaphore.rs" role="src"/>
+   <file name="core/client/src/recipes/share/board.rs" role="src"/>
+   <file name="core/client/src/recipes/share/mod.rs" role="src"/>
+   <file name="core/client/src/recipes/share/rule.rs" role="src"/>
+   <file name="core/client/src/recipes/share/worker.rs" role="src"/>
    <file name="core/client/src/recipes/waiter.rs" role="src"/>
    <file name="core/client/src/refusal.rs" role="src"/>
    <file name="core/client/src/replaced.rs" role="src"/>

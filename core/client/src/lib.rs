@@ -118,7 +118,7 @@ pub use notifications::{DeadLetter, NotificationRule, NotificationStatus};
 pub use options::Options;
 pub use pin::{ANCESTORS_HEADER, ClusterPin};
 pub use protection::ProtectionRule;
-pub use recipes::{DoubleBarrier, Job, LeaderLatch};
+pub use recipes::{Assignment, DoubleBarrier, Job, LeaderLatch, Share};
 pub use replaced::StoreRevision;
 pub use schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation, Violations};
 pub use security::{PASSWORD_VARIABLE, SecuritySettings};

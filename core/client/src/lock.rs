@@ -1,9 +1,11 @@
 //! Distributed locks with increasing fencing tokens.
 
 mod agent;
+mod dependent;
 mod keeper;
 mod lease;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +16,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
 use crate::recipes::{ReadWrite, check_outside_recipes};
 use agent::AgentHold;
+use dependent::Dependent;
+pub(crate) use dependent::WeakLock;
 use lease::LeaseHold;
 
 /// Options for acquiring a lock.
@@ -44,7 +48,11 @@ pub struct Lock {
     name: String,
     key: Bytes,
     token: i64,
-    hold: Option<Hold>,
+    /// Set while other locks may depend on this one. Declared before `hold`, so that they end first.
+    unreleased: Option<Arc<()>>,
+    hold: Option<Arc<Hold>>,
+    /// Set in place of `hold` for a lock that rests on another one.
+    dependent: Option<Box<Dependent>>,
     lost: Option<String>,
     /// Set for a reader-writer lock.
     pub(crate) read_write: Option<Box<ReadWrite>>,
@@ -141,10 +149,17 @@ impl Lock {
             name,
             key,
             token,
-            hold: Some(hold),
+            unreleased: None,
+            hold: Some(Arc::new(hold)),
+            dependent: None,
             lost: None,
             read_write: None,
         }
+    }
+
+    /// Returns what keeps the lease alive, or `None` after the release.
+    fn hold(&self) -> Option<Arc<Hold>> {
+        self.hold.clone().or_else(|| self.dependent.as_ref()?.hold())
     }
 
     /// Sets the key that guards writes, and its create revision.
@@ -169,7 +184,7 @@ impl Lock {
 
     /// Returns the lease id, or 0 after the release.
     pub fn lease(&self) -> i64 {
-        match &self.hold {
+        match self.hold().as_deref() {
             Some(Hold::Lease(hold)) => hold.lease(),
             Some(Hold::Agent(hold)) => hold.lease,
             None => 0,
@@ -178,7 +193,7 @@ impl Lock {
 
     /// Returns the time before which the lease cannot expire. It is meaningless once the lock is lost.
     pub fn valid_until(&self) -> Instant {
-        match &self.hold {
+        match self.hold().as_deref() {
             Some(Hold::Lease(hold)) => hold.valid_until(),
             Some(Hold::Agent(hold)) => hold.valid_until(),
             None => Instant::now(),
@@ -189,7 +204,7 @@ impl Lock {
     /// then lasts until the lease expires, unless [`Client::resume_lock`] takes it over.
     pub fn leave(mut self) -> i64 {
         let lease = self.lease();
-        if let Some(Hold::Lease(hold)) = self.hold.take() {
+        if let Some(Hold::Lease(hold)) = self.hold.take().as_deref() {
             hold.leave();
         }
         lease
@@ -198,7 +213,7 @@ impl Lock {
     /// Waits until the lock is lost and returns the reason. Never completes after the release. This method is
     /// cancel-safe.
     pub async fn lease_lost(&self) -> String {
-        match &self.hold {
+        match self.hold().as_deref() {
             Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
             Some(Hold::Agent(hold)) => hold.wait_until_lost().await,
             None => std::future::pending().await,
@@ -220,7 +235,7 @@ impl Lock {
     /// server. A failure is final, so prefer [`Lock::confirm`] in a process that may have been paused.
     pub fn check(&mut self) -> Result<()> {
         if self.lost.is_none() {
-            self.lost = match &self.hold {
+            self.lost = match self.hold().as_deref() {
                 Some(Hold::Agent(hold)) => hold.lost(),
                 Some(Hold::Lease(hold)) => hold.lost(),
                 None => Some("it was released".to_owned()),
@@ -232,7 +247,8 @@ impl Lock {
     /// Like [`Lock::check`], but if this process did not run for so long that its knowledge has expired, it
     /// first waits for the agent, which has kept the lock meanwhile.
     pub async fn confirm(&mut self) -> Result<()> {
-        let (Some(Hold::Agent(hold)), None) = (&self.hold, &self.lost) else {
+        let hold = self.hold();
+        let (Some(Hold::Agent(hold)), None) = (hold.as_deref(), &self.lost) else {
             return self.check();
         };
         self.lost = hold.confirm().await.err();
@@ -244,7 +260,7 @@ impl Lock {
             return Ok(());
         };
         // An agent that recovers would otherwise keep the lock for a holder that has given it up.
-        if let Some(Hold::Agent(hold)) = &self.hold {
+        if let Some(Hold::Agent(hold)) = self.hold().as_deref() {
             hold.give_up();
         }
         Err(lost(&self.name, reason))
@@ -253,12 +269,17 @@ impl Lock {
     /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
     /// already lost. A second call does nothing.
     pub async fn release(&mut self) -> Result<()> {
-        if self.hold.is_none() {
+        if self.hold.is_none() && self.dependent.is_none() {
             return Ok(());
         }
         let held = self.confirm().await;
         self.lost = None;
-        match self.hold.take() {
+        if let Some(part) = self.dependent.take().and_then(|dependent| dependent.part) {
+            held?;
+            return Box::pin(part.give_up()).await;
+        }
+        self.unreleased = None;
+        match self.hold.take().as_deref() {
             Some(Hold::Agent(hold)) if held.is_ok() => hold.release(&self.name).await,
             Some(Hold::Lease(hold)) => held.and(hold.release().await),
             // A silent agent would not respond. It will see the closed connection when it recovers.

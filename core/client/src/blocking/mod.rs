@@ -9,6 +9,7 @@ mod driver;
 mod lock;
 mod pollable;
 mod recipes;
+mod share;
 mod watch;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 
 pub use driver::spawn_thread;
 pub use lock::Lock;
+pub use share::Share;
 pub use watch::Watch;
 
 use crate::blocking::driver::Driver;

@@ -192,12 +192,13 @@ impl AgentHold {
         let _ = self.knowledge.subscribe().wait_for(condition).await;
     }
 
-    pub async fn release(self, name: &str) -> Result<()> {
+    pub async fn release(&self, name: &str) -> Result<()> {
         let link = self.knowledge.borrow().link.clone();
         if let Some(link) = link {
             link.send(Request::Release(pb::Release {}));
             let answered = self.wait_for(|known| known.end.is_some() || known.link.is_none());
             if timeout(RELEASE_TIMEOUT, answered).await.is_err() {
+                self.give_up();
                 let message = format!(
                     "lock {name}: the agent did not confirm its release; closing the connection releases it"
                 );

@@ -206,7 +206,7 @@ impl LeaseHold {
     }
 
     /// Stops renewing the lease without revoking it.
-    pub fn leave(self) {
+    pub fn leave(&self) {
         self.state
             .send_modify(|state| state.ended = Some("it was left to another client".to_owned()));
     }
@@ -229,7 +229,7 @@ impl LeaseHold {
         }
     }
 
-    pub async fn release(self) -> Result<()> {
+    pub async fn release(&self) -> Result<()> {
         self.renewal_task.abort();
         let revoked = self.client.lease_revoke(self.lease).await;
         // Keep `drop` from revoking the lease again. If the revocation failed, the lease expires.

@@ -17,7 +17,7 @@ pub(super) const WAITING: &str = "waiting/";
 
 /// No name may contain this, so the keys of one recipe never lie among those of another.
 const SEPARATOR: &[u8] = b"##";
-const KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
+const KINDS: [&str; 6] = ["rwlock", "semaphore", "latch", "barrier", "queue", "share"];
 /// Each request repeats the name several times.
 const MAX_NAME_BYTES: usize = 1024;
 

@@ -1,4 +1,4 @@
-//! Coordination recipes: reader-writer lock, semaphore, leader latch, double barrier and work queue.
+//! Coordination recipes: reader-writer lock, semaphore, leader latch, double barrier, work queue and shared work.
 //!
 //! All of them rest on one primitive. A [`participant`] has a lease that is kept alive like that of any
 //! [`Lock`](crate::Lock), and a key on that lease in one or more *sets*. A set is a key prefix, ordered by
@@ -16,6 +16,7 @@ mod queue;
 mod read_write;
 mod requests;
 mod semaphore;
+mod share;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
@@ -23,3 +24,5 @@ pub(crate) use keys::{check_outside_recipes, random};
 pub use latch::LeaderLatch;
 pub use queue::Job;
 pub(crate) use read_write::ReadWrite;
+pub(crate) use share::Part;
+pub use share::{Assignment, Share};

@@ -86,9 +86,7 @@ impl Participant {
     /// The step is repeated if its outcome is unknown. Its writes must therefore falsify its conditions for
     /// good, and the caller must learn the outcome from the reads.
     pub async fn send(&self, client: &Client, mut step: Step) -> Result<Found> {
-        if self.owner != Identity::current() {
-            return Err(lock::inherited(&self.keys.label()));
-        }
+        self.check_process()?;
         step.reads.push(single(self.entry(PARTICIPANTS)));
         let mut sends = 0;
         let mut error = loop {
@@ -109,6 +107,14 @@ impl Participant {
             error = Error::new(ErrorKind::Unavailable, message).with_unknown_effect();
         }
         Err(error)
+    }
+
+    /// Fails in a forked child.
+    pub fn check_process(&self) -> Result<()> {
+        if self.owner != Identity::current() {
+            return Err(lock::inherited(&self.keys.label()));
+        }
+        Ok(())
     }
 
     pub fn gone(&self) -> Error {

@@ -9,7 +9,7 @@ use super::participant::Participant;
 use super::requests::{Step, single};
 use crate::blocking::LONGEST_WAIT;
 use crate::client::Client;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::watch::Watch;
 
 /// Without an event, a waiter reads again after a third of its time to live, within these bounds. It then
@@ -62,10 +62,18 @@ impl<'a> Waiter<'a> {
                         std::mem::take(&mut found.ranges[index])
                     }));
                 }
-                Err(error) if error.retryable() && Instant::now() < self.deadline => sleep(RETRY_DELAY).await,
-                Err(error) => return Err(error),
+                Err(error) => self.retry_after(error).await?,
             }
         }
+    }
+
+    /// Pauses before another attempt, or returns the error if it is final or the wait is over.
+    pub async fn retry_after(&mut self, error: Error) -> Result<()> {
+        if !error.retryable() || Instant::now() >= self.deadline {
+            return Err(error);
+        }
+        sleep(RETRY_DELAY).await;
+        Ok(())
     }
 
     /// Waits until `range` may have changed since the last read. Returns false if the wait is over.

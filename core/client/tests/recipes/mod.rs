@@ -1,6 +1,7 @@
 //! The rules of the recipes.
 
 mod queue;
+mod share;
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};

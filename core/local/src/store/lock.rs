@@ -61,9 +61,8 @@ enum Slot {
 pub(super) struct Unit(Mutex<Option<Vec<Weak<Shared>>>>);
 
 impl Store {
-    /// Wraps a lock of this store's client, and adds it to the unit of work.
-    pub fn hold(&self, lock: Lock) -> HeldLock {
-        let held = HeldLock {
+    pub(super) fn wrap(&self, lock: Lock) -> HeldLock {
+        HeldLock {
             token: lock.token(),
             key: lock.key().to_vec(),
             shared: Arc::new(Shared {
@@ -71,7 +70,12 @@ impl Store {
                 slot: Mutex::new(Slot::Held(Box::new(lock))),
             }),
             store: self.clone(),
-        };
+        }
+    }
+
+    /// Wraps a lock of this store's client, and adds it to the unit of work.
+    pub fn hold(&self, lock: Lock) -> HeldLock {
+        let held = self.wrap(lock);
         if let Some(locks) = &mut *self.pin.unit.0.lock().ignore_poison() {
             if locks.len() == locks.capacity() {
                 locks.retain(|lock| lock.strong_count() > 0);
@@ -111,6 +115,11 @@ impl HeldLock {
     /// Returns the fencing token.
     pub fn token(&self) -> i64 {
         self.token
+    }
+
+    /// See [`Lock::key`].
+    pub fn key(&self) -> &[u8] {
+        &self.key
     }
 
     /// Returns the store that acquired the lock.

@@ -10,8 +10,8 @@ use cfgstore_client::{
     StoreRevision, Txn, TxnOutcome, WatchOptions,
 };
 
-use super::Store;
 use super::state::Position;
+use super::{HeldLock, Store};
 
 impl Store {
     /// Writes a value and returns the new revision.
@@ -65,6 +65,18 @@ impl Store {
     /// Takes a lock. Later reads include everything that its earlier holders wrote.
     pub fn lock(&self, name: &[u8], options: &LockOptions) -> Result<Lock> {
         self.synced(|client| client.lock(name, options))
+    }
+
+    /// See [`blocking::Share::rebalance`]. Later reads include everything that earlier owners of the parts wrote. The
+    /// locks end with their worker, and not with the unit of work of this call.
+    pub fn rebalance(&self, share: &blocking::Share, wait: Duration) -> Result<Vec<(i64, HeldLock)>> {
+        let parts = self
+            .after_write(share.rebalance(wait), |found| found.revision.revision)?
+            .parts;
+        Ok(parts
+            .into_iter()
+            .map(|(part, lock)| (part, self.wrap(lock)))
+            .collect())
     }
 
     /// Makes a call that waits for other clients. Later reads include everything that was written before it

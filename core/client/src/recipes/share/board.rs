@@ -1,0 +1,152 @@
+//! The keys of shared work, and what they say.
+
+use bytes::Bytes;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::mvccpb::KeyValue;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::recipes::keys::Keys;
+
+/// Contains the following two sets, so that one read and one watch cover them.
+pub(super) const STATE: &str = "state/";
+/// The admitted workers. Each value is the [`Shape`].
+pub(super) const WORKERS: &str = "state/workers/";
+/// The entries of all queues. A value is empty or a [`Request`].
+const PARTS: &str = "state/parts/";
+
+// Every call reads all keys, and every change wakes all waiting workers.
+const MAX_PARTS: i64 = 1024;
+const MAX_STANDBYS: i64 = 4;
+pub(super) const MAX_WORKERS: usize = 256;
+
+/// The numbers on which all workers must agree.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shape {
+    pub parts: usize,
+    pub standbys: usize,
+}
+
+impl Shape {
+    pub fn new(parts: i64, standbys: i64) -> Result<Shape> {
+        let checked = |name, number: i64, min, max| {
+            let kind = match number {
+                _ if number < min => ErrorKind::InvalidArgument,
+                _ if number > max => ErrorKind::TooLarge,
+                _ => return Ok(number as usize),
+            };
+            Err(Error::new(
+                kind,
+                format!("{name} is {number}; pass {min} to {max}"),
+            ))
+        };
+        Ok(Shape {
+            parts: checked("parts", parts, 1, MAX_PARTS)?,
+            standbys: checked("standbys", standbys, 0, MAX_STANDBYS)?,
+        })
+    }
+
+    pub fn text(self) -> String {
+        format!("parts={} standbys={}", self.parts, self.standbys)
+    }
+}
+
+/// A worker's key in the queue of a part.
+#[derive(Debug, Clone)]
+pub(super) struct Entry {
+    pub key: Bytes,
+    /// The worker's lease.
+    pub worker: i64,
+    /// The create revision.
+    pub token: i64,
+    /// The revision of the last write.
+    pub written: i64,
+    pub request: Option<Request>,
+}
+
+/// Asks the worker of an older entry for its role.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Request {
+    pub for_primary: bool,
+    /// The token of that entry.
+    pub token: i64,
+    /// Whether the asking worker has had the chance to prepare as a standby. The other one waits for this.
+    pub is_ready: bool,
+}
+
+impl Request {
+    pub fn text(self) -> String {
+        let role = if self.for_primary { "primary" } else { "standby" };
+        let state = if self.is_ready { "ready" } else { "preparing" };
+        format!("{role} {} {state}", self.token)
+    }
+
+    fn parse(value: &[u8]) -> Option<Request> {
+        let mut words = std::str::from_utf8(value).ok()?.split(' ');
+        Some(Request {
+            for_primary: words.next()? == "primary",
+            token: words.next()?.parse().ok()?,
+            is_ready: words.next()? == "ready",
+        })
+    }
+}
+
+/// The workers and the queues at one revision.
+pub(super) struct Board {
+    /// The leases of the workers, oldest worker first.
+    pub workers: Vec<i64>,
+    /// The entries of each part, oldest first.
+    pub queues: Vec<Vec<Entry>>,
+    pub standbys: usize,
+}
+
+impl Board {
+    /// Reads the keys of [`STATE`].
+    pub fn read(keys: &Keys, shape: Shape, kvs: &[KeyValue]) -> Board {
+        let mut workers: Vec<_> = workers(keys, kvs).collect();
+        workers.sort_by_key(|kv| kv.create_revision);
+        let mut queues = vec![Vec::new(); shape.parts];
+        let prefix = keys.entry(PARTS, "");
+        for kv in kvs {
+            if let Some(queue) = part_of(&kv.key, &prefix).and_then(|part| queues.get_mut(part)) {
+                queue.push(Entry {
+                    key: kv.key.clone(),
+                    worker: kv.lease,
+                    token: kv.create_revision,
+                    written: kv.mod_revision,
+                    request: Request::parse(&kv.value),
+                });
+            }
+        }
+        for queue in &mut queues {
+            queue.sort_by_key(|entry| entry.token);
+        }
+        Board {
+            workers: workers.iter().map(|kv| kv.lease).collect(),
+            queues,
+            standbys: shape.standbys,
+        }
+    }
+}
+
+pub(super) fn workers<'a>(keys: &Keys, kvs: &'a [KeyValue]) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
+    let prefix = keys.entry(WORKERS, "");
+    kvs.iter().filter(move |kv| kv.key.starts_with(&prefix))
+}
+
+/// Returns the key of an entry that is decided at `revision`. It differs from the worker's earlier keys, so that one
+/// transaction can move the worker to the end of a queue.
+pub(super) fn new_key(keys: &Keys, part: usize, lease: i64, revision: i64) -> Bytes {
+    keys.entry(PARTS, format!("{part}-{lease:x}-{revision}"))
+}
+
+fn part_of(key: &[u8], prefix: &[u8]) -> Option<usize> {
+    let name = std::str::from_utf8(key.strip_prefix(prefix)?).ok()?;
+    name.split_once('-')?.0.parse().ok()
+}
+
+pub(super) fn with_values(keys: &Keys, set: &str) -> RangeRequest {
+    RangeRequest {
+        keys_only: false,
+        ..keys.all(set)
+    }
+}

@@ -1,0 +1,248 @@
+//! Shared work: a fixed number of parts, which the live workers divide among themselves.
+//!
+//! Each part is a queue of keys on the workers' leases, ordered by create revision. The oldest key owns the part,
+//! and the next ones are its standbys. A key only moves forward, and only its own worker or the end of its lease
+//! removes it. So a part has one owner and growing tokens whatever the workers decide, and needs no coordinator.
+//!
+//! [`board`] reads the queues, [`rule`] decides which of its keys a worker changes, and [`worker`] turns that into
+//! transactions and results. None of them does I/O, so the simulation runs the same code as this module.
+
+mod board;
+mod rule;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use tokio::time::{Instant, sleep};
+
+use super::keys::{Keys, random};
+use super::participant::{Participant, admitted};
+use super::requests::{Step, delete, single, written_at};
+use super::waiter::Waiter;
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::lock::{Lock, WeakLock};
+use crate::replaced::StoreRevision;
+use board::{STATE, Shape, WORKERS};
+use worker::{Next, Owned, Worker};
+
+const KIND: &str = "share";
+/// A worker that loses a race pauses for a random time, whose bound doubles with each loss within these limits.
+const FIRST_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(320);
+
+/// One worker's place in shared work. See [`Client::share`].
+#[derive(Clone)]
+pub struct Share(Arc<Inner>);
+
+struct Inner {
+    me: Participant,
+    lock: WeakLock,
+    /// Never locked during a wait, so that signal handlers may use the share.
+    worker: Mutex<Worker>,
+    is_rebalancing: AtomicBool,
+}
+
+/// The result of [`Client::rebalance`].
+#[derive(Debug)]
+pub struct Assignment<L = Lock> {
+    /// The worker's parts in ascending order, each with its number from 0 and its lock. Dropping such a lock has no
+    /// effect, and releasing it gives the part up.
+    pub parts: Vec<(i64, L)>,
+    /// This revision includes everything that earlier owners of the parts wrote.
+    pub revision: StoreRevision,
+}
+
+impl Client {
+    /// Becomes a worker of the shared work `name`, which has `parts` parts with one owner and up to `standbys`
+    /// standbys each. The worker lasts as long as the lock, and gets its parts from [`Client::rebalance`].
+    ///
+    /// Fails with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if the present workers use other numbers,
+    /// with [`TooLarge`](crate::ErrorKind::TooLarge) above 1,024 parts or 4 standbys, and with
+    /// [`Exhausted`](crate::ErrorKind::Exhausted) if there are 256 workers.
+    pub async fn share(
+        &self,
+        name: &[u8],
+        parts: i64,
+        standbys: i64,
+        ttl: Duration,
+    ) -> Result<(Lock, Share)> {
+        let shape = Shape::new(parts, standbys)?;
+        let (mut lock, me) = Participant::join(self, Keys::new(self, KIND, name)?, ttl, &[], b"").await?;
+        let share = Share(Arc::new(Inner {
+            worker: Mutex::new(Worker::new(me.keys.clone(), me.lease, shape, ttl)),
+            lock: lock.weak(),
+            me,
+            is_rebalancing: AtomicBool::new(false),
+        }));
+        let entered = admitted(lock, Box::pin(share.enter(self))).await?;
+        let (lock, ()) = entered.ok_or_else(|| share.0.me.gone())?;
+        Ok((lock, share))
+    }
+
+    /// Takes and hands over parts, and returns those on which the worker should work now. It returns as soon as
+    /// these or its standby parts differ from the previous result, and otherwise after `wait`.
+    ///
+    /// A part that must move is first left out of a result, and stays held until the next call. Fails with
+    /// [`LockLost`](crate::ErrorKind::LockLost) once the worker has ended. After any other error, the parts of the
+    /// previous result are still held, and the call can be repeated.
+    pub async fn rebalance(&self, share: &Share, wait: Duration) -> Result<Assignment> {
+        let Inner { me, lock, .. } = &*share.0;
+        me.check_process()?;
+        let _turn = share.turn()?;
+        let mut alive = lock.dependent(me.keys.label(), None);
+        alive.confirm().await?;
+        let (roles, revision) = tokio::select! {
+            biased;
+            error = alive.lost() => return Err(error),
+            settled = Box::pin(share.settle(self, wait)) => settled.map_err(Error::without_effect)?,
+        };
+        alive.confirm().await?;
+        // Nothing may wait or fail from here on, because the next call assumes that the caller saw this result.
+        let parts = roles
+            .primary
+            .iter()
+            .map(|owned| share.lock_of(self, owned))
+            .collect();
+        share.worker().report(roles);
+        let cluster_id = self.cluster_id();
+        Ok(Assignment {
+            parts,
+            revision: StoreRevision { cluster_id, revision },
+        })
+    }
+}
+
+impl Share {
+    /// Returns the parts of which the worker was a standby when [`Client::rebalance`] last returned, in ascending
+    /// order. Fails with [`LockLost`](crate::ErrorKind::LockLost) in a forked child.
+    pub fn standby_parts(&self) -> Result<Vec<i64>> {
+        self.0.me.check_process()?;
+        let worker = self.worker();
+        Ok(worker
+            .reported()
+            .standby
+            .iter()
+            .map(|&part| part as i64)
+            .collect())
+    }
+
+    fn worker(&self) -> MutexGuard<'_, Worker> {
+        self.0.worker.lock().ignore_poison()
+    }
+
+    fn turn(&self) -> Result<Turn<'_>> {
+        if self.0.is_rebalancing.swap(true, SeqCst) {
+            let label = self.0.me.keys.label();
+            return Err(Error::invalid(format!(
+                "{label}: another call is rebalancing this worker; wait until it returns"
+            )));
+        }
+        Ok(Turn(&self.0.is_rebalancing))
+    }
+
+    async fn enter(&self, client: &Client) -> Result<Option<()>> {
+        let me = &self.0.me;
+        let mut waiter = Waiter::new(client, me, Duration::ZERO);
+        let mut backoff = FIRST_BACKOFF;
+        loop {
+            let [workers] = waiter.read([board::with_values(&me.keys, WORKERS)]).await?;
+            let Some(step) = self.worker().admission(&workers.kvs, waiter.revision)? else {
+                return Ok(Some(()));
+            };
+            self.write(client, step, &mut backoff).await?;
+        }
+    }
+
+    /// Returns the worker's roles, and the revision at which it has them.
+    async fn settle(&self, client: &Client, wait: Duration) -> Result<(worker::Roles, i64)> {
+        let me = &self.0.me;
+        let mut waiter = Waiter::new(client, me, wait);
+        let mut backoff = FIRST_BACKOFF;
+        loop {
+            let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
+            let next = self.worker().next(&state.kvs, waiter.revision, Instant::now())?;
+            match next {
+                Next::Write(step) => {
+                    if let Err(error) = self.write(client, step, &mut backoff).await {
+                        waiter.retry_after(error.without_effect()).await?;
+                    }
+                }
+                Next::Settled(roles) => {
+                    let is_new = roles != *self.worker().reported();
+                    if is_new || !waiter.changed(me.keys.all(STATE)).await? {
+                        return Ok((roles, waiter.revision));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends a step of [`Worker`], and pauses if another worker was faster.
+    async fn write(&self, client: &Client, step: Step, backoff: &mut Duration) -> Result<()> {
+        let me = &self.0.me;
+        let found = me.send(client, step).await?;
+        if found.first(0).is_some_and(|newer| newer.lease != me.lease) {
+            sleep(*backoff * (random()? % 100) as u32 / 100).await;
+            *backoff = MAX_BACKOFF.min(*backoff * 2);
+        }
+        Ok(())
+    }
+
+    fn lock_of(&self, client: &Client, owned: &Owned) -> (i64, Lock) {
+        let part = Part {
+            client: client.clone(),
+            share: self.clone(),
+            owned: owned.clone(),
+        };
+        let name = format!("{}, part {},", self.0.me.keys.label(), owned.part);
+        let mut lock = self.0.lock.dependent(name, Some(part));
+        lock.set_fence(owned.key.clone(), owned.token);
+        (owned.part as i64, lock)
+    }
+}
+
+impl std::fmt::Debug for Share {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Share").field(&self.0.me).finish()
+    }
+}
+
+/// Admits the next call of [`Client::rebalance`] when it is dropped.
+struct Turn<'a>(&'a AtomicBool);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, SeqCst);
+    }
+}
+
+/// What the lock of a part has besides its worker's lease.
+pub(crate) struct Part {
+    client: Client,
+    share: Share,
+    owned: Owned,
+}
+
+impl Part {
+    pub fn is_given_up(&self) -> bool {
+        self.owned.is_given_up()
+    }
+
+    /// If the request fails, the next call of [`Client::rebalance`] removes the key.
+    pub async fn give_up(&self) -> Result<()> {
+        let Owned { key, written, .. } = &self.owned;
+        self.owned.give_up();
+        let step = Step {
+            conditions: vec![written_at(key.clone(), *written)],
+            writes: vec![delete(single(key.clone()))],
+            reads: Vec::new(),
+        };
+        self.share.0.me.send(&self.client, step).await.map(drop)
+    }
+}

@@ -1,0 +1,226 @@
+//! Decides how one worker changes its own entries.
+//!
+//! A worker with too little joins a queue and asks an older entry for its role. Nobody gives up a role unasked, so a
+//! worker that makes no calls attracts no work, and no part moves back and forth.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use super::board::{Board, Entry, Request};
+
+/// A change of a worker's entry in one queue.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Move {
+    /// Writes the entry. A new one is the last of its queue.
+    Write(Option<Request>),
+    Leave,
+    /// Moves the entry to the end of its queue.
+    Requeue,
+}
+
+/// The request of a queue that is being served, with the positions of the asked and the asking entry.
+struct Handover {
+    request: Request,
+    from: usize,
+    to: usize,
+}
+
+pub(super) fn position(queue: &[Entry], worker: i64) -> Option<usize> {
+    queue.iter().position(|entry| entry.worker == worker)
+}
+
+impl Board {
+    /// Returns what the entry at `at` owes to the handover in its queue. `is_prepared` says whether its worker has
+    /// been told that it is a standby of this part.
+    pub fn duty(&self, queue: &[Entry], at: usize, is_prepared: bool) -> Option<Move> {
+        let Handover { request, from, to } = self.handover(queue)?;
+        if !request.is_ready {
+            let ready = Request {
+                is_ready: true,
+                ..request
+            };
+            return (at == to && is_prepared).then_some(Move::Write(Some(ready)));
+        }
+        if request.for_primary && 0 < at && at < to {
+            return Some(Move::Requeue);
+        }
+        // The primary goes last, so that the part passes directly to the worker that asked for it.
+        (at == from && (!request.for_primary || to == 1)).then(|| self.step_down(queue))
+    }
+
+    /// Returns how an entry gives up its role. It stays as a standby if the queue needs one.
+    pub fn step_down(&self, queue: &[Entry]) -> Move {
+        if self.is_overfull(queue) {
+            Move::Leave
+        } else {
+            Move::Requeue
+        }
+    }
+
+    /// Returns whether the queue lacks an owner or a standby, and `me` could be that.
+    pub fn has_vacancy(&self, queue: &[Entry], me: i64) -> bool {
+        queue.len() < self.full_length() && position(queue, me).is_none()
+    }
+
+    /// Returns the entries with which `me` gets its share of the work. If `is_overdue`, it also fills the vacancies
+    /// that are meant for other workers.
+    pub fn claims(&self, me: i64, is_overdue: bool) -> Vec<(usize, Move)> {
+        let mut open: Vec<usize> = (0..self.queues.len())
+            .filter(|&part| position(&self.queues[part], me) != Some(0))
+            .collect();
+        // Parts without an owner come first, and then those of which the worker has a copy. The hash spreads the
+        // standbys of one worker's parts, which inherit them, over the other workers.
+        open.sort_by_cached_key(|&part| {
+            let queue = &self.queues[part];
+            let mut hasher = DefaultHasher::new();
+            (part, me).hash(&mut hasher);
+            (!queue.is_empty(), position(queue, me).is_none(), hasher.finish())
+        });
+        let (primaries, copies) = self.loads();
+        let claims = self.claim_primaries(me, &open, primaries, is_overdue);
+        if !claims.is_empty() {
+            return claims;
+        }
+        open.retain(|&part| !self.queues[part].is_empty() && position(&self.queues[part], me).is_none());
+        self.claim_standbys(me, &open, copies, is_overdue)
+    }
+
+    fn claim_primaries(&self, me: i64, open: &[usize], loads: Loads, is_overdue: bool) -> Vec<(usize, Move)> {
+        let mut surplus = self.surplus(loads);
+        let mut claims = Vec::new();
+        for &part in open {
+            let queue = &self.queues[part];
+            let has_too_few = surplus.of(me) < 0;
+            let request = match queue.first() {
+                None if has_too_few || is_overdue => None,
+                Some(owner)
+                    if has_too_few && surplus.of(owner.worker) > 0 && self.handover(queue).is_none() =>
+                {
+                    surplus.add(owner.worker, -1);
+                    Some(Request {
+                        for_primary: true,
+                        token: owner.token,
+                        is_ready: self.standbys == 0,
+                    })
+                }
+                _ => continue,
+            };
+            surplus.add(me, 1);
+            claims.push((part, Move::Write(request)));
+        }
+        claims
+    }
+
+    fn claim_standbys(
+        &self,
+        me: i64,
+        open: &[usize],
+        mut copies: Loads,
+        is_overdue: bool,
+    ) -> Vec<(usize, Move)> {
+        let (total, workers) = (self.queues.len() * self.full_length(), self.workers.len());
+        let (floor, ceiling) = ((total / workers) as isize, total.div_ceil(workers) as isize);
+        let mut claims = Vec::new();
+        for &part in open {
+            let (queue, mine) = (&self.queues[part], copies.of(me));
+            let is_better = |&other: &i64| copies.of(other) < mine && position(queue, other).is_none();
+            if self.has_vacancy(queue, me)
+                && (is_overdue || mine < floor || !self.workers.iter().any(is_better))
+            {
+                copies.add(me, 1);
+                claims.push((part, Move::Write(None)));
+            }
+        }
+        for &part in open {
+            let (queue, mine) = (&self.queues[part], copies.of(me));
+            if mine < ceiling
+                && queue.len() == self.standbys + 1
+                && self.handover(queue).is_none()
+                && let Some(busiest) = queue[1..].iter().max_by_key(|entry| copies.of(entry.worker))
+                && copies.of(busiest.worker) > floor.max(mine + 1)
+            {
+                copies.add(busiest.worker, -1);
+                copies.add(me, 1);
+                let request = Request {
+                    for_primary: false,
+                    token: busiest.token,
+                    is_ready: false,
+                };
+                claims.push((part, Move::Write(Some(request))));
+            }
+        }
+        claims
+    }
+
+    /// Counts each worker's parts, and its entries of either role, as they are after the present handovers.
+    fn loads(&self) -> (Loads, Loads) {
+        let (mut primaries, mut copies) = (Loads::default(), Loads::default());
+        for queue in self.queues.iter().filter(|queue| !queue.is_empty()) {
+            queue.iter().for_each(|entry| copies.add(entry.worker, 1));
+            let mut primary = 0;
+            if let Some(Handover { request, from, to }) = self.handover(queue) {
+                if request.for_primary {
+                    primary = to;
+                }
+                if self.is_overfull(queue) {
+                    copies.add(queue[from].worker, -1);
+                }
+            }
+            primaries.add(queue[primary].worker, 1);
+        }
+        (primaries, copies)
+    }
+
+    /// Subtracts each worker's share of the parts. The remainder stays with those that have most, which saves moves.
+    fn surplus(&self, mut primaries: Loads) -> Loads {
+        let mut ranking = self.workers.clone();
+        ranking.sort_by_key(|&worker| Reverse(primaries.of(worker)));
+        let (each, remainder) = (
+            self.queues.len() / ranking.len(),
+            self.queues.len() % ranking.len(),
+        );
+        for (rank, worker) in ranking.into_iter().enumerate() {
+            primaries.add(worker, -((each + usize::from(rank < remainder)) as isize));
+        }
+        primaries
+    }
+
+    /// A request lapses when the asked entry goes, and one for a standby's role also when any other entry goes.
+    fn handover(&self, queue: &[Entry]) -> Option<Handover> {
+        let requests = queue.iter().enumerate().filter_map(|(to, entry)| {
+            let request = entry.request?;
+            let from = queue[..to]
+                .iter()
+                .position(|asked| asked.token == request.token)?;
+            let is_open = match request.for_primary {
+                true => from == 0,
+                false => from > 0 && self.is_overfull(queue),
+            };
+            is_open.then_some(Handover { request, from, to })
+        });
+        requests.max_by_key(|handover| queue[handover.to].written)
+    }
+
+    fn full_length(&self) -> usize {
+        self.workers.len().min(self.standbys + 1)
+    }
+
+    fn is_overfull(&self, queue: &[Entry]) -> bool {
+        queue.len() > self.standbys + 1
+    }
+}
+
+/// A number for each worker.
+#[derive(Default)]
+struct Loads(BTreeMap<i64, isize>);
+
+impl Loads {
+    fn of(&self, worker: i64) -> isize {
+        self.0.get(&worker).copied().unwrap_or(0)
+    }
+
+    fn add(&mut self, worker: i64, change: isize) {
+        *self.0.entry(worker).or_default() += change;
+    }
+}

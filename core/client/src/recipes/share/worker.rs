@@ -1,0 +1,229 @@
+//! One worker's memory, and its next step for the keys that it has read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use cfgstore_proto::etcdserverpb::request_op::Request as Operation;
+use cfgstore_proto::mvccpb::KeyValue;
+use tokio::time::Instant;
+
+use super::board::{self, Board, Entry, MAX_WORKERS, Request, STATE, Shape, WORKERS};
+use super::rule::{Move, position};
+use crate::error::{Error, ErrorKind, Result};
+use crate::keyspace::printable;
+use crate::recipes::keys::Keys;
+use crate::recipes::requests::{Step, delete, none_written_after, put, single};
+
+/// A move has up to two operations, and servers accept 128 in a transaction by default.
+const MAX_MOVES_PER_STEP: usize = 60;
+
+pub(super) struct Worker {
+    keys: Keys,
+    lease: i64,
+    shape: Shape,
+    /// How long a vacancy is left to the workers for which it is meant.
+    patience: Duration,
+    vacant_since: Option<Instant>,
+    /// The parts for which the caller may have a lock, while their keys exist.
+    owned: BTreeMap<usize, Owned>,
+    reported: Roles,
+}
+
+/// The ownership of one part under one token.
+#[derive(Debug, Clone)]
+pub(super) struct Owned {
+    pub part: usize,
+    pub key: Bytes,
+    pub token: i64,
+    pub written: i64,
+    /// Set before a request can remove the key, and never cleared, because that request may commit late.
+    given_up: Arc<AtomicBool>,
+}
+
+impl Owned {
+    pub fn is_given_up(&self) -> bool {
+        self.given_up.load(SeqCst)
+    }
+
+    pub fn give_up(&self) {
+        self.given_up.store(true, SeqCst);
+    }
+}
+
+impl PartialEq for Owned {
+    fn eq(&self, other: &Owned) -> bool {
+        (self.part, self.token) == (other.part, other.token)
+    }
+}
+
+/// What the caller should work on, in order of the parts.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Roles {
+    pub primary: Vec<Owned>,
+    pub standby: Vec<usize>,
+}
+
+pub(super) enum Next {
+    /// Send this and read again. Its one read finds a key of another worker if that one was faster.
+    Write(Step),
+    /// The worker has nothing to change.
+    Settled(Roles),
+}
+
+impl Worker {
+    pub fn new(keys: Keys, lease: i64, shape: Shape, ttl: Duration) -> Worker {
+        Worker {
+            keys,
+            lease,
+            shape,
+            patience: ttl / 4,
+            vacant_since: None,
+            owned: BTreeMap::new(),
+            reported: Roles::default(),
+        }
+    }
+
+    /// Returns the roles that the caller has last been told.
+    pub fn reported(&self) -> &Roles {
+        &self.reported
+    }
+
+    pub fn report(&mut self, roles: Roles) {
+        self.reported = roles;
+    }
+
+    /// Returns the step that adds this worker to [`WORKERS`], or `None` if `kvs` show it there.
+    pub fn admission(&self, kvs: &[KeyValue], revision: i64) -> Result<Option<Step>> {
+        let workers: Vec<_> = board::workers(&self.keys, kvs).collect();
+        if workers.iter().any(|kv| kv.lease == self.lease) {
+            return Ok(None);
+        }
+        let (label, shape) = (self.keys.label(), self.shape.text());
+        if let Some(other) = workers.iter().find(|kv| kv.value != shape) {
+            return Err(Error::invalid(format!(
+                "{label}: its workers use {}, not \"{shape}\"; pass their numbers, or stop all of them first",
+                printable(&other.value)
+            )));
+        }
+        if workers.len() >= MAX_WORKERS {
+            let message =
+                format!("{label}: it has {MAX_WORKERS} workers, which is the limit; run fewer workers");
+            return Err(Error::new(ErrorKind::Exhausted, message));
+        }
+        let key = self.keys.entry(WORKERS, format!("{:x}", self.lease));
+        Ok(Some(self.step(
+            WORKERS,
+            revision,
+            vec![put(key, shape, self.lease)],
+        )))
+    }
+
+    /// Decides on the keys of [`STATE`] at `revision`.
+    pub fn next(&mut self, kvs: &[KeyValue], revision: i64, now: Instant) -> Result<Next> {
+        if let Some(step) = self.admission(kvs, revision)? {
+            return Ok(Next::Write(step));
+        }
+        let board = Board::read(&self.keys, self.shape, kvs);
+        self.forget_lost(&board);
+        let (roles, mut moves) = self.roles_and_duties(&board);
+        if moves.is_empty() {
+            let has_vacancy = board
+                .queues
+                .iter()
+                .any(|queue| board.has_vacancy(queue, self.lease));
+            self.vacant_since = has_vacancy.then(|| self.vacant_since.unwrap_or(now));
+            let is_overdue = self
+                .vacant_since
+                .is_some_and(|since| now - since >= self.patience);
+            moves = board.claims(self.lease, is_overdue);
+        }
+        if moves.is_empty() {
+            return Ok(Next::Settled(roles));
+        }
+        let moves = moves.into_iter().take(MAX_MOVES_PER_STEP);
+        let writes =
+            moves.flat_map(|(part, change)| self.writes(&board.queues[part], part, change, revision));
+        Ok(Next::Write(self.step(STATE, revision, writes.collect())))
+    }
+
+    fn forget_lost(&mut self, board: &Board) {
+        self.owned.retain(|&part, owned| {
+            let exists = board.queues[part]
+                .first()
+                .is_some_and(|owner| owner.token == owned.token);
+            if !exists {
+                owned.give_up();
+            }
+            exists
+        });
+    }
+
+    /// Returns the roles that the worker has if it need not move, and the moves that it owes to others.
+    fn roles_and_duties(&mut self, board: &Board) -> (Roles, Vec<(usize, Move)>) {
+        let (mut roles, mut duties) = (Roles::default(), Vec::new());
+        for (part, queue) in board.queues.iter().enumerate() {
+            let Some(at) = position(queue, self.lease) else {
+                continue;
+            };
+            let mut duty = board.duty(queue, at, self.reported.standby.binary_search(&part).is_ok());
+            if at == 0 {
+                let owned = self.owned.entry(part).or_insert_with(|| Owned {
+                    part,
+                    key: queue[0].key.clone(),
+                    token: queue[0].token,
+                    written: queue[0].written,
+                    given_up: Arc::default(),
+                });
+                if owned.is_given_up() {
+                    duty = Some(board.step_down(queue));
+                } else if duty.is_none() {
+                    roles.primary.push(owned.clone());
+                    continue;
+                } else if self.reported.primary.contains(owned) {
+                    // The caller must first learn of its demotion, and have until its next call to act on it.
+                    duty = None;
+                } else {
+                    owned.give_up();
+                }
+            }
+            duties.extend(duty.map(|duty| (part, duty)));
+            if self.shape.standbys > 0 {
+                roles.standby.push(part);
+            }
+        }
+        (roles, duties)
+    }
+
+    fn writes(&self, queue: &[Entry], part: usize, change: Move, revision: i64) -> Vec<Operation> {
+        let own = position(queue, self.lease).map(|at| queue[at].key.clone());
+        let new = board::new_key(&self.keys, part, self.lease, revision);
+        let remove = own.clone().map(|key| delete(single(key))).into_iter();
+        match change {
+            Move::Write(request) => {
+                let value = request.map(Request::text).unwrap_or_default();
+                vec![put(own.unwrap_or(new), value, self.lease)]
+            }
+            Move::Leave => remove.collect(),
+            Move::Requeue => remove.chain([put(new, "", self.lease)]).collect(),
+        }
+    }
+
+    /// The condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
+    /// from touching a key that was written after its decision.
+    fn step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
+        let newer = RangeRequest {
+            min_mod_revision: revision + 1,
+            limit: 1,
+            ..self.keys.all(set)
+        };
+        Step {
+            conditions: vec![none_written_after(self.keys.all(set), revision)],
+            writes,
+            reads: vec![newer],
+        }
+    }
+}
