@@ -611,6 +611,37 @@ namespace Cfgstore {
         public function release(): void {}
     }
 
+    /** One worker's place in shared work. Its parts end with this object, so keep it in a variable. */
+    final class Share
+    {
+        private function __construct() {}
+
+        /**
+         * Takes and hands over parts, and returns those on which this worker should work now. It returns as soon as
+         * these or standbyParts() differ from the previous call, and otherwise after $wait seconds.
+         *
+         * A part that must move is first left out of the result. It stays held until the next call, or until its lock
+         * is released. After an exception other than LockLostException, the previous result still holds.
+         *
+         * @return array<int, Lock> The lock of each part, by the part's number from 0, in ascending order.
+         *
+         * @throws Exception\LockLostException  The worker has ended. Stop all work, and call Client::share() again.
+         */
+        public function rebalance(float $wait = 0.0): array {}
+
+        /**
+         * Returns the parts of which this worker was a standby when rebalance() last returned.
+         *
+         * @return list<int>
+         *
+         * @throws Exception\LockLostException  The worker has ended.
+         */
+        public function standbyParts(): array {}
+
+        /** Gives up all parts at once, and ends the worker. See Lock::release(). */
+        public function close(): void {}
+    }
+
     /**
      * The state of this host's mirror and agent.
      */
@@ -1383,6 +1414,19 @@ namespace Cfgstore {
 
         /** Returns the number of jobs that are not completed, including those that workers hold. */
         public function countJobs(string $queue): int {}
+
+        /**
+         * Becomes a worker of shared work, without waiting for other workers. Share::rebalance() returns its parts.
+         * ClientInterface and the fake lack this method. See docs/shared-work.md.
+         *
+         * @param int $parts    The number of parts, from 1 to 1,024.
+         * @param int $standbys How many workers stand by for each part besides its owner, from 0 to 4.
+         *
+         * @throws Exception\InvalidArgumentException  The present workers use other numbers.
+         * @throws Exception\TooLargeException         A number is above its limit.
+         * @throws Exception\ExhaustedException        There are 256 workers.
+         */
+        public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): Share {}
 
         /**
          * Starts a transaction: conditions and writes that are applied atomically in one revision.

@@ -31,7 +31,7 @@ use super::history::{self, BlamedValue, HistoryEntry};
 use super::lock::{self, Lock};
 use super::notifications::{self, DeadLetter, Notification};
 use super::protection::{self, Protection};
-use super::recipes::{self, DoubleBarrier, Job, LeaderLatch};
+use super::recipes::{self, DoubleBarrier, Job, LeaderLatch, Share};
 use super::retention::{self, Retention};
 use super::schema::{self, Schema};
 use super::session::Session;
@@ -502,6 +502,17 @@ impl Client {
             let queue = session.full_name(queue.0)?;
             session.run(async |client| client.count_jobs(&queue).await)
         })
+    }
+
+    #[php(defaults(standbys = 0, ttl = 10.0))]
+    fn share(
+        &self,
+        name: Text,
+        parts: Required<i64>,
+        standbys: Optional<i64>,
+        ttl: Optional<f64>,
+    ) -> Return<Object<Share>> {
+        method(|| Share::join(self.session()?, name.0, parts.0, standbys.0, ttl.0))
     }
 
     fn transaction(&self) -> Return<Object<Transaction>> {

@@ -123,15 +123,20 @@ pub fn duration(name: &str, seconds: f64) -> Result<Duration> {
 impl LockState {
     /// Binds a lock to the current request.
     pub fn new(session: &Session, lock: blocking::Lock) -> Rc<LockState> {
-        let state = Rc::new(LockState {
+        let state = LockState::unbound(session, lock);
+        globals().locks.add(&state);
+        state
+    }
+
+    /// For a lock that ends with another one, and must outlast the current unit of work if that one does.
+    pub fn unbound(session: &Session, lock: blocking::Lock) -> Rc<LockState> {
+        Rc::new(LockState {
             key: lock.key().to_vec(),
             token: lock.token(),
             lock: RefCell::new(Some(lock)),
             is_lent: Cell::new(false),
             session: session.clone(),
-        });
-        globals().locks.add(&state);
-        state
+        })
     }
 
     pub fn to_object(self: &Rc<LockState>) -> Result<Object<Lock>> {

@@ -1,4 +1,5 @@
-//! `Cfgstore\LeaderLatch`, `Cfgstore\DoubleBarrier` and `Cfgstore\Job`. Each of them lasts as long as its lock.
+//! `Cfgstore\LeaderLatch`, `Cfgstore\DoubleBarrier`, `Cfgstore\Job` and `Cfgstore\Share`. Each of them lasts as long as
+//! its lock.
 
 use std::rc::Rc;
 
@@ -9,7 +10,7 @@ use super::lock::{self, Lock, LockState};
 use super::session::Session;
 use crate::engine::arguments::Optional;
 use crate::engine::class::{Class, Object, init_properties};
-use crate::engine::convert::{Return, ToPhp, method};
+use crate::engine::convert::{Converted, Map, Return, ToPhp, convert, method};
 use crate::engine::json::Stored;
 use crate::engine::protect;
 use crate::failure::{Failure, Result};
@@ -33,6 +34,13 @@ pub struct DoubleBarrier {
 #[derive(Default)]
 pub struct Job {
     held: Option<Held<client::Job>>,
+}
+
+#[php_class]
+#[php(name = "Cfgstore\\Share")]
+#[derive(Default)]
+pub struct Share {
+    held: Option<Held<blocking::Share>>,
 }
 
 /// A recipe with its lock. Nothing here is borrowed mutably during a wait, so signal handlers may use it.
@@ -70,6 +78,7 @@ impl<T> Held<T> {
 pub fn register() -> ext_php_rs::error::Result<()> {
     Class::register_native::<LeaderLatch>(|_| ())?;
     Class::register_native::<DoubleBarrier>(|_| ())?.declare_readonly::<Object<Lock>>("lock");
+    Class::register_native::<Share>(|_| ())?;
     let job = Class::register_native::<Job>(|_| ())?;
     job.declare_readonly::<String>("id");
     job.declare_readonly::<i64>("attempts");
@@ -180,6 +189,54 @@ impl Job {
     }
 
     fn release(&self) -> Return {
+        method(|| Held::of(&self.held)?.lock.release())
+    }
+}
+
+impl Share {
+    pub fn join(session: Session, name: &[u8], parts: i64, standbys: i64, ttl: f64) -> Result<Object<Share>> {
+        let (name, ttl) = (session.full_name(name)?, lock::duration("ttl", ttl)?);
+        let joined = session.call(|client| client.share(&name, parts, standbys, ttl))?;
+        Object::new(Share {
+            held: Some(Held::new(session, joined)),
+        })
+    }
+}
+
+#[php_impl]
+impl Share {
+    #[php(defaults(wait = 0.0))]
+    fn rebalance(&self, wait: Optional<f64>) -> Return<Converted<Map<'static>>> {
+        method(|| {
+            let (Held { recipe, session, .. }, wait) =
+                (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
+            let client::Assignment { parts, revision } = session.call(|_| recipe.rebalance(wait))?;
+            session
+                .scope
+                .store
+                .require(revision.revision, revision.cluster_id);
+            // PHP turns these keys into integers.
+            let numbers: Vec<String> = parts.iter().map(|(part, _)| part.to_string()).collect();
+            let mut locks = Vec::new();
+            for (number, (_, lock)) in numbers.iter().zip(parts) {
+                locks.push((
+                    number.as_bytes(),
+                    LockState::unbound(session, lock).to_object()?.0,
+                ));
+            }
+            convert(&Map(&locks)).map(Converted::new)
+        })
+    }
+
+    fn standby_parts(&self) -> Return<Vec<i64>> {
+        method(|| {
+            let held = Held::of(&self.held)?;
+            held.lock.check()?;
+            Ok(held.recipe.standby_parts()?)
+        })
+    }
+
+    fn close(&self) -> Return {
         method(|| Held::of(&self.held)?.lock.release())
     }
 }
