@@ -7,7 +7,7 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 18] = [
+const SOURCES: [&str; 19] = [
     "version.rs",
     "status.rs",
     "error.rs",
@@ -23,6 +23,7 @@ const SOURCES: [&str; 18] = [
     "lock.rs",
     "recipes.rs",
     "queue.rs",
+    "share.rs",
     "call.rs",
     "trace.rs",
     "info.rs",

@@ -9,6 +9,7 @@
 
 #define MAX_WORDS 12
 #define MAX_HELD 16
+#define MAX_PARTS 16
 #define TEXT(index) word[index], strlen(word[index])
 #define IS(name) (strcmp(word[0], name) == 0)
 #define TRY(call) do { cfgstore_status_t tried = (call); if (tried != CFGSTORE_OK) return tried; } while (0)
@@ -21,6 +22,7 @@ typedef struct {
     cfgstore_leader_latch_t *latch;
     cfgstore_double_barrier_t *barrier;
     cfgstore_job_t *job;
+    cfgstore_share_t *share;
     cfgstore_view_t *view;
 } held_t;
 
@@ -295,6 +297,24 @@ static cfgstore_status_t run(void) {
     } else if (IS("complete")) {
         TRY(cfgstore_job_complete(held()->job, &error));
         TRY(release(held()));
+    } else if (IS("share")) {
+        TRY(cfgstore_share_join(store, TEXT(1), number(3, 0), number(4, 0), millis(2), &held()->share, &error));
+    } else if (IS("rebalance")) {
+        int owned = 0, standby = 0;
+        TRY(cfgstore_share_rebalance(held()->share, millis(2), &error));
+        for (int part = 0; part < MAX_PARTS; part++) {
+            owned += cfgstore_share_lock(held()->share, part) != NULL;
+            standby += cfgstore_share_is_standby(held()->share, part);
+        }
+        fprintf(out, "[%d,%d]", owned, standby);
+    } else if (IS("part")) {
+        const cfgstore_lock_t *lock = NULL;
+        for (int part = 0; part < MAX_PARTS && !lock; part++) lock = cfgstore_share_lock(held()->share, part);
+        return keep(lock);
+    } else if (IS("close")) {
+        cfgstore_share_t *share = held()->share;
+        held()->share = NULL, held()->lock = NULL;
+        TRY(cfgstore_share_close(share, &error));
     } else if (IS("held")) {
         return print_unless(CFGSTORE_LOCK_LOST, cfgstore_lock_is_held(held()->lock, &error));
     } else if (IS("token")) {

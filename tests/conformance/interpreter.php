@@ -104,6 +104,15 @@ $operations = [
         $keep($name, ($state->recipes[$name] = $state->client->takeJob($name, $ttl, $wait))?->lock),
     'job' => fn ($name) => [$state->recipes[$name]->value(), $state->recipes[$name]->attempts],
     'complete' => fn ($name) => $state->recipes[$name]->complete(),
+    'share' => function ($name, $ttl, $parts, $standbys) use ($state) {
+        $state->recipes[$name] = $state->client->share($name, $parts, $standbys, $ttl);
+    },
+    'rebalance' => fn ($name, $wait) => [
+        count($state->parts = $state->recipes[$name]->rebalance($wait)),
+        count($state->recipes[$name]->standbyParts()),
+    ],
+    'part' => fn ($name) => $keep($name, reset($state->parts)),
+    'close' => fn ($name) => $state->recipes[$name]->close(),
     'held' => fn ($name) => $state->locks[$name]->isHeld(),
     'token' => fn ($name) => $state->locks[$name]->token,
     'release' => function ($name) use ($state) {

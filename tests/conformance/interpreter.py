@@ -19,6 +19,7 @@ class Interpreter:
 
     client: cfgstore.Client
     changes: cfgstore.Watch
+    parts: dict[int, cfgstore.Lock]
     address: str
     prefix: str
 
@@ -205,6 +206,19 @@ class Interpreter:
 
     def complete(self, name: str) -> None:
         self.recipes[name].complete()
+
+    def share(self, name: str, ttl: str, parts: str, standbys: str) -> None:
+        self.recipes[name] = self.client.share(name, int(parts), standbys=int(standbys), ttl=float(ttl))
+
+    def rebalance(self, name: str, wait: str) -> list[int]:
+        self.parts = self.recipes[name].rebalance(float(wait))
+        return [len(self.parts), len(self.recipes[name].standby_parts())]
+
+    def part(self, name: str) -> bool:
+        return self._keep(name, self.parts[min(self.parts)])
+
+    def close(self, name: str) -> None:
+        self.recipes[name].close()
 
     def held(self, name: str) -> bool:
         return self.locks[name].is_held()

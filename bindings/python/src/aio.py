@@ -28,6 +28,7 @@ UNDO: dict[str, Callable[[Any], None]] = {
     "take_job": lambda job: job.release(),
     "leader_latch": lambda latch: latch.close(),
     "double_barrier": lambda barrier: barrier.lock.release(),
+    "share": lambda share: share.close(),
 }
 
 # The most calls that one event loop runs at a time, apart from those of UNLIMITED.
@@ -35,7 +36,7 @@ MAX_CALLS = 32
 # The methods that can wait for other clients, and those that a cancellation must not keep from starting.
 UNLIMITED = {
     *("lock", "read_lock", "write_lock", "semaphore", "upgrade", "await_leadership", "double_barrier", "leave"),
-    *("take_job", "release", "close", "end_request", "__exit__"),
+    *("take_job", "rebalance", "release", "close", "end_request", "__exit__"),
 }
 # The methods during which a lock refuses another such call.
 EXCLUSIVE = {"upgrade", "downgrade"}

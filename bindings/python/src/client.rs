@@ -13,12 +13,13 @@ use pyo3::pybacked::PyBackedBytes;
 use pyo3::types::PyString;
 
 use crate::argument::{Key, Seconds, Ttl, lock_options};
+use crate::detach::DetachOnDrop;
 use crate::errors::invalid;
 use crate::handle::Handle;
 use crate::history::{HistoryEntry, unix_ms};
 use crate::lock::Lock;
 use crate::reader::{Reader, View};
-use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, with_store};
+use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, Share, with_store};
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
@@ -392,6 +393,21 @@ impl Client {
     fn count_jobs(&self, py: Python<'_>, queue: Key) -> PyResult<i64> {
         self.0
             .run(py, async move |client| client.count_jobs(&queue.0).await)
+    }
+
+    /// Becomes a worker of shared work, without waiting for other workers, and returns its Share. The work has 1 to
+    /// 1,024 parts, each with one owner and 0 to 4 standbys. ttl is as in lock(). Raises InvalidArgument if the
+    /// present workers use other numbers, and Exhausted if there are 256 workers.
+    #[pyo3(
+        signature = (name, parts, *, standbys=0, ttl=Seconds(LockOptions::default().ttl)),
+        text_signature = "($self, name, parts, *, standbys=0, ttl=10.0)"
+    )]
+    fn share(&self, py: Python<'_>, name: Key, parts: i64, standbys: i64, ttl: Seconds) -> PyResult<Share> {
+        let joined = self.0.call(py, move |store| {
+            let (lock, share) = store.client().share(&name.0, parts, standbys, ttl.0)?;
+            Ok(with_store(store, (lock, DetachOnDrop::new(share))))
+        })?;
+        Held::new(py, joined).map(Share)
     }
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.

@@ -234,6 +234,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<recipes::LeaderLatch>()?;
     module.add_class::<recipes::DoubleBarrier>()?;
     module.add_class::<recipes::Job>()?;
+    module.add_class::<recipes::Share>()?;
     module.add_class::<transaction::Transaction>()?;
     py.import("atexit")?
         .call_method1("register", (wrap_pyfunction!(_end_members, module)?,))?;

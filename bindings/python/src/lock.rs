@@ -27,10 +27,14 @@ pub(crate) struct Lock {
 
 impl Lock {
     pub fn new(store: &Store, lock: blocking::Lock) -> Lock {
+        Lock::of(store.hold(lock))
+    }
+
+    pub fn of(held: HeldLock) -> Lock {
         Lock {
-            token: lock.token(),
-            key: lock.key().to_vec(),
-            held: Mutex::new(Some(DetachOnDrop::new(store.hold(lock)))),
+            token: held.token(),
+            key: held.key().to_vec(),
+            held: Mutex::new(Some(DetachOnDrop::new(held))),
         }
     }
 

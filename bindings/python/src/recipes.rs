@@ -1,5 +1,6 @@
-//! The leader latch, the double barrier and jobs. Each of them lasts as long as its lock.
+//! The leader latch, the double barrier, jobs and shared work. Each of them lasts as long as its lock.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cfgstore_client::{self as client, blocking};
@@ -9,6 +10,7 @@ use pyo3::types::PyTuple;
 
 use crate::aio;
 use crate::argument::Seconds;
+use crate::detach::DetachOnDrop;
 use crate::errors::IntoPython;
 use crate::lock::Lock;
 use crate::value;
@@ -173,6 +175,74 @@ impl Job {
     }
 
     /// The methods of this object as coroutines, such as `await job.aio.complete()`. See help(cfgstore).
+    #[getter]
+    fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "Coroutines")
+    }
+
+    fn __aenter__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
+        aio::call(slf.as_any(), "enter")
+    }
+
+    #[pyo3(signature = (*failure))]
+    fn __aexit__<'py>(slf: &Bound<'py, Self>, failure: Bound<'py, PyTuple>) -> PyResult<Bound<'py, PyAny>> {
+        aio::exit(slf.as_any(), failure)
+    }
+
+    fn __enter__(slf: Py<Self>) -> Py<Self> {
+        slf
+    }
+
+    fn __exit__(
+        &self,
+        py: Python<'_>,
+        kind: &Bound<'_, PyAny>,
+        error: &Bound<'_, PyAny>,
+        trace: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        self.0.lock.get().__exit__(py, kind, error, trace)
+    }
+}
+
+/// One worker's place in shared work, created by Client.share(). Its parts end with this object. A with statement
+/// closes it.
+#[pyclass(frozen, module = "cfgstore")]
+pub(crate) struct Share(pub Held<DetachOnDrop<blocking::Share>>);
+
+#[pymethods]
+impl Share {
+    /// Takes and hands over parts, and returns those on which this worker should work now: a dict from each part's
+    /// number to its Lock. It returns as soon as these or standby_parts() differ from the previous call, and
+    /// otherwise after wait seconds.
+    ///
+    /// A part that must move is first left out of the result. It stays held until the next call, or until its Lock is
+    /// released. Raises LockLost once the worker has ended. After another Error, the previous result still holds. A
+    /// cancelled call may have lost its result, so stop the work on all parts before the next one.
+    #[pyo3(signature = (wait=Seconds(Duration::ZERO)), text_signature = "($self, wait=0.0)")]
+    fn rebalance(&self, py: Python<'_>, wait: Seconds) -> PyResult<BTreeMap<i64, Lock>> {
+        let share = self.0.recipe.clone();
+        self.0.lock.get().call(py, move |store| {
+            let parts = store.rebalance(&share, wait.0)?;
+            Ok(parts
+                .into_iter()
+                .map(|(part, held)| (part, Lock::of(held)))
+                .collect())
+        })
+    }
+
+    /// Returns the parts of which this worker was a standby when rebalance() last returned. Raises LockLost once the
+    /// worker has ended.
+    fn standby_parts(&self, py: Python<'_>) -> PyResult<Vec<i64>> {
+        self.0.lock.get().check(py)?;
+        self.0.recipe.standby_parts().into_python(py)
+    }
+
+    /// Gives up all parts at once, and ends the worker. See Lock.release().
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.lock.get().release(py)
+    }
+
+    /// The methods of this object as coroutines, such as `await share.aio.rebalance(5)`. See help(cfgstore).
     #[getter]
     fn aio<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
         aio::call(slf.as_any(), "Coroutines")

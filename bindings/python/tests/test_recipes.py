@@ -1,5 +1,6 @@
 """The objects of the recipes. The client core tests their rules."""
 
+import asyncio
 import signal
 import subprocess
 import sys
@@ -53,6 +54,21 @@ class Recipes(StoreTest):
         del second
         first.leave()
         self.assertFalse(first.lock.is_held())
+
+    def test_parts_end_with_their_share_and_not_with_a_unit_of_work(self):
+        config = self.open(ServerProcess(self).socket)
+        with config.share("s", 2, ttl=600) as share:
+            config.begin_request()
+            parts = share.rebalance()
+            config.end_request()
+            self.assertEqual({part: lock.is_held() for part, lock in parts.items()}, {0: True, 1: True})
+            self.assertIn("forked child", in_child(share.rebalance))
+            parts[1].release()
+            self.assertGreater(asyncio.run(share.aio.rebalance())[1].token, parts[1].token)
+            config.transaction().if_held(parts[0]).put("guarded", 1).commit()
+        self.assertFalse(parts[0].is_held())
+        self.assertRaises(cfgstore.LockLost, share.rebalance)
+        self.assertRaises(cfgstore.LockLost, share.standby_parts)
 
     def test_a_job_survives_a_killed_or_stopped_worker(self):
         server = ServerProcess(self)

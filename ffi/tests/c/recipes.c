@@ -67,6 +67,27 @@ static void barrier(void) {
     OK(cfgstore_double_barrier_close(second, &error));
 }
 
+static void shared_work(void) {
+    cfgstore_share_t *first, *second;
+    const cfgstore_lock_t *lock;
+    EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_share_rebalance(NULL, 0, &error));
+    CHECK(!cfgstore_share_lock(NULL, 0) && !cfgstore_share_is_standby(NULL, 0));
+    OK(cfgstore_share_join(store, NAME, 1, 1, TTL_MS, &first, &error));
+    OK(cfgstore_share_join(store, NAME, 1, 1, TTL_MS, &second, &error));
+    OK(cfgstore_share_rebalance(first, 0, &error));
+    lock = cfgstore_share_lock(first, 0);
+    CHECK(!cfgstore_share_lock(first, -1) && !cfgstore_share_lock(first, 1));
+    OK(cfgstore_share_rebalance(second, 0, &error));
+    CHECK(!cfgstore_share_lock(second, 0) && cfgstore_share_is_standby(second, 0));
+    /* The pointer outlasts one more call. */
+    OK(cfgstore_share_rebalance(first, 0, &error));
+    OK(guarded_write(lock));
+    OK(cfgstore_share_close(first, &error));
+    OK(cfgstore_share_rebalance(second, 0, &error));
+    OK(guarded_write(cfgstore_share_lock(second, 0)));
+    OK(cfgstore_share_close(second, &error));
+}
+
 static void queue(void) {
     cfgstore_job_t *job;
     const char *value;
@@ -99,6 +120,7 @@ int main(int argc, char **argv) {
     locks();
     election();
     barrier();
+    shared_work();
     queue();
     return 0;
 }
