@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { button, field, fill, gone, link, MARKUP, perform, row, sees, submit } from "./controls";
+import { answer, button, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
 import { base64, test } from "./harness";
 
 const twice = (password: string) => ({ "New password": password, "Repeat the password": password });
@@ -18,11 +18,11 @@ test("root manages users, roles and permissions", { only: "cluster", slow: true 
   await perform(page, "Grant a permission", { Prefix: prefix });
   await button(page, `Edit ${prefix}*`).click();
   await field(page, "Right").selectOption("Read and write");
-  await submit(page);
+  await answer(page);
   await button(page, "Grant a permission").click();
   await field(page, "Applies to").selectOption("A range");
   await fill(page, { "First key": "/a", End: "/c" });
-  await submit(page);
+  await answer(page);
   await perform(page, "Revoke the permission on from /a to before /c");
   const permission = { permType: "READWRITE", key: base64(prefix), range_end: base64(`${prefix.slice(0, -1)}0`) };
   assert.deepEqual((await world.call("auth/role/get", { role })).perm, [permission]);
@@ -33,15 +33,15 @@ test("root manages users, roles and permissions", { only: "cluster", slow: true 
   await fill(page, { Name: user, ...twice("first-secret"), "Repeat the password": "a slip" });
   await page.keyboard.press("Enter");
   await sees(page, "The two passwords differ");
-  assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /first-secret/);
+  assert.doesNotMatch(await storage(page), /first-secret/);
   await fill(page, twice("first-secret"));
-  await submit(page);
+  await answer(page);
   assert.ok((await authenticate("first-secret")).token);
   await perform(page, "Change the password", twice("second-secret"));
   assert.ok((await authenticate("second-secret")).token);
   await button(page, "Grant a role").click();
   await field(page, "Role").selectOption(role);
-  await submit(page);
+  await answer(page);
   await link(page, "All users").click();
   await sees(row(page, user), role);
   await inspect(page, "users");

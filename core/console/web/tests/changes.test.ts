@@ -1,8 +1,22 @@
 import assert from "node:assert/strict";
-import type { Page, Route } from "playwright-core";
-import { button, card, field, fill, gone, link, MARKUP, perform, sees, submit } from "./controls";
-import { base64, go, logIn, passwordOf, type Task, test, until, type World } from "./harness";
-import { openKey, write } from "./key-page";
+import type { Page } from "playwright-core";
+import {
+  answer,
+  button,
+  card,
+  connected,
+  field,
+  fill,
+  gone,
+  link,
+  MARKUP,
+  openKey,
+  perform,
+  sees,
+  setOffline,
+  write,
+} from "./controls";
+import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until, type World } from "./harness";
 
 async function propose(world: World, description: string, values: Record<string, string>, deleted: string[] = []) {
   const entries = Object.entries(values).map(([key, value]) => ({ key: base64(key), value: base64(value) }));
@@ -26,7 +40,7 @@ async function draftValue(page: Page, key: string, value: string) {
 const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
 
 test("one user proposes, and another approves while the leader is killed", { only: "cluster" }, async (task) => {
-  const { world, prefix, open, inspect, killLeader } = task;
+  const { world, prefix, open, inspect, allow } = task;
   const [key, title] = [`${prefix}${MARKUP}`, `Raise the limit ${MARKUP}`];
   await world.put(key, '{"limit":1.10}');
   await protect(task);
@@ -51,19 +65,21 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await inspect(lead, "change-set");
   await button(lead, "Approve").press("Enter");
   await fill(lead, { "Comment (optional)": `Checked ${MARKUP}` });
-  // The approval is under way while the leader dies. If it fails, the user only has to send it again.
-  const held: Route[] = [];
-  await lead.route("**/changesets/review", (route) => (held.push(route) > 1 ? route.continue() : undefined));
-  await lead.keyboard.press("Enter");
-  await until(() => held.length > 0);
-  await killLeader();
-  await held[0]?.continue();
-  await until(async () => {
-    if (!(await lead.getByRole("dialog").isVisible())) return true;
-    await lead.keyboard.press("Enter");
-    return false;
+  allow(OUTAGE);
+  const reviews = await world.received("Review");
+  await world.killLeader({
+    async before() {
+      await lead.keyboard.press("Enter");
+      await until(async () => (await world.received("Review")) > reviews);
+    },
   });
-  for (const page of [author, lead]) await until(async () => (await field(page, "Connection").innerText()) === "Live");
+  // The approval succeeds, or it reports the outage. Then it suffices to send it once more.
+  await gone(lead.locator("dialog:has([type=submit]:disabled)"));
+  if (await lead.getByRole("dialog").isVisible()) {
+    await lead.getByRole("dialog").getByRole("alert").waitFor();
+    await answer(lead);
+  }
+  for (const page of [author, lead]) await connected(page);
 
   await sees(field(author, "Steps"), `Checked ${MARKUP}`);
   assert.equal(await world.get(key), '{"limit":1.10}');
@@ -146,7 +162,7 @@ test("a viewer only reads, and root rejects or publishes with a reason", {
   await fill(root, { Reason: " " });
   assert.ok(await button(root.getByRole("dialog"), "Publish").isDisabled());
   await fill(root, { Reason: `Payments fail ${MARKUP}` });
-  await submit(root);
+  await answer(root);
   assert.equal(await world.get(`${prefix}checkout`), "false");
   await go(root, `/changes?id=${wrong}`);
   await sees(root, "Give everything away");
@@ -170,12 +186,12 @@ test("a review survives a new login and a lost connection", { only: "cluster", s
   await world.call("auth/user/changepw", { name: "lead", password: passwordOf("lead") });
   await logIn(page, "lead");
   await page.getByRole("dialog").waitFor();
-  await page.context().setOffline(true);
+  await setOffline(page, true);
   await field(page, "Comment (optional)").press("Enter");
   await page.getByRole("dialog").getByRole("alert").waitFor();
   await inspect(page, "review-offline");
-  await page.context().setOffline(false);
-  await submit(page);
+  await setOffline(page, false);
+  await answer(page);
   await sees(field(page, "Steps"), "Typed only once");
   await sees(page, "1 of 1 approval");
 });

@@ -1,14 +1,11 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
+import { link, MARKUP, row, sees, table } from "./controls";
 import { base64, go, test, until } from "./harness";
 import { Cluster } from "./harness/cluster";
 import { Php } from "./harness/php";
 
-const MARKUP = "<img src=x onerror=alert(1)>";
-
-const row = (page: Page, table: string, hasText: string) =>
-  page.getByRole("table", { name: table }).locator("tbody tr").filter({ hasText });
-const follow = (page: Page, name: string) => page.getByRole("link", { name, exact: true }).press("Enter");
+const follow = (page: Page, name: string) => link(page, name).press("Enter");
 
 /** Returns whether a chart has a pixel in a colour of the theme. */
 function isDrawn(page: Page, name: string, colour: string): Promise<boolean> {
@@ -46,28 +43,28 @@ test("the charts show php-fpm's errors and the change that caused them", { world
   // A stalled host loses steps, so the requests go on until some have arrived.
   const counted = await until(async () => {
     await requestUntil(500);
-    const cells = (await row(page, "Pools", "storefront").locator("td").allInnerTexts()).map(Number);
+    const cells = (await row(table(page, "Pools"), "storefront").locator("td").allInnerTexts()).map(Number);
     const [, hosts, processes, used, requests = 0, errors = 0] = cells;
     assert.deepEqual([hosts, processes, used], [1, 1, revision]);
     return requests > 0 && errors > 0 && { requests, errors };
   });
   assert.ok(counted.requests <= statuses.length);
   assert.ok(counted.errors <= statuses.filter((status) => status === 500).length);
-  await row(page, "Marked changes", MARKUP)
+  await row(table(page, "Marked changes"), MARKUP)
     .getByRole("link", { name: `${revision}`, exact: true })
     .waitFor();
   await page.getByLabel("Pool", { exact: true }).selectOption("storefront");
   await page.getByLabel("Period").selectOption("5");
   await page.waitForURL(/pool=storefront&minutes=5/);
   await world.put(`${prefix}status`, "200", { comment: "Mend the storefront" });
-  await row(page, "Marked changes", "Mend the storefront").waitFor();
+  await row(table(page, "Marked changes"), "Mend the storefront").waitFor();
   await page.getByRole("img", { name: /^Errors per second.*Peak: (?!0 )/ }).waitFor();
   for (const colour of ["--bad", "--warn"]) await until(() => isDrawn(page, "Errors per second", colour));
   await inspect(page, "cluster-pools");
 
   await follow(page, "Hosts");
-  await row(page, "Hosts", host.dataDir).getByText(`storefront at revision ${revision}`).waitFor();
-  await row(page, "Hosts", host.dataDir)
+  await row(table(page, "Hosts"), host.dataDir).getByText(`storefront at revision ${revision}`).waitFor();
+  await row(table(page, "Hosts"), host.dataDir)
     .getByText(/Current|Updating/)
     .waitFor();
   await inspect(page, "cluster-hosts");
@@ -78,9 +75,9 @@ test("members, alarms, locks and leases are live", async ({ world, prefix, open,
   await world.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID });
   defer(() => world.cfgctl("alarm", "disarm"));
   const page = await open("/cluster");
-  await row(page, "Members", "Leader").waitFor();
-  await row(page, "Members", BigInt(memberID).toString(16)).waitFor();
-  await page.getByText("is out of space").waitFor();
+  await row(table(page, "Members"), "Leader").waitFor();
+  await row(table(page, "Members"), BigInt(memberID).toString(16)).waitFor();
+  await sees(page, "is out of space");
   await inspect(page, "cluster-members");
   await world.cfgctl("alarm", "disarm");
   await page.getByText("is out of space").waitFor({ state: "detached" });
@@ -89,15 +86,15 @@ test("members, alarms, locks and leases are live", async ({ world, prefix, open,
   const name = prefix + MARKUP;
   const callers = [1, 2].map(() => world.startCfgctl("lock", name, "--ttl=600", "--wait=600", "--", "cat"));
   for (const caller of callers) defer(() => caller.kill());
-  await row(page, "Locks", name).getByText("Held, 1 waiting").waitFor();
+  await row(table(page, "Locks"), name).getByText("Held, 1 waiting").waitFor();
   await inspect(page, "cluster-locks");
-  await row(page, "Locks", name).getByRole("link").click();
-  await row(page, "Leases", name).waitFor();
+  await row(table(page, "Locks"), name).getByRole("link").click();
+  await row(table(page, "Leases"), name).waitFor();
   await inspect(page, "cluster-leases");
   await page.goBack();
-  await row(page, "Locks", name).waitFor();
+  await row(table(page, "Locks"), name).waitFor();
   await Promise.all(callers.map((caller) => caller.output()));
-  await row(page, "Locks", name).waitFor({ state: "detached" });
+  await row(table(page, "Locks"), name).waitFor({ state: "detached" });
 });
 
 test("a user sees only its own locks, and makes no forbidden call", { only: "cluster" }, async ({
@@ -110,16 +107,16 @@ test("a user sees only its own locks, and makes no forbidden call", { only: "clu
   defer(() => world.call("lease/revoke", { ID }));
   const lock = (name: string) => world.call("lock/lock", { name: base64(`/_cfgstore/lock/${name}`), lease: ID });
   const page = await open("/cluster", { user: "viewer" });
-  await row(page, "Members", "Leader").waitFor();
+  await row(table(page, "Members"), "Leader").waitFor();
   await follow(page, "Locks");
   await page.getByRole("heading", { name: /\d locks?/ }).waitFor();
   await lock("/payroll/run");
   await lock(`${prefix}import`);
-  await row(page, "Locks", `${prefix}import`).waitFor();
+  await row(table(page, "Locks"), `${prefix}import`).waitFor();
   assert.equal(await page.getByText("payroll").count(), 0);
   for (const tab of ["hosts", "pools", "leases"]) {
     await go(page, `/cluster?tab=${tab}`);
-    await page.getByText(`${tab} need the root role`).waitFor();
+    await sees(page, `${tab} need the root role`);
   }
 });
 
@@ -130,7 +127,7 @@ test("a killed agent is silent until its successor replaces it", { only: "cluste
 }) => {
   const agent = await world.agent();
   defer(() => agent.stop());
-  const host = row(await open("/cluster?tab=hosts"), "Hosts", agent.dataDir);
+  const host = row(table(await open("/cluster?tab=hosts"), "Hosts"), agent.dataDir);
   await host.getByText("Current").waitFor();
   await agent.kill();
   await host.getByText("Silent").waitFor();
@@ -151,12 +148,12 @@ test("empty lists explain themselves, and long ones have pages", { only: "embedd
     ["leases", "There are no leases"],
   ] as const) {
     await go(page, `/cluster?tab=${tab}`);
-    await page.getByText(text).waitFor();
+    await sees(page, text);
     await inspect(page, `cluster-no-${tab}`);
   }
   for (let ID = 0xa01; ID <= 0xa1a; ID++) await world.call("lease/grant", { ID, TTL: 3600 });
   await follow(page, "Next");
-  await row(page, "Leases", "a1a").waitFor();
+  await row(table(page, "Leases"), "a1a").waitFor();
 
   const fill = (name: string) => {
     const keys = Array.from({ length: 5100 }, (_, at) => base64(`/_cfgstore/lock/${name}${at}/1`));
@@ -166,7 +163,7 @@ test("empty lists explain themselves, and long ones have pages", { only: "embedd
   await fill("mail##queue/jobs/payloads/");
   await world.put("/_cfgstore/lock/mail##queue/participants/1", "");
   await follow(page, "Locks");
-  await row(page, "Locks", "mail").getByText("1 participant").waitFor();
+  await row(table(page, "Locks"), "mail").getByText("1 participant").waitFor();
   await fill("order-");
-  await page.getByText("too many locks").waitFor();
+  await sees(page, "too many locks");
 });

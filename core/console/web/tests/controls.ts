@@ -1,34 +1,66 @@
-// Finds controls as a user does: by their role and their whole name.
+// Finds and uses controls as a user does: by their role and their name.
 import type { Locator, Page } from "playwright-core";
-import { button } from "./key-page";
+import { go } from "./harness";
 
 type Area = Page | Locator;
 
 /** A test that finds this as text has shown that it did not become elements. */
-export const MARKUP = "<img src=x onerror=alert(1)><b>&amp;";
+export const MARKUP = "<img src=x onerror=alert(1)><script>&amp;";
 
-export { button };
+export const button = (area: Area, name: string) => area.getByRole("button", { name, exact: true });
 export const link = (area: Area, name: string) => area.getByRole("link", { name, exact: true });
+/** A link in a list of keys or revisions. Its name also has a size or a time, so a part of that suffices. */
+export const entry = (page: Page, part: string) => page.getByRole("main").getByRole("link", { name: part });
 export const field = (area: Area, label: string) => area.getByLabel(label, { exact: true });
+export const editor = (page: Page) => page.getByRole("textbox", { name: "Value", exact: true });
+export const card = (page: Page, name: string) => page.locator("section", { has: page.getByRole("heading", { name }) });
+export const table = (page: Page, name: string) => page.getByRole("table", { name });
+export const row = (area: Area, hasText: string) => area.locator("tbody tr").filter({ hasText });
+export const storage = (page: Page) => page.evaluate(() => JSON.stringify([sessionStorage, localStorage]));
+
 export const sees = (area: Area, text: string | RegExp) =>
   area.getByText(text).filter({ visible: true }).first().waitFor();
-export const card = (page: Page, name: string) => page.locator("section", { has: page.getByRole("heading", { name }) });
-export const row = (page: Page, hasText: string) => page.getByRole("row").filter({ hasText });
 export const gone = (locator: Locator) => locator.waitFor({ state: "detached" });
+export const connected = (page: Page) => sees(field(page, "Connection"), "Live");
+
+/** Chromium may let a request pass just after the switch, so this waits until the page has noticed it. */
+export async function setOffline(page: Page, offline: boolean): Promise<void> {
+  await page.context().setOffline(offline);
+  await (offline ? sees(field(page, "Connection"), "Offline") : connected(page));
+}
 
 export async function fill(area: Area, values: Record<string, string>): Promise<void> {
   for (const [label, value] of Object.entries(values)) await field(area, label).fill(value);
 }
 
-/** Submits the open dialog, and waits until that has succeeded. */
-export async function submit(page: Page): Promise<void> {
-  await page.locator("dialog [type=submit]").click();
-  await gone(page.locator("dialog"));
+/** Ends the open dialog with the named button or by submitting it, and waits until that has succeeded. */
+export async function answer(page: Page, name?: string): Promise<void> {
+  const dialog = page.locator("dialog");
+  await (name ? button(dialog, name) : dialog.locator("[type=submit]")).click();
+  await gone(dialog);
 }
 
 /** Opens a dialog with a button, fills it in and submits it. */
 export async function perform(page: Page, name: string, values: Record<string, string> = {}): Promise<void> {
   await button(page, name).click();
   await fill(page.getByRole("dialog"), values);
-  await submit(page);
+  await answer(page);
+}
+
+export const openKey = (page: Page, key: string) => go(page, `/key?key=${encodeURIComponent(key)}`);
+
+const unsaved = (page: Page) => page.getByText("Unsaved", { exact: true });
+
+/** Presses keys in the editor, by default to select everything, and then enters the text. */
+export async function write(page: Page, text: string, keys = ["Control+a"]): Promise<void> {
+  await editor(page).and(page.locator(":not([aria-readonly])")).focus();
+  for (const key of keys) await page.keyboard.press(key);
+  await page.keyboard.insertText(text);
+  await unsaved(page).waitFor();
+}
+
+/** Ends the edit with a button, and waits until that has succeeded. */
+export async function save(page: Page, name = "Save"): Promise<void> {
+  await button(page, name).click();
+  await gone(unsaved(page));
 }

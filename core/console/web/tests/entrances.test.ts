@@ -4,12 +4,13 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { gzipSync } from "node:zlib";
 import type { Page } from "playwright-core";
-import { base64, OUTAGE, test, Ui, until } from "./harness";
+import { editor, save, sees } from "./controls";
+import { base64, OUTAGE, test, Ui } from "./harness";
 
 test("another origin can neither call nor frame the console", async ({ world, prefix, open, blank, allow, defer }) => {
   const own = await open("/cluster");
   const { origin } = new URL(own.url());
-  const token = (await own.waitForRequest("**/v3/**")).headers().authorization ?? "";
+  const token = JSON.parse(await own.evaluate(() => sessionStorage.token));
   const server = createServer((_, response) => response.setHeader("Content-Type", "text/html").end("<p>Other"));
   await once(server.listen(0, "127.0.0.1"), "listening");
   defer(() => server.close());
@@ -71,18 +72,17 @@ test("cfgctl ui outlives the leader, directly and through an agent", { only: "cl
     const key = prefix + name;
     await world.put(key, "111");
     const page = await open(`/key?key=${key}`, { address: await ui.address() });
-    const editor = page.getByRole("textbox", { name: "Value" });
-    await editor.getByText("111").waitFor();
-    tabs.push({ key, page, editor });
+    await sees(editor(page), "111");
+    tabs.push({ key, page });
   }
   allow(OUTAGE);
-  await world.killLeader(0);
-  for (const { key, page, editor } of tabs) {
+  await world.killLeader({ index: 0 });
+  for (const { key, page } of tabs) {
     await world.cfgctl("put", key, "222");
-    await editor.getByText("222").waitFor();
-    await editor.press("Control+a");
+    await sees(editor(page), "222");
+    await editor(page).press("Control+a");
     await page.keyboard.type("333");
-    await page.getByRole("button", { name: "Save", exact: true }).click();
-    await until(async () => assert.match(await world.cfgctl("get", key), /333/));
+    await save(page);
+    assert.match(await world.cfgctl("get", key), /333/);
   }
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { base64, go, test, until } from "./harness";
-import { button, confirm, editor, HTML, link, openKey, save, shows, write } from "./key-page";
+import { answer, button, editor, entry, gone, link, MARKUP, openKey, save, sees, write } from "./controls";
+import { base64, go, hold, test, until } from "./harness";
 
 test("create, check, compare, blame, delete and restore", async ({ world, prefix, open, inspect, defer }) => {
   const key = `${prefix}database`;
@@ -8,50 +8,50 @@ test("create, check, compare, blame, delete and restore", async ({ world, prefix
   await world.call("schemas/bind", { schema: { pattern: key, schema } });
   defer(() => world.call("schemas/unbind", { pattern: key }));
   const page = await open(`/keys?prefix=${prefix}`, { user: "author" });
-  await shows(page, "No keys here");
+  await sees(page, "No keys here");
   await button(page, "New key").click();
   await page.keyboard.type("database\n");
 
   await write(page, '{"port" 1}');
-  await shows(page, "Line 1 is not JSON: colon expected");
+  await sees(page, "Line 1 is not JSON: colon expected");
   await write(page, '{"host":"db1","port":"high"}');
   await button(page, "Indent").click();
-  await shows(page.locator(".cm-lintRange-error"), /^"high"$/);
+  await sees(page.locator(".cm-lintRange-error"), /^"high"$/);
   await until(() => button(page, "Save").isDisabled());
   await inspect(page, "key");
   const first = '{"2":12345678901234567890123,"1":1.10,"port":5432}';
   await write(page, first);
-  await shows(page, "Fits the schema");
+  await sees(page, "Fits the schema");
   await page.getByLabel("Comment").fill("é".repeat(513));
   await button(page, "Save").click();
-  await shows(page, "longer than 1024 bytes");
-  await page.getByLabel("Comment").fill(`${HTML} é`);
+  await sees(page, "longer than 1024 bytes");
+  await page.getByLabel("Comment").fill(`${MARKUP} é`);
   await save(page);
   assert.equal(await world.get(key), first);
 
   await world.put(key, first.replace("5432", "6000"), { comment: "Move the port" });
   await world.put(key, first.replace("5432", '6000,"tls":true'), { comment: "Encrypt" });
-  await shows(editor(page), "tls");
+  await sees(editor(page), "tls");
   await link(page, "Blame").click();
-  await shows(page.locator(".blame-line", { hasText: "6000" }), "Move the port");
-  await shows(page.locator(".blame-line").first(), `${HTML} é`);
+  await sees(page.locator(".blame-line", { hasText: "6000" }), "Move the port");
+  await sees(page.locator(".blame-line").first(), `${MARKUP} é`);
   await inspect(page, "key-blame");
   await link(page, "History").click();
-  await shows(page.locator("ins"), "tls");
+  await sees(page.locator("ins"), "tls");
   await page.getByLabel("Compare with").selectOption({ index: 3 });
-  await shows(page.locator("del"), "5432");
+  await sees(page.locator("del"), "5432");
   await inspect(page, "key-history");
 
   await button(page, "Delete…").click();
-  await shows(page.getByRole("dialog"), "tls");
+  await sees(page.getByRole("dialog"), "tls");
   await inspect(page, "key-delete");
-  await confirm(page, "Delete");
+  await answer(page, "Delete");
   assert.equal(await world.get(key), undefined);
-  await link(page, "Deleted").waitFor();
-  await link(page, HTML).click();
-  await shows(page.locator("ins"), "5432");
+  await entry(page, "Deleted").waitFor();
+  await entry(page, MARKUP).click();
+  await sees(page.locator("ins"), "5432");
   await button(page, "Restore…").click();
-  await confirm(page, "Restore");
+  await answer(page, "Restore");
   assert.equal(await world.get(key), first);
 });
 
@@ -63,9 +63,10 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
   await save(page, "Discard");
   await editor(page).press("Control+z");
   // The other write arrives after the click, so only the store can notice it.
-  await page.route("**/kv/txn", (route) => world.put(key, "3").then(() => route.continue()), { times: 1 });
-  await button(page, "Save").click();
-  await shows(page, "changed while you were editing");
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click());
+  await world.put(key, "3");
+  await send();
+  await sees(page, "changed while you were editing");
   assert.equal(await world.get(key), "3");
   await inspect(page, "key-conflict");
   await button(page, "Keep my version").click();
@@ -74,10 +75,10 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
 
   await button(page, "Delete…").click();
   await world.put(key, "\ufeffa=1\r\nb=2\r\n");
-  await shows(page, "b=2");
+  await sees(page, "b=2");
   await button(page, "Delete").click();
-  await shows(page.getByRole("dialog"), "nothing was written");
-  await confirm(page, "Cancel");
+  await sees(page.getByRole("dialog"), "nothing was written");
+  await answer(page, "Cancel");
   await write(page, "c=é", ["Control+End"]);
   await save(page);
   assert.equal(await world.get(key), "\ufeffa=1\r\nb=2\r\nc=é");
@@ -86,7 +87,7 @@ test("a save keeps concurrent changes, leases and odd bytes", async ({ world, pr
   const { ID } = await world.call("lease/grant", { TTL: 3600 });
   await world.call("kv/put", { key: odd, value: btoa("\0\xfe"), lease: ID });
   await go(page, `/keys?prefix=${prefix}`);
-  await link(page, "\\xff\\x00&#%+").click();
+  await entry(page, "\\xff\\x00&#%+").click();
   await write(page, " 80", ["Control+End"]);
   await save(page);
   const [{ value, lease }] = (await world.call("kv/range", { key: odd })).kvs;
@@ -111,11 +112,11 @@ test("protected keys lead to a proposal or to the draft", async ({ world, prefix
   await save(page, "Add to draft");
   await openKey(page, `${prefix}b`);
   await button(page, "Delete…").click();
-  await confirm(page, "Add to draft");
+  await answer(page, "Add to draft");
   await page.getByRole("link", { name: "Draft 2" }).waitFor();
 
   await openKey(page, `${prefix}a`);
-  await shows(editor(page), "22");
+  await sees(editor(page), "22");
   await page.getByLabel("Description").fill("Raise the limit");
   await button(page, "Propose").click();
   assert.deepEqual(await proposed(), [`${prefix}a`, "22"]);
@@ -124,35 +125,32 @@ test("protected keys lead to a proposal or to the draft", async ({ world, prefix
 
   await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await button(page, "Propose rollback…").click();
-  await confirm(page, "Propose");
+  await answer(page, "Propose");
   assert.deepEqual(await proposed(), [`${prefix}b`, undefined]);
 });
 
 test("a slow write loses neither a later edit nor its error", { slow: true }, async ({ world, prefix, open }) => {
   const key = `${prefix}limit`;
   const page = await open(`/key?key=${key}`);
-  const held: (() => Promise<void>)[] = [];
-  await page.route("**/kv/txn", (route) => held.push(() => route.continue()));
-  const release = async () => (await until(() => held.shift() ?? false))();
   await write(page, "11");
-  await button(page, "Save").click();
+  const sendSave = await hold(page, "kv/txn", () => button(page, "Save").click());
   await link(page, "History").click();
-  await shows(page, "No history");
+  await sees(page, "No history");
   await link(page, "Value").click();
   await write(page, "22");
-  await shows(editor(page), "22");
-  await release();
-  await shows(page, "changed while you were editing");
+  await sees(editor(page), "22");
+  await sendSave();
+  await sees(page, "changed while you were editing");
 
   await button(page, "Delete…").click();
-  await button(page, "Delete").click();
+  const sendDeletion = await hold(page, "kv/txn", () => button(page, "Delete").click());
   await world.put(key, "33");
   await page.keyboard.press("Escape");
   await page.keyboard.press("Escape");
-  await release();
-  await shows(page.getByRole("dialog"), "nothing was written");
+  await sendDeletion();
+  await sees(page.getByRole("dialog"), "nothing was written");
   await page.keyboard.press("Escape");
-  await page.locator("dialog").waitFor({ state: "detached" });
+  await gone(page.locator("dialog"));
   assert.equal(await editor(page).innerText(), "22");
 });
 
@@ -169,7 +167,7 @@ test("a document of 1 MB is edited, compared and blamed", { slow: true }, async 
   await save(page);
   assert.ok((await world.get(key)) === `[1.10,${value.slice(1)}`);
   await link(page, "History").click();
-  await shows(page.locator("ins"), "1.10");
+  await sees(page.locator("ins"), "1.10");
   await link(page, "Blame").click();
-  await shows(page.locator(".blame-line", { hasText: "1.10" }), "Add a number");
+  await sees(page.locator(".blame-line", { hasText: "1.10" }), "Add a number");
 });

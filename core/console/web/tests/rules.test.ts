@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { button, field, fill, gone, link, MARKUP, perform, row, sees, submit } from "./controls";
+import { answer, button, field, fill, gone, link, MARKUP, perform, row, sees, storage } from "./controls";
 import { base64, type Task, test, until } from "./harness";
 
 /** Starts a webhook that responds with `status`, and records the URLs of the requests that it accepts. */
@@ -18,7 +18,8 @@ async function receiver({ defer }: Task, status: number) {
   return hook;
 }
 
-test("schemas, protection and retention are set and removed", async ({ world, prefix: own, open, allow, inspect }) => {
+test("schemas, protection and retention are set and removed", async (task) => {
+  const { world, prefix: own, open, allow, inspect, defer } = task;
   const prefix = `${own}${MARKUP}/`;
   const [key, pattern] = [`${prefix}port`, `${prefix}*`];
   await world.put(key, '"high"');
@@ -35,7 +36,7 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await button(page, "Check the stored values").click();
   await sees(page, 'did you mean "minimum"');
   await inspect(page, "schema-dialog");
-  await submit(page);
+  await answer(page);
   await sees(page, 'did you mean "minimum"');
   await assert.rejects(world.put(key, "true"), /schema of/);
   await row(page, pattern).getByRole("link").click();
@@ -47,14 +48,15 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await button(page, "Bind a schema").click();
   await fill(page, { Pattern: `${own}secret` });
   await field(page, "Requires").selectOption("Sealed values");
-  await submit(page);
+  await answer(page);
+  defer(() => world.call("schemas/unbind", { pattern: `${own}secret` }));
   await assert.rejects(world.put(`${own}secret`, "1"), /sealed/);
 
   await link(page, "Protection").click();
   await button(page, "Protect a prefix").click();
   await fill(page, { Prefix: prefix });
   if (world.name === "cluster") await field(page, "Role of the approvers").selectOption("leads");
-  await submit(page);
+  await answer(page);
   await sees(row(page, prefix), world.name === "cluster" ? "leads" : "without approvals");
   await inspect(page, "protection");
   await assert.rejects(world.put(key, "1"), /protected/);
@@ -81,7 +83,7 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   await button(page, "Add a rule").click();
   await fill(page, { Prefix: prefix, "Changes to keep": "500", "Maximum age": "48h" });
   await field(page, "Discard this history for good").check();
-  await submit(page);
+  await answer(page);
   await sees(row(page, prefix), "2d");
   assert.equal((await history()).length, 4);
   await button(page, `Edit ${prefix}`).click();
@@ -90,7 +92,7 @@ test("schemas, protection and retention are set and removed", async ({ world, pr
   assert.ok(await button(page, "Save").isDisabled());
   await field(page, "Discard this history for good").check();
   await inspect(page, "retention-dialog");
-  await submit(page);
+  await answer(page);
   assert.deepEqual(await history(), []);
   await perform(page, `Remove the rule for ${prefix}`);
   await gone(row(page, prefix));
@@ -105,9 +107,9 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
   await fill(page, { Name: "site", URL: `http://${hook.host}/hook?token=private`, Prefix: prefix });
   await field(page, "delete").uncheck();
   await field(page, "published").check();
-  assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /private/);
+  assert.doesNotMatch(await storage(page), /private/);
   await inspect(page, "notification-dialog");
-  await submit(page);
+  await answer(page);
   assert.deepEqual((await stored()).kinds, [0, 5]);
   await button(page, "Edit site").click();
   await button(page, "Save").click();
@@ -117,18 +119,18 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
 
   await field(page, "Target").selectOption("Slack");
   await fill(page, { URL: `http://${hook.host}/slack`, Channel: "#ops", Prefix: prefix + MARKUP });
-  await submit(page);
+  await answer(page);
   await sees(row(page, MARKUP), "Slack #ops");
   await button(page, "Edit site").click();
   await field(page, "Target").selectOption("E-mail");
   const email = { server: `smtp://${hook.host}`, from: "store@example.com", to: ["a@example.com", "b@example.com"] };
   await fill(page, { "Mail server": email.server, Sender: email.from, Recipients: email.to.join(", ") });
-  await submit(page);
+  await answer(page);
   assert.deepEqual((await stored()).email, email);
   await sees(row(page, "site"), "E-mail");
   await button(page, "Edit site").click();
   await field(page, "Target").selectOption("DogStatsD");
-  await submit(page);
+  await answer(page);
   await sees(row(page, "put, published"), "DogStatsD");
   await perform(page, "Remove the rule site");
   await sees(page, "No notification rules");
@@ -150,6 +152,7 @@ test("dead letters are sent again or forgotten", { slow: true }, async (task) =>
   await inspect(page, "dead-letters");
   hook.status = 200;
   await button(page, `Resend the message for revision ${first}`).click();
+  await gone(link(page, `revision ${first}`));
   await perform(page, `Forget the message for revision ${second}`);
   await sees(page, "No dead letters");
   assert.equal(hook.accepted.length, 1);

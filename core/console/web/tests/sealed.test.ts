@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
+import { answer, button, editor, entry, link, openKey, save, sees, storage, write } from "./controls";
 import { base64, go, temporaryDirectory, test } from "./harness";
-import { button, confirm, editor, link, openKey, save, shows, storage, write } from "./key-page";
 
 test("a secret stays between the page and the keyring", async ({ world, prefix, open, inspect, defer }) => {
   const key = `${prefix}password`;
@@ -13,16 +13,16 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   defer(() => world.call("schemas/unbind", { pattern: `${prefix}*` }));
 
   const without = await open(`/key?key=${key}`);
-  await shows(without, "This console has no keyring");
+  await sees(without, "This console has no keyring");
   assert.equal(await editor(without).count(), 0);
   await link(without, "History").click();
-  await link(without, "Before sealing").click();
+  await entry(without, "Before sealing").click();
   await button(without, "Restore…").click();
-  await shows(without, "would replace a sealed value by plain text");
+  await sees(without, "would replace a sealed value by plain text");
   assert.ok(await button(without, "Restore").isDisabled());
   await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
   await button(without, "Roll back…").click();
-  await shows(without, "1 sealed value will become plain text");
+  await sees(without, "1 sealed value will become plain text");
   assert.ok(await button(without, "Roll back").isDisabled());
   await without.close();
 
@@ -34,10 +34,10 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
     const values = request.url().includes("/v3/") && request.postData()?.match(/(?<="value":")[^"]*/g);
     if (values) sent.push(...values.map(atob));
   });
-  await shows(page, "cfgctl opens this value");
+  await sees(page, "cfgctl opens this value");
   await inspect(page, "key-sealed");
   await button(page, "Reveal").click();
-  await shows(editor(page), "hunter2");
+  await sees(editor(page), "hunter2");
   for (const name of [key, `${prefix}new`]) {
     await openKey(page, name);
     await write(page, '"hunter3"');
@@ -51,7 +51,7 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   }
   await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
   await button(page, "Restore…").click();
-  await confirm(page, "Restore");
+  await answer(page, "Restore");
   assert.match(await world.cfgctl(keyring, "get", key), /public/);
   assert.deepEqual(
     sent.map((value) => value.slice(0, 10)),

@@ -1,37 +1,35 @@
 import assert from "node:assert/strict";
-import { base64, go, logIn, OUTAGE, passwordOf, test, until } from "./harness";
-import { button, confirm, editor, link, openKey, save, shows, storage, write } from "./key-page";
+import { answer, button, connected, editor, entry, openKey, save, sees, setOffline, storage, write } from "./controls";
+import { base64, freePort, go, logIn, OUTAGE, passwordOf, test, until } from "./harness";
 
 test("an edit survives a reload, a lost connection and a killed leader", async (task) => {
   const { world, prefix } = task;
   const key = `${prefix}banner`;
   const page = await task.open(`/key?key=${key}`, { user: "author" });
-  const connection = page.getByRole("status", { name: "Connection" });
   await write(page, '"mine"');
   await page.reload();
-  await shows(editor(page), "mine");
+  await sees(editor(page), "mine");
 
   task.allow(OUTAGE);
-  await page.context().setOffline(true);
-  await shows(connection, "Offline");
+  await setOffline(page, true);
   await button(page, "Save").click();
-  await shows(page, "did not confirm the change");
+  await sees(page, "did not confirm the change");
   await task.inspect(page, "offline");
   await world.put(key, '"missed"');
-  await page.context().setOffline(false);
-  await shows(page.locator("del"), "missed");
+  await setOffline(page, false);
+  await sees(page.locator("del"), "missed");
 
   await task.killLeader();
   await world.put(key, '"after the election"');
-  await shows(page.locator("del"), "after the election");
-  await shows(connection, "Live");
+  await sees(page.locator("del"), "after the election");
+  await connected(page);
   await button(page, "Keep my version").click();
   await save(page);
   assert.equal(await world.get(key), '"mine"');
 
   await write(page, '"forgotten"');
   await button(page, "Log out").click();
-  await confirm(page, "Discard and log out");
+  await answer(page, "Discard and log out");
   await button(page, "Log in").waitFor();
   assert.doesNotMatch(await storage(page), /forgotten|token/);
 });
@@ -46,36 +44,36 @@ test("an edit survives a new login, but not another user", { only: "cluster" }, 
   // The wrong password gets 400, and so may a call that overlaps a change of the user.
   task.allow(/status of 40[01]/);
   const page = await task.open(`/key?key=${key}`, { user });
-  await shows(page, "You may not read this key");
+  await sees(page, "You may not read this key");
   await world.call("auth/user/grant", { user, role: "authors" });
   await page.reload();
   async function endSession() {
     await world.call("auth/user/changepw", { name: user, password: passwordOf(user) });
     // Any call notices it, so the test need not wait for the heartbeat.
     await page.evaluate(() => dispatchEvent(new Event("online")));
-    await shows(page, "Your session has ended");
+    await sees(page, "Your session has ended");
   }
 
   await write(page, '"mine"');
   await endSession();
   await logIn(page, user, "wrong");
-  await shows(page, "Authentication failed");
+  await sees(page, "Authentication failed");
   await task.inspect(page, "login");
   await logIn(page, user);
-  await shows(editor(page), "mine");
+  await sees(editor(page), "mine");
 
   await endSession();
   await logIn(page, "viewer");
-  await shows(page, "Read only");
+  await sees(page, "Read only");
   await editor(page).press("x");
   assert.equal(await editor(page).innerText(), '"stored"');
   assert.doesNotMatch(await storage(page), /mine/);
   assert.equal(await page.getByRole("main").getByRole("button").count(), 0);
   await go(page, `/keys?q=${key}`);
-  await shows(page, /^1 match$/);
-  assert.equal(await link(page, "private").or(button(page, "New key")).count(), 0);
+  await sees(page, /^1 match$/);
+  assert.equal(await entry(page, "private").or(button(page, "New key")).count(), 0);
   await openKey(page, `/private${key}`);
-  await shows(page, "You may not read this key");
+  await sees(page, "You may not read this key");
 });
 
 test("an edit survives a restart of cfgctl ui", { slow: true }, async ({
@@ -86,14 +84,16 @@ test("an edit survives a restart of cfgctl ui", { slow: true }, async ({
   defer,
   inspect,
 }) => {
-  let ui = world.ui();
+  // The kernel could give a port of its own choice to another process during the restart.
+  const flags = [`--port=${await freePort()}`];
+  let ui = world.ui(flags);
   defer(() => ui.kill());
   const address = await ui.address();
   const page = await open(`/key?key=${prefix}a`, { address });
   await write(page, "1");
   allow(OUTAGE, /status of 401/);
   await ui.kill();
-  ui = world.ui([`--port=${new URL(address).port}`]);
+  ui = world.ui(flags);
   await page.getByLabel("Address or code").fill(address);
   await button(page, "Log in").click();
   await page.getByRole("alert").waitFor();
@@ -106,8 +106,8 @@ test("an edit survives a restart of cfgctl ui", { slow: true }, async ({
 
 test("a tab that nobody uses keeps using its token", { only: "cluster", slow: true }, async ({ open }) => {
   const page = await open("/nowhere");
-  await shows(page, "Page not found");
-  await shows(page, /^Live$/);
+  await sees(page, "Page not found");
+  await connected(page);
   assert.equal((await page.waitForResponse("**/v3/access/identity")).status(), 200);
 });
 
@@ -120,18 +120,20 @@ test("one stream follows several ranges and their rights", { only: "cluster", sl
   await world.call("auth/user/grant", { user: name, role: name });
   for (const key of keys) await world.call("auth/role/grant", { name, perm: { key: base64(key) } });
   const page = await task.open(`/keys?prefix=${prefix}`, { user: name });
-  await shows(page, /^Live$/);
+  await connected(page);
   for (const key of keys) {
     await world.put(key, key);
-    await link(page, key).waitFor();
+    await entry(page, key).waitFor();
   }
   task.allow(/status of 403/);
   await world.call("auth/role/revoke", { role: name, key: base64(keys[0]) });
-  await link(page, "first").waitFor({ state: "detached" });
+  await entry(page, "first").waitFor({ state: "detached" });
 
   const streams = new Set<unknown>();
   page.on("request", (request) => request.url().endsWith("/v3/watch") && streams.add(request));
   page.on("requestfailed", (request) => streams.delete(request));
+  // The stream that lost its right may still be replaced, and a refused one ends without a failure.
+  page.on("requestfinished", (request) => streams.delete(request));
   for (const hidden of [true, false, true, false]) {
     await page.evaluate((value) => {
       Object.defineProperty(document, "hidden", { value, configurable: true });
@@ -139,6 +141,6 @@ test("one stream follows several ranges and their rights", { only: "cluster", sl
     }, hidden);
     await until(() => streams.size === (hidden ? 0 : 1));
     if (hidden) await world.put(keys[1], "written while hidden");
-    else await link(page, "written while hidden").waitFor();
+    else await entry(page, "written while hidden").waitFor();
   }
 });

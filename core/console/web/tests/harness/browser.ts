@@ -55,9 +55,14 @@ export async function logIn(page: Page, user: string, password = passwordOf(user
   await page.keyboard.press("Enter");
 }
 
-/** Goes to a route such as `/keys`, as the address bar does. */
-export async function go(page: Page, route: string): Promise<void> {
-  await page.goto(new URL(`#${route}`, page.url()).href);
+/** Goes to a route such as `/keys`. Unlike `page.goto`, it returns only when the previous view has left the screen. */
+export function go(page: Page, route: string): Promise<void> {
+  return page.evaluate(async (route) => {
+    const before = location.hash;
+    location.hash = route;
+    // The page's own listener comes first, and renders in a microtask.
+    if (location.hash !== before) await new Promise((done) => addEventListener("hashchange", done, { once: true }));
+  }, route);
 }
 
 /** Opens the console at `address`, logs in, and shows `route`. */

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { built, freePort, Process, temporaryDirectory } from "./processes";
 import { until } from "./wait";
-import { base64, type Json, passwordOf, post, Server, World } from "./world";
+import { base64, type Json, passwordOf, post, request, Server, World } from "./world";
 
 /** Each user has one role, which covers /shop/. */
 const USERS = [
@@ -13,6 +13,13 @@ const USERS = [
 interface Member {
   server: Server;
   port: number;
+}
+
+interface Killing {
+  /** 0 selects member a, to which `cfgctl ui` connects first. `call` then fails until `start`. */
+  index?: number;
+  /** Runs while the leader is frozen, so that the calls which it causes are under way when the leader dies. */
+  before?: () => Promise<unknown>;
 }
 
 const url = (port: number) => `https://127.0.0.1:${port}`;
@@ -79,11 +86,8 @@ export class Cluster extends World {
     await Promise.all(this.members.map(({ server }) => server.kill()));
   }
 
-  /**
-   * The console of a member ends with it, so the leadership first moves to member b. Index 0 selects member a, to which
-   * `cfgctl ui` connects first; `call` then fails until `start`.
-   */
-  async killLeader(index = 1): Promise<void> {
+  /** The console of a member ends with it, so by default the leadership first moves to member b. */
+  async killLeader({ index = 1, before }: Killing = {}): Promise<void> {
     await this.start();
     await until(async () => {
       const statuses = await Promise.all(this.members.map((member) => this.ask(member, "maintenance/status")));
@@ -93,10 +97,24 @@ export class Cluster extends World {
       if (leader) await this.ask(leader, "maintenance/transfer-leadership", { targetID });
       return false;
     });
-    await this.members[index]?.server.kill();
+    const { server } = this.members[index] as Member;
+    server.freeze();
+    try {
+      await before?.();
+    } finally {
+      await server.kill();
+    }
     for (const member of this.members.filter((_, other) => other !== index)) {
       await until(() => this.ask(member, "kv/range", { key: base64("/") }));
     }
+  }
+
+  /** Returns how many calls of a gRPC method, such as `Review`, the console's member has received. */
+  async received(method: string): Promise<number> {
+    const metrics = await request({ ...this.reach(this.members[0]), path: "/metrics" });
+    return Number(
+      new RegExp(`^grpc_server_started_total{.*grpc_method="${method}".*} (\\d+)`, "m").exec(metrics)?.[1] ?? 0,
+    );
   }
 
   /** Starts an agent that logs in as `user`, and knows the members with these indexes. */
@@ -120,8 +138,12 @@ export class Cluster extends World {
     return this.ask(this.members[0], path, body, headers, user);
   }
 
-  private async ask({ port }: Member, path: string, body = {}, headers = {}, user = "root"): Promise<Json> {
-    const server = { host: "127.0.0.1", port, ca: readFileSync(`${this.tls}/ca.crt`) };
+  private reach({ port }: Member) {
+    return { host: "127.0.0.1", port, ca: readFileSync(`${this.tls}/ca.crt`) };
+  }
+
+  private async ask(member: Member, path: string, body = {}, headers = {}, user = "root"): Promise<Json> {
+    const server = this.reach(member);
     const send = (token?: string) => post(server, path, body, token ? { ...headers, Authorization: token } : headers);
     try {
       return await send(this.tokens.get(user));

@@ -9,7 +9,8 @@
 // CFGSTORE_TEST_TIMEOUT_SECS  the bound of every wait
 
 export { go, logIn } from "./browser";
-export { temporaryDirectory } from "./processes";
+export { hold } from "./hold";
+export { freePort, temporaryDirectory } from "./processes";
 export { test } from "./runner";
 export { OUTAGE, type Task } from "./task";
 export { until } from "./wait";

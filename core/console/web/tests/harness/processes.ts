@@ -90,8 +90,17 @@ export class Process {
     return this.stdout;
   }
 
-  async kill(signal = "SIGKILL"): Promise<void> {
-    if (this.isRunning && this.child.pid) process.kill(-this.child.pid, signal);
+  signal(name: NodeJS.Signals): void {
+    try {
+      if (this.isRunning && this.child.pid) process.kill(-this.child.pid, name);
+    } catch (error) {
+      // Node collects all children that have ended before it reports the first of them.
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    }
+  }
+
+  async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
+    this.signal(signal);
     await this.ended;
   }
 

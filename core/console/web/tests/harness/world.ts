@@ -12,14 +12,22 @@ export type Json = any;
 export const base64 = (value: string | Uint8Array) => Buffer.from(value).toString("base64");
 export const passwordOf = (user: string) => `${user}-password`;
 
-/** Calls the JSON gateway. An error has the HTTP `status`. A stream gives the list of its results. */
-export async function post(server: https.RequestOptions, path: string, body: object, headers = {}): Promise<Json> {
-  const options = { ...server, method: "POST", path: `/v3/${path}`, headers, agent: false };
+/** Returns the text of a response. An error has the HTTP `status`. */
+export async function request(options: https.RequestOptions, body?: string): Promise<string> {
   const response = await new Promise<http.IncomingMessage>((done, fail) => {
-    (server.ca ? https : http).request(options, done).on("error", fail).end(JSON.stringify(body));
+    (options.ca ? https : http)
+      .request({ ...options, agent: false }, done)
+      .on("error", fail)
+      .end(body);
   });
   const [status, content] = [response.statusCode, await text(response)];
-  if (status !== 200) throw Object.assign(new Error(`${path}: ${status} ${content}`), { status });
+  if (status !== 200) throw Object.assign(new Error(`${options.path}: ${status} ${content}`), { status });
+  return content;
+}
+
+/** Calls the JSON gateway. A stream gives the list of its results. */
+export async function post(server: https.RequestOptions, path: string, body: object, headers = {}): Promise<Json> {
+  const content = await request({ ...server, method: "POST", path: `/v3/${path}`, headers }, JSON.stringify(body));
   const messages = (content.match(/.+/g) ?? []).map((line) => JSON.parse(line));
   return messages[0]?.result ? messages.map((message) => message.result ?? message) : messages[0];
 }
@@ -45,6 +53,11 @@ export class Server {
   /** Unlike a killed agent, a stopped one is no silent host for later tests. */
   async stop(): Promise<void> {
     await this.process?.kill("SIGTERM");
+  }
+
+  /** The server keeps its connections, but responds to nothing until it is killed. */
+  freeze(): void {
+    this.process?.signal("SIGSTOP");
   }
 
   async kill(): Promise<void> {
