@@ -21,9 +21,8 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
   await sees(without, "would replace a sealed value by plain text");
   assert.ok(await button(without, "Restore").isDisabled());
   await go(without, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
-  await button(without, "Roll back…").click();
-  await sees(without, "1 sealed value will become plain text");
-  assert.ok(await button(without, "Roll back").isDisabled());
+  await sees(without, `This would replace 1 sealed value by plain text: ${key}.`);
+  assert.ok(await button(without, "Roll back…").isDisabled());
   await without.close();
 
   const ui = world.ui([keyring]);
@@ -49,6 +48,9 @@ test("a secret stays between the page and the keyring", async ({ world, prefix, 
     await button(page, "Remove from draft").waitFor({ state: "detached" });
     assert.match(await world.cfgctl(keyring, "get", name), /hunter3/);
   }
+  await go(page, `/keys?prefix=${prefix}&view=rollback&revision=${revision}`);
+  await sees(page, "This would replace 1 sealed value by plain text");
+  assert.ok(await button(page, "Roll back…").isDisabled());
   await go(page, `/key?key=${key}&tab=history&revision=${revision}`);
   await button(page, "Restore…").click();
   await answer(page, "Restore");

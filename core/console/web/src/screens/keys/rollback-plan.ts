@@ -8,8 +8,8 @@ export interface Plan {
   preview: ApplyResponse;
   /** A protected key would change. */
   proposal: boolean;
-  /** The number of sealed values that would become plain text. */
-  unsealed: number;
+  /** The keys whose sealed value would become plain text. The console refuses such a plan. */
+  unsealed: Bytes[];
   /** The number of keys that would lose their lease. */
   leased: number;
 }
@@ -32,7 +32,7 @@ export async function planRollback(prefix: Bytes, revision: bigint, signal: Abor
     request,
     preview,
     proposal: preview.changes.some(({ key }) => covering(rules, key).length),
-    unsealed: preview.changes.map(versionsOf).filter(unseals).length,
+    unsealed: preview.changes.filter((change) => unseals(versionsOf(change))).map(({ key }) => key),
     leased: preview.changes.filter(({ key }) => leased.has(key)).length,
   };
 }

@@ -73,9 +73,10 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
 
   function differences(plan: Plan) {
     const { changes } = plan.preview;
+    const [secret] = plan.unsealed;
     if (!changes.length) return <Notice tone="good">All keys are as they were at revision {revision}.</Notice>;
     const start = mayWrite(prefix) && (
-      <Button kind="primary" disabled={!!load.error} onClick={() => setChosen(plan)}>
+      <Button kind="primary" disabled={!!load.error || secret !== undefined} onClick={() => setChosen(plan)}>
         {plan.proposal ? "Propose rollback…" : "Roll back…"}
       </Button>
     );
@@ -84,6 +85,14 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
         <Notice actions={start}>
           Going back to revision {revision} changes {count(changes.length, "key")}.
         </Notice>
+        {secret !== undefined && (
+          <Notice tone="bad">
+            This would replace {count(plan.unsealed.length, "sealed value")} by plain text
+            {plan.unsealed.length > 1 ? ", such as " : ": "}
+            <KeyLink name={secret} />. Choose a later revision or a longer prefix, or restore each key in its history.
+            With a keyring, the console seals the restored value.
+          </Notice>
+        )}
         <Paged items={changes}>
           {(shown) =>
             shown.map((change) => (
@@ -112,7 +121,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
 function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
   const [comment, setComment] = useState(`Roll back to revision ${plan.request.revision}`);
   const [accepted, setAccepted] = useState(false);
-  const risky = plan.unsealed + plan.leased > 0;
+  const risky = plan.leased > 0;
   async function submit() {
     if (plan.proposal) navigate(href("changes", { id: await proposeRollback(plan, comment) }));
     else toast(`Rolled back as revision ${await rollBack(plan, comment)}`);
@@ -130,8 +139,7 @@ function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
           ? "Protected keys would change, so this becomes a change set."
           : "Programs see the change at once."}
       </p>
-      {plan.unsealed > 0 && <Notice tone="warn">{count(plan.unsealed, "sealed value")} will become plain text.</Notice>}
-      {plan.leased > 0 && <Notice tone="warn">{count(plan.leased, "key")} with a lease will no longer expire.</Notice>}
+      {risky && <Notice tone="warn">{count(plan.leased, "key")} with a lease will no longer expire.</Notice>}
       {risky && <Checkbox label="Roll back anyway" checked={accepted} onChange={setAccepted} />}
       <CommentField proposal={plan.proposal} value={comment} onChange={setComment} />
     </Dialog>
