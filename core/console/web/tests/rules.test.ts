@@ -87,6 +87,15 @@ test("schemas, protection and retention are set and removed", async (task) => {
   await sees(row(page, prefix), "2d");
   assert.equal((await history()).length, 4);
   await button(page, `Edit ${prefix}`).click();
+  await fill(page, { "Changes to keep": "900" });
+  await world.call("history/setretention", {
+    retention: { prefix: base64(prefix), count: 700, max_age_secs: 172_800 },
+  });
+  await button(page, "Save").click();
+  await sees(page, "changed or removed since you opened it");
+  await answer(page, "Cancel");
+  await sees(row(page, prefix), "700 changes");
+  await button(page, `Edit ${prefix}`).click();
   await fill(page, { "Changes to keep": "0" });
   await sees(page, "discards the whole history");
   assert.ok(await button(page, "Save").isDisabled());

@@ -3,13 +3,17 @@ import { call, type Retention } from "../../api";
 import { parseKey } from "../../lib/bytes";
 import type { OpenForm } from "../../state/form";
 import { Checkbox, Dialog, Notice, TextField, toast } from "../../ui";
-import { refuseDuplicate } from "./rule-list";
+import { refuseOverwrite } from "./rule-list";
 
-export interface RetentionForm {
-  isNew: boolean;
-  prefix: string;
+interface Limits {
   count: string;
   age: string;
+}
+
+export interface RetentionForm extends Limits {
+  isNew: boolean;
+  original?: Limits;
+  prefix: string;
 }
 
 const UNIT_SECS: Record<string, bigint> = { d: 86_400n, h: 3600n, m: 60n, s: 1n };
@@ -25,6 +29,8 @@ function parseAge(text: string): bigint {
   return BigInt(number) * (UNIT_SECS[unit] ?? 0n);
 }
 
+export const limitsOf = (rule: Retention): Limits => ({ count: String(rule.count), age: showAge(rule.max_age_secs) });
+
 export function RetentionDialog({ form, rules }: { form: OpenForm<RetentionForm>; rules: Retention[] }) {
   const { values } = form;
   const [prefix, count, max_age_secs] = [parseKey(values.prefix), parseInt(values.count, 10), parseAge(values.age)];
@@ -34,7 +40,8 @@ export function RetentionDialog({ form, rules }: { form: OpenForm<RetentionForm>
   // A consent holds only for the values to which it was given.
   const [accepted, setAccepted] = useState<RetentionForm>();
   async function save() {
-    refuseDuplicate(values.isNew && old?.prefix === prefix);
+    const current = (await call("history/listretention", {})).retention.find((rule) => rule.prefix === prefix);
+    refuseOverwrite(values.original, current && limitsOf(current));
     await call("history/setretention", { retention: { prefix, count, max_age_secs } });
     toast("The rule is saved.");
   }

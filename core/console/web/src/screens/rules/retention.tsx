@@ -5,7 +5,7 @@ import { storedForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { identity } from "../../state/session";
 import { Badge, type Column, Confirm } from "../../ui";
-import { RetentionDialog, type RetentionForm, showAge } from "./retention-dialog";
+import { limitsOf, RetentionDialog, type RetentionForm, showAge } from "./retention-dialog";
 import { POLLED, RuleList } from "./rule-list";
 
 const nameOf = ({ prefix }: Retention) => showKey(prefix) || "all other keys";
@@ -32,12 +32,7 @@ export function RetentionRules() {
         addLabel="Add a rule"
         onAdd={() => open({ isNew: true, prefix: "", count: "100", age: "" })}
         onEdit={(rule) =>
-          open({
-            isNew: false,
-            prefix: showKey(rule.prefix),
-            count: String(rule.count),
-            age: showAge(rule.max_age_secs),
-          })
+          open({ isNew: false, original: limitsOf(rule), prefix: showKey(rule.prefix), ...limitsOf(rule) })
         }
         removal={(retention) => (
           <Confirm

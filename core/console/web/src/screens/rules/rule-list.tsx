@@ -79,14 +79,9 @@ export function RuleList<T>({
   );
 }
 
-/** The store replaces a rule of the same name without a word, which the form for a new rule must not do. */
-export function refuseDuplicate(exists: boolean): void {
-  if (exists) throw new Error("This rule exists already. To change it, choose Edit in the list.");
-}
-
 /** Rules have no compare-and-swap, so a form compares the rule that it opened, if any, with a fresh listing. */
 export function refuseOverwrite<T>(original: T | undefined, current: T | undefined): void {
-  refuseDuplicate(!original && !!current);
+  if (!original && current) throw new Error("This rule exists already. To change it, choose Edit in the list.");
   if (JSON.stringify(original) !== JSON.stringify(current)) {
     throw new Error("This rule was changed or removed since you opened it. Copy your edit, and open the rule again.");
   }
