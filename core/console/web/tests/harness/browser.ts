@@ -69,7 +69,7 @@ export function go(page: Page, route: string): Promise<void> {
 export async function enter(page: Page, address: string, route: string, user = "root"): Promise<void> {
   const hasCode = address.includes("#code=");
   await page.goto(hasCode ? address : `${address}#${route}`);
-  if (!hasCode) await logIn(page, user);
+  // The page has taken the code from its address while it loaded.
+  await (hasCode ? go(page, route) : logIn(page, user));
   await page.locator("nav").first().waitFor({ state: "attached" });
-  if (hasCode) await go(page, route);
 }
