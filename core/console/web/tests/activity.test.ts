@@ -16,13 +16,16 @@ test("an empty store helps to start, and its changes are found", { fresh: true, 
   await sees(page, "none is behind");
   await sees(page, "No changes yet");
   await inspect(page, "overview-empty");
-  await world.put("/blog/title", '"News"', { comment: "Name the blog" });
+  await world.cfgctl("put", "/blog/title", '"News"', "--comment=Name the blog");
   await world.put("/_cfgstore/lock/noise", "", { comment: "Noise" });
   const entries = Array.from({ length: 250 }, (_, at) => ({ key: base64(`/shop/${100 + at}`), value: base64("1.10") }));
   await world.call("history/apply", { entries }, { comment: "Import" });
   await world.put("/shop/100", MARKUP, { comment: MARKUP });
   await lists(page, [MARKUP, "Import", "Name the blog"]);
   await sees(page, "The store has 251 keys");
+  // Without a user, the author is the name that the client gives itself.
+  const origin = await field(page, "Revisions").getByRole("listitem").last().innerText();
+  assert.equal(origin.split("(unverified)").length - 1, world.name === "embedded" ? 1 : 0);
 
   await link(page, "All activity").click();
   await sees(page, "Who changed what");

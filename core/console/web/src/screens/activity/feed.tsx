@@ -10,8 +10,7 @@ const KEYS_SHOWN = 4;
 export function Origin({ change: { author, time_unix_ms }, exact }: { change: Change; exact?: boolean }) {
   return (
     <span>
-      <span title={author?.address}>{authorName(author)}</span>
-      {!author?.user && author?.client && " (unverified)"} · <Time unixMs={time_unix_ms} exact={exact} />
+      <span title={author?.address}>{authorName(author)}</span> · <Time unixMs={time_unix_ms} exact={exact} />
     </span>
   );
 }
