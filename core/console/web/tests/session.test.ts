@@ -96,7 +96,7 @@ test("an edit survives a restart of cfgctl ui", { slow: true }, async ({
   ui = world.ui(flags);
   await page.getByLabel("Address or code").fill(address);
   await button(page, "Log in").click();
-  await page.getByRole("alert").waitFor();
+  await sees(page.getByRole("alert").locator("code"), /^cfgctl ui$/);
   await inspect(page, "login-code");
   await page.goto(await ui.address());
   await save(page);

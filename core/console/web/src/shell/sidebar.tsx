@@ -58,13 +58,14 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
 function Account() {
   const [asking, setAsking] = useState(false);
   const logOut = () => (draft.value.length || editedKeys().length ? setAsking(true) : restart());
-  const { user, roles, auth_enabled } = identity.value;
+  const { user, roles, root, auth_enabled } = identity.value;
+  const rights = roles.join(", ") || (root ? "All rights" : "No roles");
   const otherTheme = theme.value === "dark" ? "light" : "dark";
   return (
     <div class="account">
       <div class="grow">
         <strong class="ellipsis">{user || "Anonymous"}</strong>
-        <small class="ellipsis">{auth_enabled ? roles.join(", ") : "No authentication"}</small>
+        <small class="ellipsis">{auth_enabled ? rights : "No authentication"}</small>
       </div>
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />
       <Button small kind="quiet" icon="exit" label="Log out" onClick={logOut} />

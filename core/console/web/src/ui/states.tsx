@@ -46,6 +46,9 @@ function describe(error: unknown): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
+/** The server's messages put commands between backticks, as for a terminal. */
+const withCode = (text: string) => text.split(/`([^`\n]+)`/).map((part, at) => (at % 2 ? <code>{part}</code> : part));
+
 /** Shows nothing without an error. */
 export function ErrorNotice({ error, onRetry }: { error: unknown; onRetry?: () => void }) {
   if (!error) return null;
@@ -56,7 +59,7 @@ export function ErrorNotice({ error, onRetry }: { error: unknown; onRetry?: () =
   );
   return (
     <Notice tone="bad" actions={retry}>
-      {describe(error)}
+      {withCode(describe(error))}
     </Notice>
   );
 }

@@ -39,12 +39,12 @@ export function RevisionPage({ revision, prefix }: { revision: bigint; prefix: s
         }
       >
         {first && <Origin exact change={first} />}
-        {prefix && (
-          <span>
-            {first && "· "}Only below <code>{prefix}</code> (<a href={href("activity", { revision })}>show all keys</a>)
-          </span>
-        )}
       </PageHeader>
+      {prefix && (
+        <Notice>
+          You see only the keys below <code>{prefix}</code>. <a href={href("activity", { revision })}>Show all keys</a>
+        </Notice>
+      )}
       {first?.comment && (
         <Card>
           <p>{first.comment}</p>

@@ -33,7 +33,7 @@ function keysOf({ keys }: Lease) {
 }
 
 const COLUMNS: Column<Lease>[] = [
-  { title: "Lease", cell: ({ ID }) => <code>{formatId(ID)}</code> },
+  { title: "Lease", cell: ({ ID }) => <code class="cluster-id">{formatId(ID)}</code> },
   { title: "Keys", cell: keysOf },
   { title: "Remaining", kind: "number", cell: ({ TTL }) => formatSeconds(TTL) },
   { title: "Granted", kind: "number", cell: ({ grantedTTL }) => formatSeconds(grantedTTL) },

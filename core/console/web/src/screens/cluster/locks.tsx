@@ -56,7 +56,11 @@ function describe({ kind, callers }: Lock): string {
 
 function leaseOf({ oldest }: Lock) {
   const lease = formatId(oldest.lease);
-  return <code>{identity.value.root ? <a href={href("cluster", { tab: "leases", lease })}>{lease}</a> : lease}</code>;
+  return (
+    <code class="cluster-id">
+      {identity.value.root ? <a href={href("cluster", { tab: "leases", lease })}>{lease}</a> : lease}
+    </code>
+  );
 }
 
 const COLUMNS: Column<Lock>[] = [

@@ -65,7 +65,7 @@ export function Members() {
               columns={[
                 { title: "Name", cell: ({ name }) => <strong>{name}</strong> },
                 { title: "Role", cell: (member) => <Role member={member} leader={status.leader} /> },
-                { title: "Id", cell: ({ ID }) => <code>{formatId(ID)}</code> },
+                { title: "Id", cell: ({ ID }) => <code class="cluster-id">{formatId(ID)}</code> },
                 { title: "Client URLs", cell: ({ clientURLs }) => lines(clientURLs) },
                 { title: "Peer URLs", cell: ({ peerURLs }) => lines(peerURLs) },
               ]}

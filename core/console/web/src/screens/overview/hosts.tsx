@@ -28,7 +28,7 @@ export function HostsCard() {
                   <div class="entry-text">
                     <strong>{host.name}</strong>
                     <small>
-                      {host.data_dir} · revision {String(host.revision)}
+                      {host.data_dir} · {host.revision ? `revision ${host.revision}` : "no data"}
                     </small>
                   </div>
                   <HostState host={host} />
