@@ -17,7 +17,8 @@ pub(super) const WAITING: &str = "waiting/";
 
 /// No name may contain this, so the keys of one recipe never lie among those of another.
 const SEPARATOR: &[u8] = b"##";
-const KINDS: [&str; 6] = ["rwlock", "semaphore", "latch", "barrier", "queue", "share"];
+/// The kinds that no exclusive lock may name. `share` is missing, because released programs may use such a name.
+const RESERVED_KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
 /// Each request repeats the name several times.
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -32,7 +33,6 @@ pub(super) struct Keys {
 
 impl Keys {
     pub fn new(client: &Client, kind: &'static str, name: &[u8]) -> Result<Keys> {
-        debug_assert!(KINDS.contains(&kind));
         let length = client.options().prefix.len() + name.len();
         if length > MAX_NAME_BYTES {
             let message =
@@ -104,7 +104,10 @@ pub(crate) fn check_outside_recipes(lock: &[u8]) -> Result<()> {
     let after_separators = (0..lock.len()).filter_map(|start| lock[start..].strip_prefix(SEPARATOR));
     for rest in after_separators {
         let segment = rest.split(|&byte| byte == b'/').next();
-        if let Some(kind) = KINDS.iter().find(|kind| segment == Some(kind.as_bytes())) {
+        if let Some(kind) = RESERVED_KINDS
+            .iter()
+            .find(|kind| segment == Some(kind.as_bytes()))
+        {
             return Err(Error::invalid(format!(
                 "the lock's name or its prefix contains \"##{kind}\", which is reserved; choose another name"
             )));
