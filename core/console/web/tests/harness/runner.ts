@@ -50,46 +50,52 @@ async function attempt(task: Task, body: Body): Promise<string[]> {
   return [...causes, ...(await task.finish())];
 }
 
-/** Runs the tests of `files` that the command line selects, one at a time. */
+/** Runs the tests of `files` that the command line selects, one at a time in each world. */
 export async function run(files: Record<string, () => Promise<unknown>>): Promise<void> {
   const { values: depth, positionals: filters } = parseArgs({
     options: { all: { type: "boolean" }, screenshots: { type: "string" } },
     allowPositionals: true,
   });
   const browser = await launch();
-  const shared: Partial<Record<WorldName, Promise<World>>> = {};
-  const causes: string[] = [];
-  process.on("unhandledRejection", (error) => causes.push(explain(error)));
   let [passed, failed] = [0, 0];
+  function fail(name: string, causes: string[]) {
+    failed++;
+    console.log(`FAIL ${name}\n${causes.join("\n").replace(/^/gm, "    ")}`);
+  }
+  process.on("unhandledRejection", (error) => fail("a promise that no test awaits", [explain(error)]));
   const tests: Test[] = [];
   for (const [file, load] of Object.entries(files)) {
     await load();
     tests.push(...declared.splice(0).map((each) => ({ ...each, name: `${file}: ${each.name}` })));
   }
-  // The cluster starts last, because idle members use the processor too.
-  for (const kind of WORLDS) {
+
+  async function runIn(kind: WorldName) {
+    let shared: Promise<World> | undefined;
     for (const each of tests.filter((each) => worldsOf(each, depth.all).includes(kind))) {
       const [name, began] = [`${each.name} [${kind}]`, Date.now()];
       if (filters.length > 0 && !filters.some((filter) => name.includes(filter))) continue;
+      const causes: string[] = [];
       try {
-        const worlds: typeof shared = each.fresh ? {} : shared;
-        worlds[kind] ??= CREATE[kind]();
-        const world = await worlds[kind];
+        if (!each.fresh) shared ??= CREATE[kind]();
+        const world = await ((!each.fresh && shared) || CREATE[kind]());
         causes.push(...(await attempt(new Task(world, browser, depth), each.body)));
         if (each.fresh) await world.stop();
       } catch (error) {
         causes.push(explain(error));
       }
-      if (causes.length === 0) {
+      if (causes.length > 0) fail(name, causes);
+      else {
         passed++;
         console.log(`ok   ${name} ${((Date.now() - began) / 1000).toFixed(1)} s`);
-      } else {
-        failed++;
-        console.log(`FAIL ${name}\n${causes.splice(0).join("\n").replace(/^/gm, "    ")}`);
       }
     }
+    // Idle members use the processor too. A world that failed to start has been reported.
+    await shared?.then((world) => world.stop()).catch(() => {});
   }
-  await Promise.allSettled([browser.close(), ...Object.values(shared).map(async (world) => (await world).stop())]);
+
+  // The worlds share nothing, and the cluster's tests mostly wait for elections and reports.
+  await Promise.all(WORLDS.map(runIn));
+  await browser.close().catch(() => {});
   console.log(`${passed} passed, ${failed} failed`);
   process.exitCode = failed > 0 || passed === 0 ? 1 : 0;
 }

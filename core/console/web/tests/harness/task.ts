@@ -11,8 +11,9 @@ let count = 0;
 
 /** One run of a test. The functions are bound, so a test can destructure them. */
 export class Task<W extends World = World> {
+  private readonly number = ++count;
   /** A prefix below /shop/ that no other test uses. */
-  readonly prefix = `/shop/t${++count}/`;
+  readonly prefix = `/shop/t${this.number}/`;
   private readonly pages: Page[] = [];
   private readonly allowed: RegExp[] = [];
   private readonly logged: string[] = [];
@@ -81,7 +82,7 @@ export class Task<W extends World = World> {
   /** Returns the text of each tab, which helps to explain a failure. */
   async describe(): Promise<string[]> {
     const texts = this.pages.map(async (page, index) => {
-      const path = `${this.depth.screenshots}/failure-${count}-${index}.png`;
+      const path = `${this.depth.screenshots}/failure-${this.number}-${index}.png`;
       if (this.depth.screenshots) await page.screenshot({ path, caret: "initial", timeout: 5000 });
       const text = await page.locator("body").innerText({ timeout: 5000 });
       return `${page.url()} shows: ${text.replace(/\s+/g, " ").slice(0, 1000)}`;
