@@ -66,7 +66,7 @@ pub struct SetNotify {
     /// Report changes to keys with this prefix; empty matches all keys
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
-    /// Kinds of change to report, of put and delete [default: both]
+    /// Kinds of change to report, of put and delete [default: all]
     ///
     /// The steps of change sets are reported only if they are named: proposed, approved, rejected, published and
     /// discarded. The kinds emergency and protection are always reported.
