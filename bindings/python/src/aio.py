@@ -38,8 +38,8 @@ UNLIMITED = {
     *("lock", "read_lock", "write_lock", "semaphore", "upgrade", "await_leadership", "double_barrier", "leave"),
     *("take_job", "rebalance", "release", "close", "end_request", "__exit__"),
 }
-# The methods during which a lock refuses another such call.
-EXCLUSIVE = {"upgrade", "downgrade"}
+# The methods during which a lock or a share refuses another such call.
+EXCLUSIVE = {"upgrade", "downgrade", "rebalance"}
 
 # A semaphore lives only while calls use it, because it refers to its loop.
 turns_by_loop: weakref.WeakValueDictionary[object, asyncio.Semaphore] = weakref.WeakValueDictionary()

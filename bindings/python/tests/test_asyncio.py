@@ -125,6 +125,16 @@ class Asyncio(StoreTest):
 
         run(main())
 
+    def test_a_share_accepts_a_call_after_a_cancelled_one(self):
+        async def main():
+            async with await self.config.aio.share("s", 1, ttl=600) as share:
+                token = (await share.aio.rebalance(TIMEOUT))[0].token
+                with self.assertRaises(asyncio.TimeoutError):
+                    await asyncio.wait_for(share.aio.rebalance(3600), 0.05)
+                self.assertEqual((await share.aio.rebalance())[0].token, token)
+
+        run(main())
+
     def test_a_watch_loses_nothing_to_a_cancellation(self):
         async def main():
             async with await self.config.aio.watch(timeout=TIMEOUT) as watch:
