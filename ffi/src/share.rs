@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ffi::c_char;
 use std::ptr;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard, TryLockError};
 
 use cfgstore_client::blocking::Share;
 use cfgstore_common::IgnorePoison;
 
-use crate::boundary::{handle, optional, out, reading, take, unfailing};
+use crate::boundary::{handle, invalid, optional, out, reading, take, unfailing};
 use crate::error::cfgstore_error_t;
 use crate::lock::{cfgstore_lock_t, duration, named};
 use crate::status::cfgstore_status_t;
@@ -17,6 +17,8 @@ use crate::store::cfgstore_t;
 /// One worker's place in shared work. It ends like a lock. Free it with cfgstore_share_close().
 pub struct cfgstore_share_t {
     share: Share,
+    /// Locked until a call has stored its result, so that an older result cannot replace a newer one.
+    turn: Mutex<()>,
     results: Mutex<Results>,
     worker: cfgstore_lock_t,
 }
@@ -60,6 +62,7 @@ pub unsafe extern "C" fn cfgstore_share_join(
             .share(name, parts, standbys, duration(ttl_ms, "ttl_ms")?)?;
         joined.give(cfgstore_share_t {
             share,
+            turn: Mutex::default(),
             results: Mutex::default(),
             worker: cfgstore_lock_t::new(store, lock),
         });
@@ -81,6 +84,13 @@ pub unsafe extern "C" fn cfgstore_share_rebalance(
 ) -> cfgstore_status_t {
     reading(error, || {
         let handle = handle(share, "share")?;
+        let turn = handle.turn.try_lock();
+        if matches!(turn, Err(TryLockError::WouldBlock)) {
+            // A forked child can inherit a locked turn. This call gives it the error for an inherited worker.
+            handle.share.standby_parts()?;
+            let message = "another call is rebalancing this worker; wait until it returns";
+            return Err(invalid(message));
+        }
         let parts = handle
             .worker
             .held
