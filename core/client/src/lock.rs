@@ -16,9 +16,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
 use crate::recipes::{ReadWrite, check_outside_recipes};
 use agent::AgentHold;
-use dependent::Dependent;
 pub(crate) use dependent::WeakLock;
+use dependent::{Anchor, Dependent};
 use lease::LeaseHold;
+
+const RELEASED: &str = "it was released";
 
 /// Options for acquiring a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +51,7 @@ pub struct Lock {
     key: Bytes,
     token: i64,
     /// Set while other locks may depend on this one. Declared before `hold`, so that they end first.
-    unreleased: Option<Arc<()>>,
+    anchor: Option<Anchor>,
     hold: Option<Arc<Hold>>,
     /// Set in place of `hold` for a lock that rests on another one.
     dependent: Option<Box<Dependent>>,
@@ -149,7 +151,7 @@ impl Lock {
             name,
             key,
             token,
-            unreleased: None,
+            anchor: None,
             hold: Some(Arc::new(hold)),
             dependent: None,
             lost: None,
@@ -213,6 +215,13 @@ impl Lock {
     /// Waits until the lock is lost and returns the reason. Never completes after the release. This method is
     /// cancel-safe.
     pub async fn lease_lost(&self) -> String {
+        match self.shared() {
+            Some(shared) => Box::pin(shared.ended(self.hold_lost())).await,
+            None => self.hold_lost().await,
+        }
+    }
+
+    async fn hold_lost(&self) -> String {
         match self.hold().as_deref() {
             Some(Hold::Lease(hold)) => hold.wait_until_lost().await,
             Some(Hold::Agent(hold)) => hold.wait_until_lost().await,
@@ -236,9 +245,9 @@ impl Lock {
     pub fn check(&mut self) -> Result<()> {
         if self.lost.is_none() {
             self.lost = match self.hold().as_deref() {
-                Some(Hold::Agent(hold)) => hold.lost(),
-                Some(Hold::Lease(hold)) => hold.lost(),
-                None => Some("it was released".to_owned()),
+                Some(Hold::Agent(hold)) => self.first_loss(hold.lost()),
+                Some(Hold::Lease(hold)) => self.first_loss(hold.lost()),
+                None => self.first_loss(None).or_else(|| Some(RELEASED.to_owned())),
             };
         }
         self.known_loss()
@@ -247,11 +256,13 @@ impl Lock {
     /// Like [`Lock::check`], but if this process did not run for so long that its knowledge has expired, it
     /// first waits for the agent, which has kept the lock meanwhile.
     pub async fn confirm(&mut self) -> Result<()> {
+        self.lost = self.lost.take().or_else(|| self.first_loss(None));
         let hold = self.hold();
         let (Some(Hold::Agent(hold)), None) = (hold.as_deref(), &self.lost) else {
             return self.check();
         };
-        self.lost = hold.confirm().await.err();
+        let seen = hold.confirm().await.err();
+        self.lost = self.first_loss(seen);
         self.known_loss()
     }
 
@@ -278,7 +289,7 @@ impl Lock {
             held?;
             return Box::pin(part.give_up()).await;
         }
-        self.unreleased = None;
+        self.anchor = None;
         match self.hold.take().as_deref() {
             Some(Hold::Agent(hold)) if held.is_ok() => hold.release(&self.name).await,
             Some(Hold::Lease(hold)) => held.and(hold.release().await),

@@ -1,18 +1,29 @@
-//! Locks that rest on the lease of another lock, and end with it.
+//! Locks that rest on the lease of another lock. All of them end together, and for good.
 
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use tokio::sync::watch;
 
-use super::{Hold, Lock};
+use super::{Hold, Lock, RELEASED};
 use crate::recipes::Part;
 
 /// Refers to a lock without keeping it.
 #[derive(Clone)]
 pub(crate) struct WeakLock {
     hold: Weak<Hold>,
-    /// Ends when a release begins. The hold lasts longer, because a call of a dependent lock may be using it.
-    unreleased: Weak<()>,
+    /// Why the lock has ended. The hold cannot tell, because it can recover from a stall, and because a call of a
+    /// dependent lock can keep it beyond the release.
+    end: watch::Sender<Option<String>>,
+}
+
+/// Belongs to the lock on which others depend, and ends them when it is dropped.
+pub(super) struct Anchor(WeakLock);
+
+impl Drop for Anchor {
+    fn drop(&mut self) {
+        self.0.set_end(RELEASED);
+    }
 }
 
 pub(super) struct Dependent {
@@ -22,10 +33,30 @@ pub(super) struct Dependent {
 
 impl Lock {
     pub(crate) fn weak(&mut self) -> WeakLock {
-        WeakLock {
-            hold: self.hold.as_ref().map_or_else(Weak::new, Arc::downgrade),
-            unreleased: Arc::downgrade(self.unreleased.get_or_insert_default()),
+        let anchor = self.anchor.get_or_insert_with(|| {
+            Anchor(WeakLock {
+                hold: self.hold.as_ref().map_or_else(Weak::new, Arc::downgrade),
+                end: watch::Sender::new(None),
+            })
+        });
+        anchor.0.clone()
+    }
+
+    /// Returns `None` unless this lock shares its lease.
+    pub(super) fn shared(&self) -> Option<&WeakLock> {
+        let own = self.anchor.as_ref().map(|anchor| &anchor.0);
+        own.or_else(|| Some(&self.dependent.as_ref()?.on))
+    }
+
+    /// Passes a loss of the lease on to the locks that share it, and returns the first loss that any of them saw.
+    pub(super) fn first_loss(&self, seen: Option<String>) -> Option<String> {
+        let Some(shared) = self.shared() else {
+            return seen;
+        };
+        if let Some(reason) = seen {
+            shared.end(&reason);
         }
+        shared.end.borrow().clone()
     }
 }
 
@@ -37,20 +68,53 @@ impl WeakLock {
             name,
             key: Bytes::new(),
             token: 0,
-            unreleased: None,
+            anchor: None,
             hold: None,
             dependent: Some(Box::new(Dependent { on, part })),
             lost: None,
             read_write: None,
         }
     }
+
+    /// Ends the lock and its dependents. It also gives up the lease, which would otherwise keep their keys.
+    pub fn end(&self, reason: &str) {
+        if self.set_end(reason) {
+            match self.hold.upgrade().as_deref() {
+                Some(Hold::Agent(hold)) => hold.give_up(),
+                Some(Hold::Lease(hold)) => hold.give_up(),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns false if the lock had already ended.
+    fn set_end(&self, reason: &str) -> bool {
+        self.end.send_if_modified(|end| {
+            let is_first = end.is_none();
+            end.get_or_insert_with(|| reason.to_owned());
+            is_first
+        })
+    }
+
+    /// Waits until the lock has ended, ends it if `loss` completes first, and returns the reason.
+    pub(super) async fn ended(&self, loss: impl Future<Output = String>) -> String {
+        let mut end = self.end.subscribe();
+        tokio::select! {
+            biased;
+            // The sender lives as long as `self`.
+            _ = end.wait_for(Option::is_some) => {}
+            reason = loss => self.end(&reason),
+        }
+        self.end.borrow().clone().expect("both branches leave a reason")
+    }
 }
 
 impl Dependent {
-    /// Returns `None` once the other lock is released or the part is given up.
+    /// Returns `None` once the other lock has ended or the part is given up.
     pub fn hold(&self) -> Option<Arc<Hold>> {
-        let has_ended =
-            self.on.unreleased.strong_count() == 0 || self.part.as_ref().is_some_and(Part::is_given_up);
-        self.on.hold.upgrade().filter(|_| !has_ended)
+        if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(Part::is_given_up) {
+            return None;
+        }
+        self.on.hold.upgrade()
     }
 }

@@ -237,16 +237,21 @@ impl LeaseHold {
             .send_modify(|state| state.ended = Some("it was released".to_owned()));
         revoked
     }
-}
 
-impl Drop for LeaseHold {
-    fn drop(&mut self) {
+    /// Stops renewing the lease, and revokes it in the background. Outside a runtime, the lease expires instead.
+    pub fn give_up(&self) {
         self.renewal_task.abort();
         let ended = self.state.borrow().ended.is_some();
         if let (false, Ok(runtime)) = (ended, tokio::runtime::Handle::try_current()) {
             let (client, lease) = (self.client.clone(), self.lease);
             runtime.spawn(async move { client.lease_revoke(lease).await });
         }
+    }
+}
+
+impl Drop for LeaseHold {
+    fn drop(&mut self) {
+        self.give_up();
     }
 }
 

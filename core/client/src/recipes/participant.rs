@@ -18,6 +18,7 @@ use crate::lock::{self, Lock};
 const HOLDS: &str = "holds/";
 /// Maximum number of times that a step with an unknown outcome is sent.
 const MAX_SENDS: usize = 3;
+pub(super) const GONE: &str = "its key is gone";
 
 /// Identifies a participant. It owns nothing: the [`Lock`] from [`Participant::join`] keeps it alive.
 #[derive(Debug, Clone)]
@@ -118,7 +119,7 @@ impl Participant {
     }
 
     pub fn gone(&self) -> Error {
-        lock::lost(&self.keys.label(), "its key is gone")
+        lock::lost(&self.keys.label(), GONE)
     }
 
     /// Returns the error for a wait that ended because of `obstacle`.

@@ -111,6 +111,17 @@ pub(super) fn written_at(key: Bytes, revision: i64) -> Compare {
     compare(single(key), CompareResult::Equal, revision)
 }
 
+/// Requires that `key` was created at `revision`.
+pub(super) fn created_at(key: Bytes, revision: i64) -> Compare {
+    Compare {
+        key,
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+        ..Default::default()
+    }
+}
+
 /// Requires that no key of `range` was written after `revision`.
 pub(super) fn none_written_after(range: RangeRequest, revision: i64) -> Compare {
     compare(range, CompareResult::Less, revision + 1)

@@ -52,6 +52,10 @@ impl<'a> Waiter<'a> {
         }
     }
 
+    pub fn is_over(&self) -> bool {
+        Instant::now() >= self.deadline
+    }
+
     /// Reads at one current revision. An outage ends the wait only at its deadline.
     pub async fn read<const N: usize>(&mut self, reads: [RangeRequest; N]) -> Result<[RangeResponse; N]> {
         loop {
@@ -69,7 +73,7 @@ impl<'a> Waiter<'a> {
 
     /// Pauses before another attempt, or returns the error if it is final or the wait is over.
     pub async fn retry_after(&mut self, error: Error) -> Result<()> {
-        if !error.retryable() || Instant::now() >= self.deadline {
+        if !error.retryable() || self.is_over() {
             return Err(error);
         }
         sleep(RETRY_DELAY).await;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use cfgstore_client::ErrorKind;
 use cfgstore_client::blocking::{self, Lock, Share};
+use cfgstore_client::{DeleteOptions, ErrorKind};
 
-use super::{NOW, count_keys, guarded_write, kind, start};
+use super::{NOW, WAIT, count_keys, guarded_write, kind, start};
 use crate::support::{TIMEOUT, wait_until};
 
 fn rebalance(share: &Share, wait: Duration) -> BTreeMap<i64, Lock> {
@@ -60,6 +60,39 @@ fn a_part_moves_only_after_its_owner_was_told() {
         assert!(kinds.contains(&ErrorKind::InvalidArgument) && kinds.contains(&ErrorKind::LockLost));
     });
     wait_until("no key is left", || count_keys(&client, "") == 0);
+}
+
+#[test]
+fn the_end_of_a_worker_is_final_and_frees_its_parts() {
+    let (_etcd, client) = start();
+    // The lease outlives the worker's key, as it can outlive a stall.
+    for by_release in [false, true] {
+        let (mut worker, share) = client.share(b"s", 2, 0, NOW.ttl).unwrap();
+        let mut parts = rebalance(&share, TIMEOUT);
+        client.delete(worker.key(), &DeleteOptions::default()).unwrap();
+        let noticed = match by_release {
+            true => kind(parts.remove(&0).unwrap().release()),
+            false => kind(share.rebalance(NOW.wait)),
+        };
+        assert_eq!(noticed, Some(ErrorKind::LockLost));
+        assert!(!parts.values_mut().any(Lock::is_held) && !worker.is_held());
+        wait_until("no key is left", || count_keys(&client, "") == 0);
+        assert_eq!(kind(share.rebalance(NOW.wait)), Some(ErrorKind::LockLost));
+    }
+
+    let (worker, share) = client.share(b"s", 2, 0, NOW.ttl).unwrap();
+    rebalance(&share, TIMEOUT);
+    let calls = [share.clone(), share].map(|share| thread::spawn(move || kind(share.rebalance(WAIT.wait))));
+    wait_until("one call is refused", || {
+        calls.iter().any(|call| call.is_finished())
+    });
+    drop(worker);
+    wait_until("no key is left", || count_keys(&client, "") == 0);
+    assert!(
+        calls
+            .map(|call| call.join().unwrap())
+            .contains(&Some(ErrorKind::LockLost))
+    );
 }
 
 #[test]

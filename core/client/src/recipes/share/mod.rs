@@ -21,11 +21,11 @@ use cfgstore_common::IgnorePoison;
 use tokio::time::{Instant, sleep};
 
 use super::keys::{Keys, random};
-use super::participant::{Participant, admitted};
-use super::requests::{Step, delete, single, written_at};
+use super::participant::{GONE, Participant, admitted};
+use super::requests::{Step, created_at, delete, single};
 use super::waiter::Waiter;
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::lock::{Lock, WeakLock};
 use crate::replaced::StoreRevision;
 use board::{STATE, Shape, WORKERS};
@@ -100,7 +100,7 @@ impl Client {
         let (roles, revision) = tokio::select! {
             biased;
             error = alive.lost() => return Err(error),
-            settled = Box::pin(share.settle(self, wait)) => settled.map_err(Error::without_effect)?,
+            settled = Box::pin(share.settle(self, wait)) => settled.map_err(|error| share.end_if_gone(error).without_effect())?,
         };
         alive.confirm().await?;
         // Nothing may wait or fail from here on, because the next call assumes that the caller saw this result.
@@ -146,6 +146,14 @@ impl Share {
         Ok(Turn(&self.0.is_rebalancing))
     }
 
+    /// The server can report the worker's end before the hold of its lease notices anything.
+    fn end_if_gone(&self, error: Error) -> Error {
+        if error.kind == ErrorKind::LockLost {
+            self.0.lock.end(GONE);
+        }
+        error
+    }
+
     async fn enter(&self, client: &Client) -> Result<Option<()>> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, Duration::ZERO);
@@ -166,7 +174,11 @@ impl Share {
         let mut backoff = FIRST_BACKOFF;
         loop {
             let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
-            let next = self.worker().next(&state.kvs, waiter.revision, Instant::now())?;
+            // Claims can wait for the next call, so a worker that keeps losing races does not overrun its wait for them.
+            let may_claim = backoff < MAX_BACKOFF || !waiter.is_over();
+            let next = self
+                .worker()
+                .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
             match next {
                 Next::Write(step) => {
                     if let Err(error) = self.write(client, step, &mut backoff).await {
@@ -236,13 +248,14 @@ impl Part {
 
     /// If the request fails, the next call of [`Client::rebalance`] removes the key.
     pub async fn give_up(&self) -> Result<()> {
-        let Owned { key, written, .. } = &self.owned;
+        let Owned { key, token, .. } = &self.owned;
         self.owned.give_up();
         let step = Step {
-            conditions: vec![written_at(key.clone(), *written)],
+            conditions: vec![created_at(key.clone(), *token)],
             writes: vec![delete(single(key.clone()))],
             reads: Vec::new(),
         };
-        self.share.0.me.send(&self.client, step).await.map(drop)
+        let sent = self.share.0.me.send(&self.client, step).await;
+        sent.map(drop).map_err(|error| self.share.end_if_gone(error))
     }
 }

@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::board::{Board, Entry, Request};
 
@@ -28,6 +27,15 @@ struct Handover {
 
 pub(super) fn position(queue: &[Entry], worker: i64) -> Option<usize> {
     queue.iter().position(|entry| entry.worker == worker)
+}
+
+/// Returns output number `part` of SplitMix64 with the seed `worker`. The standard library's hash can change with the
+/// compiler, and the seeded tests would change with it.
+fn hash(part: usize, worker: i64) -> u64 {
+    let state = (worker as u64).wrapping_add((part as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ (mixed >> 31)
 }
 
 impl Board {
@@ -73,9 +81,7 @@ impl Board {
         // standbys of one worker's parts, which inherit them, over the other workers.
         open.sort_by_cached_key(|&part| {
             let queue = &self.queues[part];
-            let mut hasher = DefaultHasher::new();
-            (part, me).hash(&mut hasher);
-            (!queue.is_empty(), position(queue, me).is_none(), hasher.finish())
+            (!queue.is_empty(), position(queue, me).is_none(), hash(part, me))
         });
         let (primaries, copies) = self.loads();
         let claims = self.claim_primaries(me, &open, primaries, is_overdue);

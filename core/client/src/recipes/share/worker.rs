@@ -30,6 +30,8 @@ pub(super) struct Worker {
     vacant_since: Option<Instant>,
     /// The parts for which the caller may have a lock, while their keys exist.
     owned: BTreeMap<usize, Owned>,
+    /// For each part, the revision at which the worker last decided to remove an entry that was not the owner.
+    left_at: Vec<i64>,
     reported: Roles,
 }
 
@@ -39,7 +41,6 @@ pub(super) struct Owned {
     pub part: usize,
     pub key: Bytes,
     pub token: i64,
-    pub written: i64,
     /// Set before a request can remove the key, and never cleared, because that request may commit late.
     given_up: Arc<AtomicBool>,
 }
@@ -83,6 +84,7 @@ impl Worker {
             patience: ttl / 4,
             vacant_since: None,
             owned: BTreeMap::new(),
+            left_at: vec![0; shape.parts],
             reported: Roles::default(),
         }
     }
@@ -122,15 +124,15 @@ impl Worker {
         )))
     }
 
-    /// Decides on the keys of [`STATE`] at `revision`.
-    pub fn next(&mut self, kvs: &[KeyValue], revision: i64, now: Instant) -> Result<Next> {
+    /// Decides on the keys of [`STATE`] at `revision`. Unless `may_claim`, the worker makes only the moves that it owes.
+    pub fn next(&mut self, kvs: &[KeyValue], revision: i64, now: Instant, may_claim: bool) -> Result<Next> {
         if let Some(step) = self.admission(kvs, revision)? {
             return Ok(Next::Write(step));
         }
         let board = Board::read(&self.keys, self.shape, kvs);
         self.forget_lost(&board);
-        let (roles, mut moves) = self.roles_and_duties(&board);
-        if moves.is_empty() {
+        let (roles, mut moves) = self.roles_and_duties(&board, revision);
+        if moves.is_empty() && may_claim {
             let has_vacancy = board
                 .queues
                 .iter()
@@ -163,19 +165,21 @@ impl Worker {
     }
 
     /// Returns the roles that the worker has if it need not move, and the moves that it owes to others.
-    fn roles_and_duties(&mut self, board: &Board) -> (Roles, Vec<(usize, Move)>) {
+    fn roles_and_duties(&mut self, board: &Board, revision: i64) -> (Roles, Vec<(usize, Move)>) {
         let (mut roles, mut duties) = (Roles::default(), Vec::new());
         for (part, queue) in board.queues.iter().enumerate() {
             let Some(at) = position(queue, self.lease) else {
                 continue;
             };
             let mut duty = board.duty(queue, at, self.reported.standby.binary_search(&part).is_ok());
-            if at == 0 {
+            if at == 0 && queue[0].written <= self.left_at[part] {
+                // A deletion has promoted this entry, so the step that removes it can still commit. A write prevents that.
+                duty = Some(Move::Write(None));
+            } else if at == 0 {
                 let owned = self.owned.entry(part).or_insert_with(|| Owned {
                     part,
                     key: queue[0].key.clone(),
                     token: queue[0].token,
-                    written: queue[0].written,
                     given_up: Arc::default(),
                 });
                 if owned.is_given_up() {
@@ -189,6 +193,9 @@ impl Worker {
                 } else {
                     owned.give_up();
                 }
+            }
+            if at > 0 && matches!(duty, Some(Move::Leave | Move::Requeue)) {
+                self.left_at[part] = revision;
             }
             duties.extend(duty.map(|duty| (part, duty)));
             if self.shape.standbys > 0 {
@@ -213,7 +220,7 @@ impl Worker {
     }
 
     /// The condition puts the decisions of all workers in one order. It also keeps a step that commits late, or twice,
-    /// from touching a key that was written after its decision.
+    /// from touching a key that was written after its decision. It does not see deletions.
     fn step(&self, set: &str, revision: i64, writes: Vec<Operation>) -> Step {
         let newer = RangeRequest {
             min_mod_revision: revision + 1,

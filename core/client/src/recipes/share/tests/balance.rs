@@ -5,9 +5,10 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-use super::{Server, Shape, TTL, Worker, spread};
+use super::{Server, Shape, Step, TTL, Worker, spread};
 use crate::ErrorKind;
-use crate::recipes::share::board::MAX_WORKERS;
+use crate::recipes::requests::put;
+use crate::recipes::share::board::{MAX_WORKERS, Request, new_key};
 use crate::recipes::share::worker::{Next, Roles};
 
 struct Group {
@@ -51,7 +52,7 @@ impl Group {
         let (lease, worker) = &mut self.workers[index];
         for writes in 0..100 {
             let (kvs, revision) = self.server.read();
-            match worker.next(&kvs, revision, self.now).unwrap() {
+            match worker.next(&kvs, revision, self.now, true).unwrap() {
                 Next::Write(step) => self.server.write(step),
                 Next::Settled(roles) => {
                     let before = worker.reported().clone();
@@ -163,6 +164,59 @@ fn a_worker_that_makes_no_calls_keeps_its_parts_and_gets_no_others() {
     assert_eq!((group.parts_of(0), group.call(0)), (8, false));
     assert!((group.workers[1].1.reported().primary.iter()).all(|owned| group.server.accepts(owned)));
     group.settle();
+}
+
+#[test]
+fn a_late_step_of_a_standby_does_not_remove_it_once_it_is_primary() {
+    let mut group = Group::new(3, 1, 0);
+    let [primary, standby, asker] = [(); 3].map(|()| group.join(group.shape).unwrap());
+    let request = Request {
+        for_primary: true,
+        token: group.server.store.revision() + 1,
+        is_ready: true,
+    };
+    for (part, lease, value) in [
+        (0, primary, String::new()),
+        (0, standby, String::new()),
+        (0, asker, request.text()),
+        (1, primary, String::new()),
+        (1, standby, String::new()),
+        (2, standby, String::new()),
+        (2, primary, String::new()),
+    ] {
+        let key = new_key(&group.server.keys, part, lease, 0);
+        group.server.write(Step {
+            writes: vec![put(key, value, lease)],
+            ..Step::default()
+        });
+    }
+    let (kvs, revision) = group.server.read();
+    let Ok(Next::Write(late)) = group.workers[1].1.next(&kvs, revision, group.now, true) else {
+        panic!("the standby does not make way for the worker that asks");
+    };
+    group.remove(0);
+    group.call(0);
+    group.server.write(late);
+    let parts = &group.workers[0].1.reported().primary;
+    assert_eq!(parts.len(), 3);
+    assert!(parts.iter().all(|owned| group.server.accepts(owned)));
+    group.settle();
+}
+
+#[test]
+fn a_worker_that_may_not_claim_still_hands_over() {
+    let mut group = Group::new(2, 0, 0);
+    let writes = |group: &mut Group, index: usize| {
+        let (kvs, revision) = group.server.read();
+        let next = group.workers[index].1.next(&kvs, revision, group.now, false);
+        matches!(next.unwrap(), Next::Write(_))
+    };
+    for index in 0..2 {
+        group.join(group.shape).unwrap();
+        assert!(!writes(&mut group, index) && group.call(index));
+    }
+    group.call(0);
+    assert!(writes(&mut group, 0));
 }
 
 #[test]

@@ -137,7 +137,7 @@ impl World {
             Phase::Deciding(kvs, revision) => {
                 match process
                     .worker
-                    .next(&kvs, revision, self.start + TICK * self.now)
+                    .next(&kvs, revision, self.start + TICK * self.now, true)
                     .unwrap()
                 {
                     Next::Write(step) => Phase::Writing(step),
