@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -20,6 +20,7 @@ const FILES: [&str; 16] = [
     "cfgstore/v1/hosts.proto",
     "cfgstore/v1/keys.proto",
     "cfgstore/v1/schemas.proto",
+    "cfgstore/v1/services.proto",
     "cfgstore/v1/notifications.proto",
     "cfgstore/v1/zookeeper.proto",
     "cfgstore/peer/v1.proto",

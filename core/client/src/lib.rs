@@ -75,6 +75,7 @@ mod revision;
 mod schemas;
 mod security;
 mod selection;
+pub mod services;
 mod status;
 mod sys;
 mod tls;

@@ -2,6 +2,7 @@
 //!
 //! An item belongs here only if it is needed by crates that do not otherwise depend on each other.
 
+pub mod duration;
 mod hash;
 mod key;
 mod key_lease;

@@ -136,6 +136,12 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Schemas/Unbind", Root),
     rpc("/cfgstore.v1.Schemas/List", User).retryable(),
     rpc("/cfgstore.v1.Schemas/Check", Keys).retryable(),
+    rpc("/cfgstore.v1.Services/Register", Keys).on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Services/Deregister", Keys).on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Services/Heartbeat", Keys).on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Services/Maintain", Keys).on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Services/Local", Keys).retryable().on_learners().not_forwarded(),
+    rpc("/cfgstore.v1.Services/Find", Keys).retryable().on_learners().not_forwarded(),
     rpc("/cfgstore.v1.ZooKeeper/Import", Root),
     rpc("/cfgstore.v1.ZooKeeper/List", Root).retryable(),
 ];

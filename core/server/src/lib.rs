@@ -10,7 +10,6 @@
 //! `tests/server/order.rs` holds this order, and lists its exceptions.
 
 // Definitions that know nothing of a server.
-mod duration;
 mod framing;
 mod runtime;
 mod start_error;
@@ -77,6 +76,7 @@ mod server;
 pub mod embedded;
 mod flags;
 
+use cfgstore_common::duration;
 use cfgstore_proto::rpc;
 
 pub use agent::{Agent, AgentConfig};

@@ -1,9 +1,9 @@
-//! Durations in Go's syntax, such as `1h30m` or `250ms`, which etcd's flags use.
+//! Durations in Go's syntax, such as `1h30m` or `250ms`, which etcd and Consul use.
 
 use std::time::Duration;
 
 /// Parses a duration. The units are `h`, `m`, `s`, `ms`, `us` and `ns`. Only `0` needs no unit.
-pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+pub fn parse(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration; write it as in 10m, 1h30m or 250ms");
     if text == "0" {
         return Ok(Duration::ZERO);

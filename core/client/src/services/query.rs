@@ -1,0 +1,87 @@
+//! Which instances a look-up wants, and the weighted choice of one.
+
+use super::Instance;
+
+/// A look-up.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Query {
+    /// The name of the service.
+    pub name: String,
+    /// An instance must have all of them.
+    pub tags: Vec<String>,
+    /// Includes critical instances.
+    pub all: bool,
+    /// Empty for the host's own data centre.
+    pub datacenter: String,
+    /// Tries the remaining data centres in their order if this one has no such instance.
+    pub fallback: bool,
+}
+
+impl Query {
+    /// Returns whether an instance of the service has the tags and the health that are wanted.
+    pub fn matches(&self, instance: &Instance) -> bool {
+        (self.all || instance.is_healthy()) && self.tags.iter().all(|tag| instance.has_tag(tag))
+    }
+}
+
+/// The weights of a list of instances, prepared for many choices.
+#[derive(Clone, Debug, Default)]
+pub struct Choice {
+    /// For each instance, the sum of the weights up to and including its own.
+    ends: Vec<u64>,
+}
+
+impl Choice {
+    /// If no instance has a weight, all healthy ones are equal: a weight of 0 makes an instance the last resort.
+    pub fn of(instances: &[Instance]) -> Choice {
+        let has_weights = instances.iter().any(|instance| instance.weight() > 0);
+        let mut sum = 0;
+        let end = |instance: &Instance| {
+            sum += match has_weights {
+                true => u64::from(instance.weight()),
+                false => u64::from(instance.is_healthy()),
+            };
+            sum
+        };
+        Choice {
+            ends: instances.iter().map(end).collect(),
+        }
+    }
+
+    /// Returns the position of an instance for a uniformly random number, or `None` if none is healthy.
+    #[inline]
+    pub fn pick(&self, random: u64) -> Option<usize> {
+        let total = *self.ends.last().filter(|total| **total > 0)?;
+        let point = ((u128::from(random) * u128::from(total)) >> 64) as u64;
+        Some(self.ends.partition_point(|end| *end <= point))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn counts(instances: &[(&str, u16, u16)]) -> Vec<usize> {
+        let instance = |(status, passing, warning): &(&str, u16, u16)| {
+            serde_json::from_value(serde_json::json!({
+                "service": "s", "id": "i", "host": "h", "address": "a", "port": 1, "status": status,
+                "weights": {"passing": passing, "warning": warning},
+            }))
+            .unwrap()
+        };
+        let choice = Choice::of(&Vec::from_iter(instances.iter().map(instance)));
+        let mut counts = vec![0; instances.len()];
+        for position in (0..64u64).filter_map(|step| choice.pick(step << 58)) {
+            counts[position] += 1;
+        }
+        counts
+    }
+
+    #[test]
+    fn instances_are_chosen_by_the_weight_of_their_state() {
+        let mixed = [("passing", 3, 1), ("critical", 9, 9), ("warning", 9, 1), ("warning", 9, 0)];
+        assert_eq!(counts(&mixed), [48, 0, 16, 0]);
+        assert_eq!(counts(&[("warning", 1, 0), ("critical", 1, 1), ("warning", 5, 0)]), [32, 0, 32]);
+        assert_eq!(counts(&[("critical", 1, 1)]), [0]);
+    }
+}

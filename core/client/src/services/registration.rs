@@ -1,0 +1,313 @@
+//! What a program or a file tells its host about an instance, and the limits on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use cfgstore_common::{duration, is_unprintable, printable};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
+
+use super::{Health, Weights};
+use crate::error::{Error, Result};
+
+/// Maximum size of a registration as JSON. Every host keeps a copy of most of it.
+pub const MAX_REGISTRATION_BYTES: usize = 16 << 10;
+const MAX_NAME_BYTES: usize = 128;
+const MAX_TAGS: usize = 64;
+const MAX_CHECKS: usize = 8;
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_TIME: Duration = Duration::from_secs(30 * 86_400);
+
+/// The id of the check that stands for maintenance begins with this.
+pub const MAINTENANCE_CHECK: &str = "_service_maintenance:";
+
+/// An instance that a host shall announce.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Registration {
+    /// The name of the service.
+    pub name: String,
+    /// Empty for the name.
+    pub id: String,
+    /// An IP address or a host name. Empty for the address of the host.
+    pub address: String,
+    /// 0 if it has none.
+    pub port: u16,
+    /// Look-ups can demand them.
+    pub tags: Vec<String>,
+    /// Whatever its clients need to know.
+    pub meta: BTreeMap<String, String>,
+    /// Its share of the choices.
+    pub weights: Weights,
+    /// Without a check, it is healthy while its host is.
+    #[serde(alias = "check", deserialize_with = "one_or_more")]
+    pub checks: Vec<Check>,
+}
+
+/// A check. It has exactly one of `ttl`, `http`, `tcp` and `command`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Check {
+    /// Empty for `service:ID`, with `:1`, `:2` and so on if there are several.
+    pub id: String,
+    /// A label for people.
+    pub name: String,
+    /// A remark for people.
+    pub notes: String,
+    /// It turns critical after this time without a heartbeat.
+    #[serde(with = "time")]
+    pub ttl: Option<Duration>,
+    /// A URL, or a path at the instance's address and port.
+    pub http: Option<String>,
+    /// `host:port`, or empty for the instance's address and port. JSON may say `true` for that.
+    #[serde(deserialize_with = "text_or_true")]
+    pub tcp: Option<String>,
+    /// A program and its arguments. Only the agent's own files may have it.
+    pub command: Option<Vec<String>>,
+    /// The time between two runs. The default is 10 s.
+    #[serde(with = "time")]
+    pub interval: Option<Duration>,
+    /// The time that a run may take. The default is 10 s, or the interval if that is shorter.
+    #[serde(with = "time")]
+    pub timeout: Option<Duration>,
+    /// The method of an HTTP check. Empty for GET.
+    pub method: String,
+    /// The headers of an HTTP check.
+    pub headers: BTreeMap<String, String>,
+    /// Whether an HTTP check accepts any certificate.
+    pub tls_skip_verify: bool,
+    /// The state until the first result. The default is critical.
+    pub status: Option<Health>,
+    /// The instance is deregistered when the check has been critical for this time.
+    #[serde(with = "time")]
+    pub remove_after: Option<Duration>,
+}
+
+impl Registration {
+    /// Reads JSON text. The result is not yet [`completed`](Registration::completed).
+    pub fn parse(json: &[u8]) -> Result<Registration> {
+        if json.len() > 4 * MAX_REGISTRATION_BYTES {
+            return Err(too_large());
+        }
+        let value = serde_json::from_slice(json).map_err(|error| wrong(&error))?;
+        Registration::from_value(value)
+    }
+
+    /// Reads a JSON object. Its errors have no position, which would mislead a caller who wrote no JSON.
+    pub fn from_value(value: Value) -> Result<Registration> {
+        let Value::Object(fields) = &value else {
+            return Err(wrong(&"it must be an object with at least a name"));
+        };
+        Registration::deserialize(&value).map_err(|error| {
+            let is_wrong = |(name, field): &(&String, &Value)| {
+                Registration::deserialize(serde_json::json!({ *name: field })).is_err()
+            };
+            match fields.iter().find(is_wrong) {
+                Some((name, _)) => wrong(&format!("{name}: {error}")),
+                None => wrong(&error),
+            }
+        })
+    }
+
+    /// Returns its JSON text.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).expect("every key of the record is a string")
+    }
+
+    /// Fills in the ids, and checks everything that does not depend on the host.
+    pub fn completed(mut self) -> Result<Registration> {
+        if self.id.is_empty() {
+            self.id = self.name.clone();
+        }
+        check_name("the name of a service", &self.name)?;
+        check_name("the id of an instance", &self.id)?;
+        if !self.address.is_empty() && !is_address(&self.address) {
+            return Err(Error::invalid(format!(
+                "the address \"{}\" is neither an IP address nor a host name; give the port separately",
+                printable(&self.address)
+            )));
+        }
+        if self.tags.len() > MAX_TAGS || self.checks.len() > MAX_CHECKS {
+            let message = format!("an instance has at most {MAX_TAGS} tags and {MAX_CHECKS} checks");
+            return Err(Error::invalid(message));
+        }
+        if self.weights.passing == 0 {
+            return Err(Error::invalid("the weight for passing must be at least 1"));
+        }
+        let (is_alone, mut ids) = (self.checks.len() == 1, BTreeSet::new());
+        for (index, check) in self.checks.iter_mut().enumerate() {
+            match (check.id.is_empty(), is_alone) {
+                (true, true) => check.id = format!("service:{}", self.id),
+                (true, false) => check.id = format!("service:{}:{}", self.id, index + 1),
+                (false, _) => {}
+            }
+            check_text("the id of a check", &check.id, 2 * MAX_NAME_BYTES)?;
+            let refuse = |reason| Error::invalid(format!("check \"{}\": {reason}", check.id));
+            check.validate().map_err(refuse)?;
+            if check.id.starts_with(MAINTENANCE_CHECK) || !ids.insert(check.id.clone()) {
+                return Err(refuse("the id is in use; choose another"));
+            }
+        }
+        match self.to_json().len() > MAX_REGISTRATION_BYTES {
+            true => Err(too_large()),
+            false => Ok(self),
+        }
+    }
+}
+
+impl Check {
+    /// Returns `ttl`, `http`, `tcp` or `command`.
+    pub fn kind(&self) -> &'static str {
+        self.kinds().next().unwrap_or_default()
+    }
+
+    fn kinds(&self) -> impl Iterator<Item = &'static str> {
+        let given = [
+            self.ttl.is_some().then_some("ttl"),
+            self.http.is_some().then_some("http"),
+            self.tcp.is_some().then_some("tcp"),
+            self.command.is_some().then_some("command"),
+        ];
+        given.into_iter().flatten()
+    }
+
+    fn validate(&self) -> std::result::Result<(), &'static str> {
+        let is_short = |time: Option<Duration>| time.is_some_and(|time| time < MIN_INTERVAL);
+        let has_request = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
+        if self.kinds().count() != 1 {
+            Err("give exactly one of ttl, http, tcp and command")
+        } else if [self.ttl, self.interval, self.remove_after].into_iter().any(is_short) {
+            Err("ttl, interval and remove_after must be at least 1 s")
+        } else if self.timeout == Some(Duration::ZERO) {
+            Err("the timeout must be longer than 0")
+        } else if [self.ttl, self.interval, self.timeout, self.remove_after].into_iter().max() > Some(Some(MAX_TIME)) {
+            Err("its times must be at most 30 days")
+        } else if self.ttl.is_some() && self.interval.or(self.timeout).is_some() {
+            Err("a TTL check waits for heartbeats, so it has no interval and no timeout")
+        } else if has_request && self.http.is_none() {
+            Err("only an HTTP check has a method, headers and tls_skip_verify")
+        } else if self.command.as_ref().is_some_and(Vec::is_empty) {
+            Err("the command names no program")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Fails unless `name` can name a service, an instance or a host. `what` begins the message.
+pub fn check_name(what: &str, name: &str) -> Result<()> {
+    check_text(what, name, MAX_NAME_BYTES)
+}
+
+fn check_text(what: &str, text: &str, max_bytes: usize) -> Result<()> {
+    match (1..=max_bytes).contains(&text.len()) && !text.chars().any(is_unprintable) {
+        true => Ok(()),
+        false => Err(Error::invalid(format!(
+            "{what} must have 1 to {max_bytes} bytes, and no control characters"
+        ))),
+    }
+}
+
+/// Returns whether `text` is an IP address or a host name.
+pub fn is_address(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_plain);
+    let name = text.strip_suffix('.').unwrap_or(text);
+    text.parse::<IpAddr>().is_ok() || name.len() <= 253 && name.split('.').all(is_label)
+}
+
+fn wrong(reason: &dyn std::fmt::Display) -> Error {
+    let reason = reason.to_string();
+    Error::invalid(format!("the registration is not valid: {}", printable(&reason)))
+}
+
+fn too_large() -> Error {
+    Error::invalid(format!(
+        "a registration has at most {MAX_REGISTRATION_BYTES} bytes as JSON; keep large data in a key"
+    ))
+}
+
+fn one_or_more<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Vec<Check>, D::Error> {
+    let checks = match Value::deserialize(input)? {
+        Value::Null => Vec::new(),
+        Value::Array(checks) => checks,
+        check => vec![check],
+    };
+    let read = |check: Value| match check.is_object() {
+        true => Check::deserialize(check).map_err(D::Error::custom),
+        false => Err(D::Error::custom("a check is an object, such as {\"ttl\": 10}")),
+    };
+    checks.into_iter().map(read).collect()
+}
+
+fn text_or_true<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Option<String>, D::Error> {
+    match Value::deserialize(input)? {
+        Value::Null => Ok(None),
+        Value::Bool(true) => Ok(Some(String::new())),
+        Value::String(target) => Ok(Some(target)),
+        _ => Err(D::Error::custom("tcp must be true or \"host:port\"")),
+    }
+}
+
+/// A number of seconds, or text such as `1m30s`.
+mod time {
+    use super::*;
+
+    pub fn serialize<S: Serializer>(time: &Option<Duration>, output: S) -> std::result::Result<S::Ok, S::Error> {
+        time.map(|time| time.as_secs_f64()).serialize(output)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Option<Duration>, D::Error> {
+        let time = match Value::deserialize(input)? {
+            Value::Null => return Ok(None),
+            Value::String(text) => duration::parse(&text),
+            other => other
+                .as_f64()
+                .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
+                .ok_or_else(|| format!("{other} is not a time; give seconds, or text such as \"1m30s\"")),
+        };
+        time.map(Some).map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(json: &str) -> Result<Registration> {
+        Registration::parse(json.as_bytes())?.completed()
+    }
+
+    #[test]
+    fn ids_are_filled_in_and_the_result_reads_back() {
+        let one = read(r#"{"name":"pay","check":{"ttl":"1m30s"}}"#).unwrap();
+        assert_eq!((&*one.id, &*one.checks[0].id), ("pay", "service:pay"));
+        assert_eq!(one.checks[0].ttl, Some(Duration::from_secs(90)));
+        let two = read(r#"{"name":"pay","id":"a","checks":[{"tcp":true},{"http":"/","interval":1.5}]}"#).unwrap();
+        assert_eq!((&*two.checks[1].id, two.checks[1].kind()), ("service:a:2", "http"));
+        assert_eq!(read(&two.to_json()).unwrap(), two);
+    }
+
+    #[test]
+    fn each_mistake_is_named() {
+        for (json, expected) in [
+            ("[]", "must be an object"),
+            ("{}", "the name of a service"),
+            (r#"{"name":"a\n"}"#, "control characters"),
+            (r#"{"name":"a","prot":1}"#, "unknown field `prot`"),
+            (r#"{"name":"a","port":70000}"#, "port: "),
+            (r#"{"name":"a","address":"b:80"}"#, "port separately"),
+            (r#"{"name":"a","check":{}}"#, "exactly one"),
+            (r#"{"name":"a","check":"/health"}"#, "a check is an object"),
+            (r#"{"name":"a","check":{"ttl":-1}}"#, "not a time"),
+            (r#"{"name":"a","check":{"ttl":1e12}}"#, "30 days"),
+            (r#"{"name":"a","check":{"tcp":true,"interval":0.1}}"#, "at least 1 s"),
+            (r#"{"name":"a","checks":[{"id":"x","ttl":1},{"id":"x","ttl":1}]}"#, "in use"),
+        ] {
+            let message = read(json).unwrap_err().message;
+            assert!(message.contains(expected), "{json}: {message}");
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Consul's HTTP API on the keys and services of cfgstore.

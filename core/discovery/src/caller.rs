@@ -1,0 +1,51 @@
+//! What discovery and its protocols need to know of whoever asks. The server implements both traits.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_mirror::KeyRanges;
+use cfgstore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
+use futures_util::future::BoxFuture;
+use prost::Message;
+use tonic::Status;
+
+/// One client of the host's server.
+pub trait Caller: Send + Sync {
+    /// Makes a unary gRPC call with the client's rights. Both messages are encoded, and have no frame.
+    fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>>;
+
+    /// Returns the keys that the client may read, or `None` for all that the host may read.
+    fn readable(&self) -> BoxFuture<'_, Result<Option<Arc<KeyRanges>>, Status>>;
+
+    /// Returns whether the client has all rights of the host, so that no member needs to be asked about it.
+    fn is_unrestricted(&self) -> bool;
+}
+
+/// Identifies the clients of a port, which have no unix user.
+pub trait Visitors: Send + Sync {
+    /// Returns the caller for a token, which is `USER:PASSWORD` or the result of a login, or for none. Fails with
+    /// `Unauthenticated` for a wrong token, and with `PermissionDenied` if strangers have no rights.
+    fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>>;
+
+    /// Returns whether this process is the only voter of its store, and has applied every acknowledged write. A
+    /// serializable read is then linearizable, and much cheaper.
+    fn is_sole_voter(&self) -> bool;
+}
+
+/// Fails unless `caller` may write `key`.
+pub(crate) async fn check_write(caller: &dyn Caller, key: String) -> Result<(), Status> {
+    if caller.is_unrestricted() {
+        return Ok(());
+    }
+    // Members check the permissions for both branches, and without comparisons they never take this one.
+    let put = request_op::Request::RequestPut(PutRequest {
+        key: key.into(),
+        ..PutRequest::default()
+    });
+    let probe = TxnRequest {
+        failure: vec![RequestOp { request: Some(put) }],
+        ..TxnRequest::default()
+    };
+    let request = probe.encode_to_vec().into();
+    caller.call("/etcdserverpb.KV/Txn", request).await.map(drop)
+}

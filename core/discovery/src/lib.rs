@@ -1,0 +1,1 @@
+//! A host's registered services with their checks, and the catalogue of all instances.

@@ -1,0 +1,1 @@
+//! Answers to DNS questions about services.
