@@ -41,7 +41,7 @@ fi
     "/usr/lib/apache2/modules/libphp8.2.so:libapache2-mod-php8.2"
     "/usr/share/php/Dotenv:php-vlucas-phpdotenv" "/usr/share/php/Symfony/Component/Dotenv:php-symfony-dotenv"
     "/usr/share/php/Symfony/Component/Yaml:php-symfony-yaml" "zsh:zsh" "fish:fish" "/usr/share/bash-completion/bash_completion:bash-completion"
-    "/usr/lib/python3/dist-packages/pyte:python3-pyte" "/usr/lib/python3/dist-packages/pexpect:python3-pexpect"
+    "/usr/lib/python3/dist-packages/pyte:python3-pyte" "/usr/lib/python3/dist-packages/pexpect:python3-pexpect" "dig:bind9-dnsutils"
 )
 # mariadb-server-core is only the program: it has no service and creates no database.
 [[ ${1:-} == @(test|test-frameworks) ]] && needed+=(
