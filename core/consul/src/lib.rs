@@ -1,1 +1,79 @@
 //! Consul's HTTP API on the keys and services of cfgstore.
+//!
+//! A connection turns HTTP into a request with a known caller, and the router hands it to one part of the API. Whatever
+//! a part does not support is refused with the reason, because ignoring it could send traffic to the wrong instances.
+
+mod blocking;
+mod budget;
+mod connection;
+mod fields;
+mod head;
+mod request;
+mod response;
+mod router;
+mod stream;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_discovery::{Discovery, Visitors};
+use futures_util::future::BoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+
+use blocking::MAX_BLOCKING_QUERIES;
+use budget::Budget;
+
+const MAX_BUFFERED_REQUEST_BYTES: usize = 32 << 20;
+const MAX_BUFFERED_RESPONSE_BYTES: usize = 64 << 20;
+
+/// How the API is served.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Consul's key `a/b` is this prefix followed by `a/b`.
+    pub prefix: String,
+    /// Whether the port is on a loopback address. It then refuses unknown host names.
+    pub is_loopback: bool,
+    /// The names that a loopback port accepts besides `localhost` and addresses.
+    pub other_hosts: Vec<String>,
+    /// The time for the head of a request to arrive. It also ends an idle connection.
+    pub head_timeout: Duration,
+}
+
+/// The API of one host. Its limits cover all connections together.
+pub struct Consul {
+    settings: Settings,
+    discovery: Arc<Discovery>,
+    blocking_places: Arc<Semaphore>,
+    requests: Budget,
+    responses: Budget,
+}
+
+impl Consul {
+    /// Prepares the API. It does no I/O.
+    pub fn new(settings: Settings, discovery: Arc<Discovery>) -> Arc<Consul> {
+        Arc::new(Consul {
+            blocking_places: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
+            requests: Budget::new(MAX_BUFFERED_REQUEST_BYTES),
+            responses: Budget::new(MAX_BUFFERED_RESPONSE_BYTES),
+            settings,
+            discovery,
+        })
+    }
+
+    /// Does the background work, until the future is dropped.
+    pub async fn run(&self) {
+        std::future::pending().await
+    }
+
+    /// Serves HTTP/1 until the connection ends. After `stopped`, it only completes the current request, and a blocking
+    /// query gets the present result.
+    pub async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        visitors: Arc<dyn Visitors>,
+        stopped: BoxFuture<'static, ()>,
+    ) {
+        connection::serve(self, Box::new(stream), &*visitors, stopped).await;
+    }
+}

@@ -1,0 +1,159 @@
+//! Blocking queries: `?index=N&wait=T` delays a read until its result has another index.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep_until};
+
+use crate::request::{Query, Request};
+use crate::response::Refusal;
+
+pub(crate) const MAX_BLOCKING_QUERIES: usize = 10_000;
+const DEFAULT_WAIT: Duration = Duration::from_secs(300);
+const MAX_WAIT: Duration = Duration::from_secs(600);
+/// An index from the future comes from a host that is a little ahead, or from before a restore. Waiting for it all the
+/// time would hide changes.
+const FUTURE_WAIT: Duration = Duration::from_secs(1);
+
+/// What the blocking queries of a connection need.
+#[derive(Clone)]
+pub(crate) struct Waiting {
+    /// Shared by all connections.
+    pub places: Arc<Semaphore>,
+    /// Turns true when the server stops.
+    pub is_stopping: watch::Receiver<bool>,
+}
+
+/// Returns the index that the client has seen and the time that it will wait, or `None` if it does not block.
+pub(crate) fn parse(query: &Query) -> Result<Option<(i64, Duration)>, Refusal> {
+    let wait = query.duration("wait")?.filter(|wait| !wait.is_zero());
+    let index = match query.get("index") {
+        Some("") => None,
+        _ => query.number("index")?.filter(|index| *index > 0),
+    };
+    let wait = wait.unwrap_or(DEFAULT_WAIT).min(MAX_WAIT);
+    Ok(index.map(|index| (i64::try_from(index).unwrap_or(i64::MAX), wait)))
+}
+
+/// Returns when the request is due: at once if it does not block, and else when its result has a higher index, its time
+/// is over, or the server stops. The caller reads the result afterwards, so that no waiting query holds one.
+///
+/// `observe` returns the present index of the result, and a future that ends when that index may have changed.
+pub(crate) async fn until_due<Observed, Changed>(
+    request: &Request,
+    observe: impl FnMut() -> Observed,
+) -> Result<(), Refusal>
+where
+    Observed: Future<Output = Result<(i64, Changed), Refusal>>,
+    Changed: Future<Output = ()>,
+{
+    match parse(&request.query)? {
+        Some((seen, wait)) => request.waiting.wait(seen, wait, observe).await,
+        None => Ok(()),
+    }
+}
+
+impl Waiting {
+    async fn wait<Observed, Changed>(
+        &self,
+        seen: i64,
+        wait: Duration,
+        mut observe: impl FnMut() -> Observed,
+    ) -> Result<(), Refusal>
+    where
+        Observed: Future<Output = Result<(i64, Changed), Refusal>>,
+        Changed: Future<Output = ()>,
+    {
+        // The random part keeps clients that started together from asking together for ever.
+        let wait = wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
+        let (start, mut place, mut is_stopping) = (Instant::now(), None, self.is_stopping.clone());
+        loop {
+            let (index, changed) = observe().await?;
+            let end = match index.max(1) {
+                index if index > seen => return Ok(()),
+                index if index < seen => start + wait.min(FUTURE_WAIT),
+                _ => start + wait,
+            };
+            if place.is_none() {
+                place = Some(self.places.try_acquire().map_err(|_| too_many())?);
+            }
+            tokio::select! {
+                biased;
+                _ = is_stopping.wait_for(|is_stopping| *is_stopping) => return Ok(()),
+                () = sleep_until(end) => return Ok(()),
+                () = changed => {}
+            }
+        }
+    }
+}
+
+fn too_many() -> Refusal {
+    Refusal::busy(format!(
+        "{MAX_BLOCKING_QUERIES} blocking queries are waiting already; try again later"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    fn waiting() -> (Waiting, watch::Sender<bool>) {
+        let (stop, is_stopping) = watch::channel(false);
+        let places = Arc::new(Semaphore::new(1));
+        (Waiting { places, is_stopping }, stop)
+    }
+
+    async fn seconds(waiting: &Waiting, seen: i64, index: &watch::Sender<i64>) -> Result<u64, Refusal> {
+        let start = Instant::now();
+        let observe = || async {
+            let mut changes = index.subscribe();
+            let now = *changes.borrow_and_update();
+            Ok((now, async move { drop(changes.changed().await) }))
+        };
+        waiting.wait(seen, MINUTE, observe).await?;
+        Ok(start.elapsed().as_secs())
+    }
+
+    #[test]
+    fn only_an_index_blocks_and_the_time_is_limited() {
+        let read = |text| parse(&Query::parse(text).unwrap());
+        assert_eq!(read("wait=1s").unwrap().or(read("index=0").unwrap()), None);
+        assert_eq!(read("index=3").unwrap(), Some((3, DEFAULT_WAIT)));
+        assert_eq!(
+            read("index=18446744073709551615&wait=9h").unwrap(),
+            Some((i64::MAX, MAX_WAIT))
+        );
+        assert!(read("wait=5").is_err() && read("index=-1").is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn it_waits_for_a_higher_index_but_not_for_one_from_the_future() {
+        let ((waiting, _stop), index) = (waiting(), watch::Sender::new(5));
+        assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
+        assert!((60..64).contains(&seconds(&waiting, 5, &index).await.unwrap()));
+        assert_eq!(seconds(&waiting, 6, &index).await.unwrap(), 1);
+        let changes = async {
+            for next in [5, 6] {
+                tokio::time::sleep(MINUTE / 6).await;
+                index.send_replace(next);
+            }
+        };
+        assert_eq!(tokio::join!(seconds(&waiting, 5, &index), changes).0.unwrap(), 20);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn places_are_limited_and_the_stop_frees_them() {
+        let ((waiting, stop), index) = (waiting(), watch::Sender::new(5));
+        let mut first = Box::pin(seconds(&waiting, 5, &index));
+        assert!((&mut first).now_or_never().is_none());
+        assert_eq!(seconds(&waiting, 5, &index).await.unwrap_err().status, 429);
+        assert_eq!(seconds(&waiting, 4, &index).await.unwrap(), 0);
+        stop.send_replace(true);
+        assert_eq!((first.await.unwrap(), waiting.places.available_permits()), (0, 1));
+    }
+}

@@ -1,0 +1,82 @@
+//! A limit on the bytes that all connections together keep in memory for slow clients.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::response::Refusal;
+
+/// A body of this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections bounds these.
+const FREE_BYTES: usize = 4 << 10;
+
+pub(crate) struct Budget {
+    bytes: Arc<Semaphore>,
+    total_bytes: usize,
+}
+
+struct Charged {
+    body: Bytes,
+    _share: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl Budget {
+    pub fn new(total_bytes: usize) -> Budget {
+        Budget {
+            bytes: Arc::new(Semaphore::new(total_bytes)),
+            total_bytes,
+        }
+    }
+
+    /// Reserves room until the result is dropped. A body above half of the total counts as half, so that it can be sent.
+    pub fn reserve(&self, size_bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+        if size_bytes <= FREE_BYTES {
+            return Ok(None);
+        }
+        let share = u32::try_from(size_bytes.min(self.total_bytes / 2)).unwrap_or(u32::MAX);
+        self.bytes
+            .clone()
+            .try_acquire_many_owned(share)
+            .map(Some)
+            .map_err(|_| {
+                let total = self.total_bytes >> 20;
+                Refusal::busy(format!(
+                    "the {total} MiB for bodies in transit are in use; try again later"
+                ))
+            })
+    }
+
+    /// Returns the same bytes, which count until their last clone is dropped.
+    pub fn charge(&self, body: Bytes) -> Result<Bytes, Refusal> {
+        Ok(match self.reserve(body.len())? {
+            Some(_share) => Bytes::from_owner(Charged { body, _share }),
+            None => body,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_counts_until_its_last_clone_is_gone() {
+        let (budget, body) = (Budget::new(1 << 20), Bytes::from(vec![0; 3 << 20]));
+        let (first, _second) = (
+            budget.charge(body.clone()).unwrap(),
+            budget.charge(body.clone()).unwrap(),
+        );
+        let rest = first.slice(9..);
+        drop(first);
+        assert_eq!(budget.charge(body.clone()).unwrap_err().status, 429);
+        budget.charge(body.slice(..FREE_BYTES)).unwrap();
+        drop(rest);
+        budget.charge(body).unwrap();
+    }
+}

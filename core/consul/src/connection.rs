@@ -1,0 +1,194 @@
+//! Serves HTTP/1 on one connection, within the limits on size and time.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_discovery::Visitors;
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS};
+use hyper::http::request::Parts;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::Consul;
+use crate::blocking::Waiting;
+use crate::head::{self, Target};
+use crate::request::{Query, Request};
+use crate::response::{Refusal, Response};
+use crate::stream::{Impatient, Stream};
+
+const MAX_HEAD_BYTES: usize = 16 << 10;
+/// A transaction with a value of 512 KiB in base64 fits.
+const MAX_BODY_BYTES: usize = 1 << 20;
+/// So much of a refused body is read, because closing a socket with unread data may discard the refusal.
+const MAX_DISCARDED_BYTES: usize = 8 << 20;
+/// The time for a body to arrive, and for a response to be read.
+const TRANSFER: Duration = Duration::from_secs(10);
+
+struct Connection<'a> {
+    consul: &'a Consul,
+    visitors: &'a dyn Visitors,
+    waiting: Waiting,
+}
+
+pub(crate) async fn serve(
+    consul: &Consul,
+    stream: Box<dyn Stream>,
+    visitors: &dyn Visitors,
+    stopped: BoxFuture<'static, ()>,
+) {
+    let (stop, is_stopping) = watch::channel(false);
+    let places = consul.blocking_places.clone();
+    let connection = Connection {
+        consul,
+        visitors,
+        waiting: Waiting { places, is_stopping },
+    };
+    // When the client disconnects, hyper drops the future of its request, and with it a blocking query.
+    let serving = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(consul.settings.head_timeout)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .title_case_headers(true)
+        .serve_connection(
+            TokioIo::new(Impatient::new(stream, TRANSFER)),
+            service_fn(|request| connection.respond(request)),
+        );
+    let mut serving = pin!(serving);
+    // Clients close connections at any time, so an error is not worth a report.
+    tokio::select! {
+        _ = &mut serving => return,
+        () = stopped => serving.as_mut().graceful_shutdown(),
+    }
+    stop.send_replace(true);
+    let _ = serving.await;
+}
+
+impl Connection<'_> {
+    async fn respond(
+        &self,
+        request: hyper::Request<Incoming>,
+    ) -> Result<hyper::Response<Full<Bytes>>, Infallible> {
+        let (head, mut body) = request.into_parts();
+        let awaits_permission = head.headers.contains_key(EXPECT);
+        let response = self.handle(head, &mut body).await.unwrap_or_else(Response::from);
+        if !body.is_end_stream() && !awaits_permission && response.status != StatusCode::REQUEST_TIMEOUT {
+            let _ = timeout(TRANSFER, discard(&mut body)).await;
+        }
+        let mut sent = hyper::Response::new(Full::new(response.body));
+        (*sent.status_mut(), *sent.headers_mut()) = (response.status, response.headers);
+        // A stored value must not run as a page, if a user opens its address.
+        let headers = sent.headers_mut();
+        headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+        headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+        Ok(sent)
+    }
+
+    async fn handle(&self, head: Parts, body: &mut Incoming) -> Result<Response, Refusal> {
+        head::refuse_browsers(&head.headers, &self.consul.settings)?;
+        head::refuse_tenancy(&head.headers)?;
+        let path = match head::target(head.uri.path())? {
+            Target::Call(path) => path,
+            Target::Moved(path) => return moved(path, head.uri.query()),
+        };
+        let query = Query::parse(head.uri.query().unwrap_or_default())?;
+        let caller = self.visitors.admit(head::token(&head.headers, &query)?).await?;
+        let method = head.method.clone();
+        // It shares hyper's buffer, which could else not be used again while a query blocks.
+        drop(head);
+        let body = match body.is_end_stream() {
+            true => Bytes::new(),
+            false => timeout(TRANSFER, self.receive(body))
+                .await
+                .map_err(|_| too_slow())??,
+        };
+        let request = Request {
+            // No read has a body, and a blocking one would keep it for minutes.
+            body: if method == Method::GET { Bytes::new() } else { body },
+            method,
+            path,
+            query,
+            caller,
+            is_sole_voter: self.visitors.is_sole_voter(),
+            waiting: self.waiting.clone(),
+        };
+        let mut response = self.consul.route(&request).await?;
+        if !response.is_charged {
+            match self.consul.responses.charge(response.body.clone()) {
+                Ok(body) => response.body = body,
+                Err(refusal) if request.method == Method::GET => return Err(refusal),
+                // The client must not take this for a refusal of its write.
+                Err(refusal) => {
+                    let text = format!(
+                        "the request was carried out, but its response was dropped: {}",
+                        refusal.text
+                    );
+                    return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text));
+                }
+            }
+        }
+        Ok(response)
+    }
+
+    async fn receive(&self, body: &mut Incoming) -> Result<Bytes, Refusal> {
+        let announced = body.size_hint().exact();
+        let room = announced.map_or(MAX_BODY_BYTES, |size| usize::try_from(size).unwrap_or(usize::MAX));
+        if room > MAX_BODY_BYTES {
+            return Err(too_large());
+        }
+        let share = self.consul.requests.reserve(room)?;
+        let mut bytes = Vec::with_capacity(announced.map_or(0, |_| room));
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|error| Refusal::bad(format!("the body is not complete: {error}")))?;
+            let data = frame.into_data().unwrap_or_default();
+            if bytes.len() + data.len() > room {
+                return Err(too_large());
+            }
+            bytes.extend_from_slice(&data);
+        }
+        drop(share);
+        self.consul.requests.charge(bytes.into())
+    }
+}
+
+async fn discard(body: &mut Incoming) {
+    let mut size_bytes = 0;
+    while size_bytes <= MAX_DISCARDED_BYTES
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        size_bytes += frame.data_ref().map_or(0, Bytes::len);
+    }
+}
+
+fn moved(path: String, query: Option<&str>) -> Result<Response, Refusal> {
+    let location = match query {
+        Some(query) => format!("{path}?{query}"),
+        None => path,
+    };
+    let location = HeaderValue::try_from(location).map_err(|_| Refusal::bad("the path is not valid"))?;
+    Ok(Response::empty()
+        .with_status(StatusCode::MOVED_PERMANENTLY)
+        .with_header(LOCATION, location))
+}
+
+fn too_large() -> Refusal {
+    Refusal::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        format!("Request body too large, max size: {MAX_BODY_BYTES} bytes"),
+    )
+}
+
+fn too_slow() -> Refusal {
+    Refusal::new(
+        StatusCode::REQUEST_TIMEOUT,
+        format!("the body did not arrive within {TRANSFER:?}"),
+    )
+}

@@ -1,0 +1,141 @@
+//! JSON objects as Go reads them: names match without regard to case, and `null` is the same as no field.
+
+use std::time::Duration;
+
+use cfgstore_common::duration;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use crate::response::{Refusal, quoted, shortened};
+
+/// The fields of an object that have not been taken yet.
+#[derive(Debug, Default)]
+pub(crate) struct Fields(Map<String, Value>);
+
+impl Fields {
+    /// An empty body has no fields.
+    pub fn parse(body: &[u8]) -> Result<Fields, Refusal> {
+        match body.trim_ascii() {
+            [] => Ok(Fields::default()),
+            json => Fields::of(serde_json::from_slice(json).map_err(undecodable)?),
+        }
+    }
+
+    pub fn of(value: Value) -> Result<Fields, Refusal> {
+        match value {
+            Value::Null => Ok(Fields::default()),
+            Value::Object(fields) => Ok(Fields(fields)),
+            _ => Err(undecodable("expected a JSON object")),
+        }
+    }
+
+    /// Removes a field. Underscores do not count, because Consul also accepts the names of its files, such as `tls_skip_verify`.
+    pub fn value(&mut self, name: &str) -> Option<Value> {
+        let mut found = None;
+        self.0.retain(|own, value| {
+            let letters = own.bytes().filter(|byte| *byte != b'_');
+            let is_meant = letters
+                .map(|byte| byte.to_ascii_lowercase())
+                .eq(name.bytes().map(|byte| byte.to_ascii_lowercase()));
+            if is_meant && !value.is_null() {
+                found = Some(value.take());
+            }
+            !is_meant
+        });
+        found
+    }
+
+    pub fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Refusal> {
+        let read = |value| T::deserialize(value).map_err(|error| undecodable(format!("{name}: {error}")));
+        self.value(name).map(read).transpose()
+    }
+
+    /// Like [`Fields::take`], with Go's zero value for a missing field.
+    pub fn or_default<T: DeserializeOwned + Default>(&mut self, name: &str) -> Result<T, Refusal> {
+        Ok(self.take(name)?.unwrap_or_default())
+    }
+
+    /// Takes text in Go's syntax, or a number of nanoseconds. Empty text and zero count as none.
+    pub fn duration(&mut self, name: &str) -> Result<Option<Duration>, Refusal> {
+        let time = match self.value(name) {
+            None => return Ok(None),
+            Some(Value::String(text)) if text.is_empty() => return Ok(None),
+            Some(Value::String(text)) => duration::parse(&text).ok(),
+            Some(other) => other.as_u64().map(Duration::from_nanos),
+        };
+        let time = time.ok_or_else(|| undecodable(format!("{name} is not a duration such as \"30s\"")))?;
+        Ok(Some(time).filter(|time| !time.is_zero()))
+    }
+
+    /// Returns whether all remaining fields have Go's zero value.
+    pub fn is_blank(&self) -> bool {
+        self.0.values().all(is_zero)
+    }
+
+    /// Refuses a field that is set.
+    pub fn refuse(&mut self, name: &str, reason: &str) -> Result<(), Refusal> {
+        match self.value(name).filter(|value| !is_zero(value)) {
+            Some(_) => Err(Refusal::bad(format!(
+                "the field {name} is not supported: {reason}"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses any remaining field that is set. Go's client sends many fields with their zero value.
+    pub fn finish(self) -> Result<(), Refusal> {
+        match self.0.iter().find(|(_, value)| !is_zero(value)) {
+            Some((name, _)) => Err(undecodable(format!(
+                "the field {} is unknown or not supported",
+                quoted(name)
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The parser has limited the depth.
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_set) => !is_set,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(fields) => fields.values().all(is_zero),
+    }
+}
+
+/// Returns the refusal of a body.
+pub(crate) fn undecodable(reason: impl ToString) -> Refusal {
+    Refusal::bad(format!(
+        "Request decode failed: {}",
+        shortened(&reason.to_string())
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_match_in_any_case_and_only_set_fields_remain() {
+        let json =
+            br#"{"name":"a","NAME":"b","ttl":"15.0s","Time_out":2000,"Port":null,"New":{"A":[]},"X":0}"#;
+        let mut fields = Fields::parse(json).unwrap();
+        assert_eq!(fields.or_default::<String>("Name").unwrap(), "b");
+        assert_eq!(fields.duration("TTL").unwrap(), Some(Duration::from_secs(15)));
+        assert_eq!(
+            fields.duration("Timeout").unwrap(),
+            Some(Duration::from_micros(2))
+        );
+        assert_eq!(fields.take::<u16>("Port").unwrap(), None);
+        fields.finish().unwrap();
+        let refusal = Fields::parse(br#"{"New":{"A":1}}"#)
+            .unwrap()
+            .finish()
+            .unwrap_err();
+        assert!(refusal.text.contains("\"New\""), "{}", refusal.text);
+        assert!(Fields::parse(b"[]").is_err() && Fields::parse(b" ").unwrap().is_blank());
+    }
+}

@@ -1,0 +1,185 @@
+//! Reads the head of a request: whether a browser sent it, its path and its token.
+
+use std::net::IpAddr;
+
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
+use hyper::http::uri::Authority;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+use crate::Settings;
+use crate::request::Query;
+use crate::response::Refusal;
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b':');
+
+/// Keeps web pages away from a port that may need no token.
+pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Result<(), Refusal> {
+    // `none` is an address that the user has typed.
+    let is_of_page = headers.get("sec-fetch-site").is_some_and(|site| site != "none");
+    if is_of_page || headers.contains_key(ORIGIN) {
+        return Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            "this port accepts no requests from web pages",
+        ));
+    }
+    // The owner of any domain can point it at a loopback port (DNS rebinding). Browsers always send a host.
+    let is_own = |host: Authority| {
+        let name = host.host();
+        name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+            || name.eq_ignore_ascii_case("localhost")
+            || settings
+                .other_hosts
+                .iter()
+                .any(|own| own.eq_ignore_ascii_case(name))
+    };
+    match headers.get(HOST).filter(|_| settings.is_loopback) {
+        Some(host) if !Authority::try_from(host.as_bytes()).is_ok_and(is_own) => Err(Refusal::new(
+            StatusCode::MISDIRECTED_REQUEST,
+            "this port is not served under this host name: use localhost or 127.0.0.1",
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Where the path of a request leads.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Target {
+    /// The decoded path below `/v1/`.
+    Call(String),
+    /// The encoded path without empty parts, `.` and `..`.
+    Moved(String),
+}
+
+pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
+    let path = percent_decode_str(encoded).decode_utf8();
+    let path = path.map_err(|_| Refusal::bad("the path is not UTF-8"))?;
+    if path.contains("//") || path.split('/').any(|part| matches!(part, "." | "..")) {
+        return Ok(Target::Moved(
+            utf8_percent_encode(&cleaned(&path), ESCAPED).to_string(),
+        ));
+    }
+    let call = path
+        .strip_prefix("/v1/")
+        .map(|call| Target::Call(call.to_owned()));
+    call.ok_or_else(|| Refusal::not_found("this port of cfgstore serves Consul's HTTP API below /v1/"))
+}
+
+fn cleaned(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+    if path.ends_with('/') {
+        parts.push("");
+    }
+    format!("/{}", parts.join("/"))
+}
+
+/// Returns the token, in Consul's order of precedence. No message may show it.
+pub(crate) fn token<'a>(headers: &'a HeaderMap, query: &'a Query) -> Result<Option<&'a str>, Refusal> {
+    let text = |name: &str| {
+        let bytes = headers.get(name).map_or(&b""[..], |value| value.as_bytes());
+        std::str::from_utf8(bytes).map_err(|_| Refusal::bad(format!("the header {name} is not UTF-8")))
+    };
+    let bearer = match text(AUTHORIZATION.as_str())?.split_once(' ') {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim_start(),
+        // Other schemes are meant for a proxy.
+        _ => "",
+    };
+    let tokens = [
+        query.get("token").unwrap_or_default(),
+        text("x-consul-token")?,
+        bearer,
+    ];
+    Ok(tokens.into_iter().find(|token| !token.is_empty()))
+}
+
+/// Refuses the headers that choose a namespace or a partition.
+pub(crate) fn refuse_tenancy(headers: &HeaderMap) -> Result<(), Refusal> {
+    let is_set = |name| {
+        headers
+            .get(name)
+            .is_some_and(|value| !value.is_empty() && value != "default")
+    };
+    match is_set("x-consul-namespace") || is_set("x-consul-partition") {
+        true => Err(Refusal::bad("cfgstore has no namespaces and no partitions")),
+        false => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn headers(pairs: &[(&'static str, &str)]) -> HeaderMap {
+        pairs
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+            .collect()
+    }
+
+    #[test]
+    fn an_unclean_path_moves_within_this_host() {
+        assert_eq!(
+            target("/v1/kv/a%2Fb+.c/").unwrap(),
+            Target::Call("kv/a/b+.c/".to_owned())
+        );
+        for (path, clean) in [
+            ("/v1/kv//a", "/v1/kv/a"),
+            ("/v1/kv/%2Fa/", "/v1/kv/a/"),
+            ("/v1/kv/a/../q%3F", "/v1/kv/q%3F"),
+            ("//other.example/", "/other.example/"),
+            ("/./%5Cother.example", "/%5Cother.example"),
+            ("/../..", "/"),
+        ] {
+            assert_eq!(target(path).unwrap(), Target::Moved(clean.to_owned()));
+        }
+        assert!(target("/v1/%ff").is_err() && target("/ui").is_err());
+    }
+
+    #[test]
+    fn a_token_has_three_places() {
+        let both = headers(&[("x-consul-token", "b"), ("authorization", "bearer  c")]);
+        let (none, given) = (Query::parse("token=").unwrap(), Query::parse("token=a").unwrap());
+        assert_eq!(token(&both, &given).unwrap(), Some("a"));
+        assert_eq!(token(&both, &none).unwrap(), Some("b"));
+        assert_eq!(
+            token(&headers(&[("authorization", "Bearer c")]), &none).unwrap(),
+            Some("c")
+        );
+        assert_eq!(
+            token(&headers(&[("authorization", "Basic c")]), &none).unwrap(),
+            None
+        );
+    }
+
+    #[test]
+    fn pages_and_foreign_names_are_refused() {
+        let is_served = |is_loopback, name, value| {
+            let settings = Settings {
+                prefix: "/".to_owned(),
+                is_loopback,
+                other_hosts: vec!["proxy".to_owned()],
+                head_timeout: Duration::ZERO,
+            };
+            refuse_browsers(&headers(&[(name, value)]), &settings).is_ok()
+        };
+        for host in ["localhost:1", "[::1]:1", "127.0.0.1", "Proxy"] {
+            assert!(is_served(true, "host", host), "{host}");
+        }
+        assert!(!is_served(true, "host", "a.example") && is_served(false, "host", "a.example"));
+        assert!(!is_served(false, "origin", "null") && !is_served(false, "sec-fetch-site", "cross-site"));
+    }
+}

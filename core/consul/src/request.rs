@@ -1,0 +1,189 @@
+//! A request whose caller is known and whose body has arrived.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_common::duration;
+use cfgstore_discovery::Caller;
+use hyper::Method;
+use percent_encoding::percent_decode_str;
+
+use crate::blocking::Waiting;
+use crate::fields::Fields;
+use crate::response::{Refusal, quoted};
+
+const MAX_PARAMETERS: usize = 128;
+
+/// Every call accepts these. The router checks `dc`. The others choose where an answer comes from, or how it looks.
+const COMMON: [&str; 9] = [
+    "dc",
+    "index",
+    "wait",
+    "stale",
+    "consistent",
+    "cached",
+    "near",
+    "pretty",
+    "token",
+];
+
+pub(crate) struct Request {
+    pub method: Method,
+    /// Decoded, and without `/v1/`, as in `kv/a/b`.
+    pub path: String,
+    pub query: Query,
+    pub body: Bytes,
+    pub caller: Arc<dyn Caller>,
+    /// See [`cfgstore_discovery::Visitors::is_sole_voter`].
+    pub is_sole_voter: bool,
+    pub waiting: Waiting,
+}
+
+impl Request {
+    /// Refuses another method with 405, and [parameters](Query::allow) that the call does not know with 400.
+    pub fn expect(&self, method: Method, parameters: &[&str]) -> Result<(), Refusal> {
+        match self.method == method {
+            true => self.query.allow(parameters),
+            false => Err(Refusal::method(&self.method, method.as_str())),
+        }
+    }
+
+    /// Reads the body as a JSON object. An empty body has no fields.
+    pub fn fields(&self) -> Result<Fields, Refusal> {
+        Fields::parse(&self.body)
+    }
+}
+
+/// The decoded parameters, in their order. It has no `Debug`, because one may be a token.
+#[derive(Default)]
+pub(crate) struct Query(Vec<(String, String)>);
+
+impl Query {
+    pub fn parse(text: &str) -> Result<Query, Refusal> {
+        let decode = |part: &str| {
+            let part = part.replace('+', " ");
+            let decoded = percent_decode_str(&part).decode_utf8().map(Cow::into_owned);
+            decoded.map_err(|_| Refusal::bad("a parameter is not UTF-8"))
+        };
+        let mut pairs = Vec::new();
+        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
+            if pairs.len() == MAX_PARAMETERS {
+                return Err(Refusal::bad(format!(
+                    "a request has at most {MAX_PARAMETERS} parameters"
+                )));
+            }
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            pairs.push((decode(name)?, decode(value)?));
+        }
+        Ok(Query(pairs))
+    }
+
+    /// Returns all values of a parameter.
+    pub fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.0
+            .iter()
+            .filter(move |pair| pair.0 == name)
+            .map(|pair| &*pair.1)
+    }
+
+    /// Returns the first value of a parameter.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|pair| pair.0 == name).map(|pair| &*pair.1)
+    }
+
+    /// Returns whether a parameter is present. For Consul, even `recurse=false` recurses.
+    pub fn has(&self, name: &str) -> bool {
+        self.get(name).is_some()
+    }
+
+    /// Reads a truth value as Go does. A parameter without a value is true.
+    pub fn flag(&self, name: &str) -> Result<Option<bool>, Refusal> {
+        match self.get(name) {
+            None => Ok(None),
+            Some("" | "1" | "t" | "T" | "true" | "True" | "TRUE") => Ok(Some(true)),
+            Some("0" | "f" | "F" | "false" | "False" | "FALSE") => Ok(Some(false)),
+            Some(other) => Err(wrong(name, other, "true or false")),
+        }
+    }
+
+    pub fn number(&self, name: &str) -> Result<Option<u64>, Refusal> {
+        let parse = |text: &str| {
+            text.parse()
+                .map_err(|_| wrong(name, text, "a whole number from 0"))
+        };
+        self.get(name).map(parse).transpose()
+    }
+
+    /// Reads a duration in Go's syntax. An empty value counts as none.
+    pub fn duration(&self, name: &str) -> Result<Option<Duration>, Refusal> {
+        let parse = |text| duration::parse(text).map_err(|_| wrong(name, text, "a duration such as 30s"));
+        self.get(name)
+            .filter(|text| !text.is_empty())
+            .map(parse)
+            .transpose()
+    }
+
+    /// Refuses every parameter that is neither common to all calls nor in `known`: ignoring it could change the result.
+    pub fn allow(&self, known: &[&str]) -> Result<(), Refusal> {
+        for (name, value) in &self.0 {
+            let reason = match (&**name, &**value) {
+                (name, _) if COMMON.contains(&name) || known.contains(&name) => continue,
+                ("filter" | "peer" | "sameness-group", "") | ("ns" | "partition", "" | "default") => continue,
+                ("filter", _) => "cfgstore has no filter expressions; use tag, passing or node-meta",
+                ("ns" | "partition", _) => "cfgstore has no namespaces and no partitions",
+                ("peer" | "sameness-group", _) => "cfgstore has no peering; use dc",
+                _ => "this call does not know it",
+            };
+            return Err(Refusal::bad(format!(
+                "the parameter {} is not supported: {reason}",
+                quoted(name)
+            )));
+        }
+        if self.has("stale") && self.has("consistent") {
+            return Err(Refusal::bad(
+                "Cannot specify ?stale with ?consistent, conflicting semantics.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn wrong(name: &str, value: &str, expected: &str) -> Refusal {
+    Refusal::bad(format!(
+        "Invalid value for ?{name}: {} is not {expected}",
+        quoted(value)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_decoded_and_typed() {
+        let query = Query::parse("tag=a+b&&tag=%2B&raw&passing=False&wait=1.5s&cas=7").unwrap();
+        assert_eq!(Vec::from_iter(query.all("tag")), ["a b", "+"]);
+        assert_eq!(
+            [query.flag("raw").unwrap(), query.flag("passing").unwrap()],
+            [Some(true), Some(false)]
+        );
+        assert_eq!(
+            query.duration("wait").unwrap(),
+            Some(Duration::from_millis(1_500))
+        );
+        assert_eq!(query.number("cas").unwrap(), Some(7));
+        assert!(query.flag("tag").is_err() && query.number("raw").is_err() && query.duration("cas").is_err());
+        assert!(Query::parse("a=%ff").is_err() && Query::parse(&"a&".repeat(MAX_PARAMETERS + 1)).is_err());
+    }
+
+    #[test]
+    fn no_parameter_is_ignored_that_could_change_a_result() {
+        let allow = |text| Query::parse(text).unwrap().allow(&["tag"]);
+        allow("tag=a&stale&filter=&ns=default&near=_agent").unwrap();
+        for text in ["filter=a", "ns=b", "peer=c", "tags=a", "stale&consistent"] {
+            assert_eq!(allow(text).unwrap_err().status, 400, "{text}");
+        }
+    }
+}

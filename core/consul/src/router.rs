@@ -1,0 +1,85 @@
+//! Chooses the part of the API that handles a request.
+
+use futures_util::future::BoxFuture;
+use hyper::StatusCode;
+
+use crate::Consul;
+use crate::request::Request;
+use crate::response::{Refusal, Response, quoted};
+
+/// The beginning of a path, and why its calls are not served.
+const UNSUPPORTED: [(&str, &str); 16] = [
+    (
+        "acl",
+        "use cfgstore's users and roles, with USER:PASSWORD as the token",
+    ),
+    ("agent/connect", NO_MESH),
+    ("catalog/connect", NO_MESH),
+    ("catalog/deregister", ONLY_AGENTS),
+    ("catalog/register", ONLY_AGENTS),
+    ("config", NO_MESH),
+    ("connect", NO_MESH),
+    (
+        "coordinate",
+        "cfgstore does not measure the distances between hosts",
+    ),
+    ("discovery-chain", NO_MESH),
+    ("event", "cfgstore has no events; write a key, and watch it"),
+    ("health/connect", NO_MESH),
+    ("health/ingress", NO_MESH),
+    ("operator", "use cfgctl to manage the members"),
+    (
+        "query",
+        "cfgstore has no prepared queries; use health/service with tag and dc",
+    ),
+    ("snapshot", "use cfgctl for backups"),
+    (
+        "agent/maintenance",
+        "a host has no checks of its own; use agent/service/maintenance for each instance",
+    ),
+];
+const NO_MESH: &str = "cfgstore has no service mesh";
+const ONLY_AGENTS: &str =
+    "an instance lives with the lease of its host; use agent/service/register, which takes any address";
+
+impl Consul {
+    pub(crate) async fn route(&self, request: &Request) -> Result<Response, Refusal> {
+        let is_below = |start| {
+            request
+                .path
+                .strip_prefix(start)
+                .is_some_and(|rest: &str| rest.is_empty() || rest.starts_with('/'))
+        };
+        if let Some((start, reason)) = UNSUPPORTED.iter().find(|(start, _)| is_below(*start)) {
+            return Err(Refusal::new(
+                StatusCode::NOT_IMPLEMENTED,
+                format!("{start} is not supported: {reason}"),
+            ));
+        }
+        let (part, _) = request.path.split_once('/').unwrap_or((&request.path, ""));
+        self.check_datacenter(request, matches!(part, "health" | "catalog"))?;
+        // Each part has its own allocation, so that a waiting query does not take the room of the largest one.
+        let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
+            _ => return Err(Refusal::unknown_call(&request.path)),
+        };
+        responding.await
+    }
+
+    fn check_datacenter(&self, request: &Request, may_be_other: bool) -> Result<(), Refusal> {
+        let name = request.query.get("dc").unwrap_or_default();
+        if name.is_empty() || name.eq_ignore_ascii_case(&self.discovery.settings().datacenter) {
+            return Ok(());
+        }
+        match self.discovery.catalogue(name) {
+            Err(status) => Err(Refusal::new(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("No path to datacenter: {}", status.message()),
+            )),
+            Ok(_) if may_be_other => Ok(()),
+            Ok(_) => Err(Refusal::bad(format!(
+                "only health and catalog can be read from another data centre; send this call to an agent of {}",
+                quoted(name)
+            ))),
+        }
+    }
+}
