@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_mirror::KeyRanges;
-use cfgstore_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 use futures_util::future::BoxFuture;
-use prost::Message;
 use tonic::Status;
 
 /// One client of the host's server.
@@ -19,6 +17,12 @@ pub trait Caller: Send + Sync {
 
     /// Returns whether the client has all rights of the host, so that no member needs to be asked about it.
     fn is_unrestricted(&self) -> bool;
+
+    /// Returns a text that two callers share only if they have the same rights, such as the token. The host can then
+    /// remember what a member allowed, and accept the client's heartbeats during an outage.
+    fn identity(&self) -> Option<String> {
+        None
+    }
 }
 
 /// Identifies the clients of a port, which have no unix user.
@@ -30,22 +34,4 @@ pub trait Visitors: Send + Sync {
     /// Returns whether this process is the only voter of its store, and has applied every acknowledged write. A
     /// serializable read is then linearizable, and much cheaper.
     fn is_sole_voter(&self) -> bool;
-}
-
-/// Fails unless `caller` may write `key`.
-pub(crate) async fn check_write(caller: &dyn Caller, key: String) -> Result<(), Status> {
-    if caller.is_unrestricted() {
-        return Ok(());
-    }
-    // Members check the permissions for both branches, and without comparisons they never take this one.
-    let put = request_op::Request::RequestPut(PutRequest {
-        key: key.into(),
-        ..PutRequest::default()
-    });
-    let probe = TxnRequest {
-        failure: vec![RequestOp { request: Some(put) }],
-        ..TxnRequest::default()
-    };
-    let request = probe.encode_to_vec().into();
-    caller.call("/etcdserverpb.KV/Txn", request).await.map(drop)
 }

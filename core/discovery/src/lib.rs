@@ -1,1 +1,327 @@
-//! A host's registered services with their checks, and the catalogue of all instances.
+//! Service discovery on one host.
+//!
+//! An instance is a key below `/services/` that is attached to its host's lease. The *registry* holds the host's own
+//! instances and runs their checks, and the *publisher* writes those that differ from the store. A [`Catalogue`] holds
+//! the instances of all hosts of a data centre, for DNS and for Consul's API. Programs read them from the mirror.
+
+mod caller;
+mod catalogue;
+mod entry;
+mod files;
+mod grants;
+mod probe;
+mod publisher;
+mod registry;
+mod saved;
+mod settings;
+mod table;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cfgstore_client::services::{Health, Instance, Query, Registration, ServiceChange, key_of, prefix_of};
+use cfgstore_client::{Client, Error, ErrorKind};
+use cfgstore_common::printable;
+use futures_util::future::join_all;
+use tokio::sync::watch;
+use tonic::Status;
+
+pub use caller::{Caller, Visitors};
+pub use catalogue::Catalogue;
+use grants::Grants;
+use probe::Prober;
+use publisher::{Progress, Publisher};
+pub use registry::MAX_INSTANCES;
+use registry::{Registry, unknown};
+pub use settings::{IpNet, Links, Mirror, Settings, parse_network};
+pub use table::{Listed, Service, Table};
+
+/// How long a change waits for the store before it is reported as pending.
+const PUBLICATION: Duration = Duration::from_secs(3);
+/// Longer notes and reasons are cut. A heartbeat must not fail for the length of its note.
+const MAX_NOTE_CHARS: usize = 1_024;
+
+/// The services of one host, and its view of all others.
+pub struct Discovery {
+    settings: Arc<Settings>,
+    links: Links,
+    registry: Arc<Registry>,
+    grants: Grants,
+    progress: watch::Sender<Progress>,
+    bad_files: AtomicUsize,
+    own: Catalogue,
+    others: Vec<(Catalogue, Client)>,
+}
+
+/// The figures for metrics.
+pub struct Statistics {
+    /// The number of this host's instances in each state of [`Health::ALL`].
+    pub instances: [usize; 3],
+    /// The number of keys that were written or deleted.
+    pub writes: u64,
+    /// Whether the store lacks a change, or does not renew the lease.
+    pub is_unpublished: bool,
+    /// The number of files that are not applied.
+    pub bad_files: usize,
+}
+
+impl Discovery {
+    /// Resumes the saved registrations. It needs a tokio runtime. Fails if the settings for a data centre are wrong.
+    pub fn open(settings: Settings, links: Links) -> Result<Arc<Discovery>, Error> {
+        let other = |(name, options): &(String, cfgstore_client::Options)| {
+            Ok((Catalogue::new(name), Client::new(options.clone())?))
+        };
+        let others = settings
+            .other_datacenters
+            .iter()
+            .map(other)
+            .collect::<Result<_, Error>>()?;
+        let (prober, settings) = (Prober::new(&settings, links.run_command), Arc::new(settings));
+        Ok(Arc::new(Discovery {
+            registry: Registry::open(settings.clone(), prober),
+            own: Catalogue::new(&settings.datacenter),
+            settings,
+            links,
+            grants: Grants::default(),
+            progress: watch::Sender::default(),
+            bad_files: AtomicUsize::new(0),
+            others,
+        }))
+    }
+
+    /// Does all background work until `stopped`. The lease stays, so that a restart within its TTL goes unnoticed.
+    pub async fn run(&self, stopped: impl Future<Output = ()>) {
+        let clients = [self.links.client.clone(), self.links.leases.clone()];
+        let publisher = Publisher::new(
+            self.registry.clone(),
+            clients,
+            self.settings.host_ttl,
+            self.progress.clone(),
+        );
+        let work = async {
+            tokio::join!(
+                publisher.run(),
+                files::follow(
+                    &self.registry,
+                    self.settings.services_dir.clone(),
+                    &self.bad_files
+                ),
+                self.own.follow_mirror(&*self.links.mirror),
+                join_all(
+                    self.others
+                        .iter()
+                        .map(|(catalogue, client)| catalogue.follow_members(client))
+                ),
+            )
+        };
+        tokio::select! {
+            _ = work => {}
+            () = stopped => self.registry.stop(),
+        }
+    }
+
+    /// Returns the host's settings.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Returns a client with the host's own rights.
+    pub fn client(&self) -> &Client {
+        &self.links.client
+    }
+
+    /// Adds an instance to this host, or replaces the one with the same id.
+    pub async fn register(
+        &self,
+        caller: &dyn Caller,
+        registration: Registration,
+    ) -> Result<ServiceChange, Status> {
+        let registration = registration
+            .completed()
+            .map_err(|error| Status::invalid_argument(error.message))?;
+        if registration.checks.iter().any(|check| check.command.is_some()) {
+            let message = "only the files in the agent's --services-dir may have a check that runs a command";
+            return Err(Status::invalid_argument(message));
+        }
+        let id = registration.id.clone();
+        let (key, old_key) = (
+            key_of(&registration.name, &id, &self.settings.host),
+            self.registry.key_of(&id),
+        );
+        self.grants.check(caller, key.clone()).await?;
+        if let Some(old_key) = old_key.clone().filter(|old_key| *old_key != key) {
+            self.grants.check(caller, old_key).await?;
+        }
+        // Whoever may write the key may also replace what a concurrent call has registered under it.
+        let old_key = self.registry.key_of(&id).filter(|now| *now == key).or(old_key);
+        self.registry.set(registration, None, old_key.as_deref()).await?;
+        let change = self.published(&id).await;
+        let Some(refusal) = self.progress.borrow().refused.get(key.as_bytes()).cloned() else {
+            return Ok(change);
+        };
+        if old_key.is_none() {
+            // Another call may have removed it already.
+            let _ = self
+                .registry
+                .remove(&id, |entry| entry.key(&self.settings) == key)
+                .await;
+            self.published(&id).await;
+        }
+        let message = format!("the store refuses the agent's write of the instance: {refusal}");
+        Err(match refusal.kind {
+            ErrorKind::Denied => Status::permission_denied(message),
+            _ => Status::failed_precondition(message),
+        })
+    }
+
+    /// Removes an instance of this host.
+    pub async fn deregister(&self, caller: &dyn Caller, id: &str) -> Result<ServiceChange, Status> {
+        let key = self.permitted_key(caller, id).await?;
+        self.registry.check_not_of_file(id)?;
+        self.registry
+            .remove(id, |entry| entry.key(&self.settings) == key)
+            .await?;
+        Ok(self.published(id).await)
+    }
+
+    /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
+    pub async fn heartbeat(
+        &self,
+        caller: &dyn Caller,
+        id: &str,
+        check: &str,
+        status: Health,
+        note: &str,
+    ) -> Result<ServiceChange, Status> {
+        let key = self.permitted_key(caller, id).await?;
+        self.registry
+            .heartbeat(id, Some(&key), check, status, &shortened(note))?;
+        Ok(self.published(id).await)
+    }
+
+    /// Takes an instance out of service for a reason, or with `None` puts it back.
+    pub async fn maintain(
+        &self,
+        caller: &dyn Caller,
+        id: &str,
+        reason: Option<&str>,
+    ) -> Result<ServiceChange, Status> {
+        let key = self.permitted_key(caller, id).await?;
+        self.registry
+            .maintain(id, Some(&key), reason.map(shortened))
+            .await?;
+        Ok(self.published(id).await)
+    }
+
+    async fn permitted_key(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
+        let key = self.registry.key_of(id).ok_or_else(|| unknown(id))?;
+        self.grants.check(caller, key.clone()).await?;
+        Ok(key)
+    }
+
+    /// Waits until the store has every change so far. During an outage, it returns at once.
+    async fn published(&self, id: &str) -> ServiceChange {
+        let (version, mut progress) = (*self.registry.version.borrow(), self.progress.subscribe());
+        let settled = progress.wait_for(|now| now.version >= version || now.failure.is_some());
+        let pending = match tokio::time::timeout(PUBLICATION, settled).await {
+            Ok(Ok(now)) if now.version >= version => String::new(),
+            Ok(Ok(now)) => now.failure.iter().map(ToString::to_string).collect(),
+            _ => "the store has not responded yet".to_owned(),
+        };
+        ServiceChange {
+            id: id.to_owned(),
+            pending,
+        }
+    }
+
+    /// Returns the instances of this host, with the last results of their checks.
+    pub fn local(&self) -> Vec<Instance> {
+        self.registry.each(|entry| entry.present(&self.settings))
+    }
+
+    /// Returns what an instance of this host was registered with.
+    pub fn registration(&self, id: &str) -> Option<Registration> {
+        self.registry.read(id, |entry| entry.record.registration.clone())
+    }
+
+    fn catalogues(&self) -> impl Iterator<Item = &Catalogue> {
+        std::iter::once(&self.own).chain(self.others.iter().map(|(catalogue, _)| catalogue))
+    }
+
+    /// Returns the name of this data centre, and then those of the others in the order of a fallback.
+    pub fn datacenters(&self) -> Vec<String> {
+        self.catalogues()
+            .map(|catalogue| catalogue.name().to_owned())
+            .collect()
+    }
+
+    /// Returns the catalogue of a data centre. An empty name stands for this one.
+    pub fn catalogue(&self, datacenter: &str) -> Result<&Catalogue, Status> {
+        let is_meant = |catalogue: &&Catalogue| {
+            datacenter.is_empty() || catalogue.name().eq_ignore_ascii_case(datacenter)
+        };
+        self.catalogues().find(is_meant).ok_or_else(|| {
+            Status::not_found(format!(
+                "there is no data centre \"{}\"; the agent knows {}, and --other-datacenter adds one",
+                printable(&shortened(datacenter)),
+                self.datacenters().join(", ")
+            ))
+        })
+    }
+
+    /// Looks a service up. A fallback skips data centres that cannot be read, and fails only if no other has instances.
+    pub async fn find(&self, caller: &dyn Caller, query: &Query) -> Result<Vec<Instance>, Status> {
+        let (first, readable) = (self.catalogue(&query.datacenter)?, caller.readable().await?);
+        let prefix = prefix_of(&query.name);
+        if readable.is_some_and(|readable| !readable.contains_prefix(prefix.as_bytes())) {
+            return Err(Status::permission_denied(format!(
+                "a look-up needs the permission to read {prefix}"
+            )));
+        }
+        let rest = self
+            .catalogues()
+            .filter(|other| query.fallback && other.name() != first.name());
+        let mut outcome = Ok(Vec::new());
+        for catalogue in Vec::from_iter(std::iter::once(first).chain(rest)) {
+            let table = match catalogue.table().await {
+                Ok(table) => table,
+                Err(status) => {
+                    outcome = Err(status);
+                    continue;
+                }
+            };
+            let listed = table
+                .service(&query.name)
+                .into_iter()
+                .flat_map(|service| &service.instances);
+            let found = Vec::from_iter(listed.filter(|listed| query.matches(&listed.instance)).map(
+                |listed| Instance {
+                    datacenter: catalogue.name().to_owned(),
+                    ..Instance::clone(&listed.instance)
+                },
+            ));
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        outcome
+    }
+
+    /// Returns the figures for metrics.
+    pub fn statistics(&self) -> Statistics {
+        let states = self.registry.each(|entry| entry.published(&self.settings).status);
+        let progress = self.progress.borrow();
+        Statistics {
+            instances: Health::ALL.map(|health| states.iter().filter(|state| **state == health).count()),
+            writes: progress.writes,
+            is_unpublished: progress.failure.is_some() || !progress.refused.is_empty(),
+            bad_files: self.bad_files.load(Relaxed),
+        }
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(MAX_NOTE_CHARS).collect()
+}

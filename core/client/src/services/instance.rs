@@ -9,7 +9,11 @@ use serde::{Deserialize, Serialize};
 pub const PREFIX: &str = "/services/";
 
 /// What remains can neither separate the parts of a key nor be refused by ZooKeeper's clients.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b':');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b':');
 
 /// Returns the prefix of the keys of a service's instances. Names match without regard to ASCII case.
 pub fn prefix_of(service: &str) -> String {
@@ -181,7 +185,8 @@ mod tests {
 
     #[test]
     fn only_a_value_that_fits_its_key_is_an_instance() {
-        let value = br#"{"service":"Pay","id":"1","host":"h","address":"::1","port":1,"status":"warning","new":1}"#;
+        let value =
+            br#"{"service":"Pay","id":"1","host":"h","address":"::1","port":1,"status":"warning","new":1}"#;
         let instance = Instance::read(b"/services/pay/1@h", value).unwrap();
         assert!(instance.is_healthy() && instance.weight() == 1);
         assert_eq!(Instance::read(b"/services/mail/1@h", value), None);

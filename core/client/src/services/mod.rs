@@ -9,7 +9,9 @@ pub use cfgstore_proto::cfgstore::v1::ServiceChangeResponse as ServiceChange;
 use cfgstore_proto::cfgstore::v1::services_client::ServicesClient;
 pub use instance::{CheckState, Health, Instance, PREFIX, Weights, key_of, prefix_of};
 pub use query::{Choice, Query};
-pub use registration::{Check, MAINTENANCE_CHECK, MAX_REGISTRATION_BYTES, Registration, check_name, is_address};
+pub use registration::{
+    Check, MAINTENANCE_CHECK, MAX_REGISTRATION_BYTES, Registration, check_name, is_address,
+};
 
 use crate::call::{Call, attempt};
 use crate::client::Client;
@@ -38,11 +40,18 @@ impl Client {
     pub async fn deregister_service(&self, id: &str) -> Result<ServiceChange> {
         let request = pb::DeregisterServiceRequest { id: id.to_owned() };
         let call = Call::write("deregistration of", id.as_bytes());
-        self.call(call, attempt!(ServicesClient, deregister, request)).await
+        self.call(call, attempt!(ServicesClient, deregister, request))
+            .await
     }
 
     /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
-    pub async fn service_heartbeat(&self, id: &str, check: &str, status: Health, note: &str) -> Result<ServiceChange> {
+    pub async fn service_heartbeat(
+        &self,
+        id: &str,
+        check: &str,
+        status: Health,
+        note: &str,
+    ) -> Result<ServiceChange> {
         let request = pb::ServiceHeartbeatRequest {
             id: id.to_owned(),
             check: check.to_owned(),
@@ -51,7 +60,8 @@ impl Client {
         };
         // Repeating it does no harm.
         let call = Call::read("heartbeat of", id.as_bytes());
-        self.call(call, attempt!(ServicesClient, heartbeat, request)).await
+        self.call(call, attempt!(ServicesClient, heartbeat, request))
+            .await
     }
 
     /// Takes an instance out of service for a reason, or with `None` puts it back.
@@ -67,7 +77,10 @@ impl Client {
 
     /// Lists the instances of this host that the caller may read.
     pub async fn local_services(&self) -> Result<LocalServices> {
-        let (call, request) = (Call::read("listing this host's services", b""), pb::LocalServicesRequest {});
+        let (call, request) = (
+            Call::read("listing this host's services", b""),
+            pb::LocalServicesRequest {},
+        );
         let response = self.call(call, attempt!(ServicesClient, local, request)).await?;
         Ok(LocalServices {
             instances: read_all(&response.instances)?,
@@ -93,5 +106,10 @@ impl Client {
 fn read_all(instances: &[String]) -> Result<Vec<Instance>> {
     let read = |json: &String| serde_json::from_str(json);
     let all: serde_json::Result<_> = instances.iter().map(read).collect();
-    all.map_err(|error| Error::new(ErrorKind::Internal, format!("the agent sent an instance that is not valid: {error}")))
+    all.map_err(|error| {
+        Error::new(
+            ErrorKind::Internal,
+            format!("the agent sent an instance that is not valid: {error}"),
+        )
+    })
 }

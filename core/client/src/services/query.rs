@@ -79,9 +79,17 @@ mod tests {
 
     #[test]
     fn instances_are_chosen_by_the_weight_of_their_state() {
-        let mixed = [("passing", 3, 1), ("critical", 9, 9), ("warning", 9, 1), ("warning", 9, 0)];
+        let mixed = [
+            ("passing", 3, 1),
+            ("critical", 9, 9),
+            ("warning", 9, 1),
+            ("warning", 9, 0),
+        ];
         assert_eq!(counts(&mixed), [48, 0, 16, 0]);
-        assert_eq!(counts(&[("warning", 1, 0), ("critical", 1, 1), ("warning", 5, 0)]), [32, 0, 32]);
+        assert_eq!(
+            counts(&[("warning", 1, 0), ("critical", 1, 1), ("warning", 5, 0)]),
+            [32, 0, 32]
+        );
         assert_eq!(counts(&[("critical", 1, 1)]), [0]);
     }
 }

@@ -178,11 +178,18 @@ impl Check {
         let has_request = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
         if self.kinds().count() != 1 {
             Err("give exactly one of ttl, http, tcp and command")
-        } else if [self.ttl, self.interval, self.remove_after].into_iter().any(is_short) {
+        } else if [self.ttl, self.interval, self.remove_after]
+            .into_iter()
+            .any(is_short)
+        {
             Err("ttl, interval and remove_after must be at least 1 s")
         } else if self.timeout == Some(Duration::ZERO) {
             Err("the timeout must be longer than 0")
-        } else if [self.ttl, self.interval, self.timeout, self.remove_after].into_iter().max() > Some(Some(MAX_TIME)) {
+        } else if [self.ttl, self.interval, self.timeout, self.remove_after]
+            .into_iter()
+            .max()
+            > Some(Some(MAX_TIME))
+        {
             Err("its times must be at most 30 days")
         } else if self.ttl.is_some() && self.interval.or(self.timeout).is_some() {
             Err("a TTL check waits for heartbeats, so it has no interval and no timeout")
@@ -255,11 +262,16 @@ fn text_or_true<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Opti
 mod time {
     use super::*;
 
-    pub fn serialize<S: Serializer>(time: &Option<Duration>, output: S) -> std::result::Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(
+        time: &Option<Duration>,
+        output: S,
+    ) -> std::result::Result<S::Ok, S::Error> {
         time.map(|time| time.as_secs_f64()).serialize(output)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(input: D) -> std::result::Result<Option<Duration>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        input: D,
+    ) -> std::result::Result<Option<Duration>, D::Error> {
         let time = match Value::deserialize(input)? {
             Value::Null => return Ok(None),
             Value::String(text) => duration::parse(&text),
@@ -285,8 +297,12 @@ mod tests {
         let one = read(r#"{"name":"pay","check":{"ttl":"1m30s"}}"#).unwrap();
         assert_eq!((&*one.id, &*one.checks[0].id), ("pay", "service:pay"));
         assert_eq!(one.checks[0].ttl, Some(Duration::from_secs(90)));
-        let two = read(r#"{"name":"pay","id":"a","checks":[{"tcp":true},{"http":"/","interval":1.5}]}"#).unwrap();
-        assert_eq!((&*two.checks[1].id, two.checks[1].kind()), ("service:a:2", "http"));
+        let two =
+            read(r#"{"name":"pay","id":"a","checks":[{"tcp":true},{"http":"/","interval":1.5}]}"#).unwrap();
+        assert_eq!(
+            (&*two.checks[1].id, two.checks[1].kind()),
+            ("service:a:2", "http")
+        );
         assert_eq!(read(&two.to_json()).unwrap(), two);
     }
 
@@ -303,8 +319,14 @@ mod tests {
             (r#"{"name":"a","check":"/health"}"#, "a check is an object"),
             (r#"{"name":"a","check":{"ttl":-1}}"#, "not a time"),
             (r#"{"name":"a","check":{"ttl":1e12}}"#, "30 days"),
-            (r#"{"name":"a","check":{"tcp":true,"interval":0.1}}"#, "at least 1 s"),
-            (r#"{"name":"a","checks":[{"id":"x","ttl":1},{"id":"x","ttl":1}]}"#, "in use"),
+            (
+                r#"{"name":"a","check":{"tcp":true,"interval":0.1}}"#,
+                "at least 1 s",
+            ),
+            (
+                r#"{"name":"a","checks":[{"id":"x","ttl":1},{"id":"x","ttl":1}]}"#,
+                "in use",
+            ),
         ] {
             let message = read(json).unwrap_err().message;
             assert!(message.contains(expected), "{json}: {message}");

@@ -1,0 +1,199 @@
+//! The newest [`Table`] of one data centre. It follows its source from the first question on, so a host that is never
+//! asked pays nothing, and it keeps the last table while the source is away.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_client::services::PREFIX;
+use cfgstore_client::{ChangeKind, Client, Range, WatchOptions};
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::{Entry, ReadError, Reader};
+use futures_util::FutureExt;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+use crate::settings::Mirror;
+use crate::table::Table;
+
+/// How long a question waits for the first attempt to load a table.
+const FIRST_LOAD: Duration = Duration::from_secs(2);
+const RETRY: Duration = Duration::from_secs(1);
+const PAGE_KEYS: u32 = 1_000;
+
+/// The instances of one data centre.
+pub struct Catalogue {
+    name: String,
+    /// `None` until the first attempt to load a table has ended.
+    state: watch::Sender<Option<Result<Arc<Table>, String>>>,
+    asked: Notify,
+    /// The mirror, and the generation that the table shows.
+    reader: Mutex<Option<(Reader, u64)>>,
+}
+
+impl Catalogue {
+    pub(crate) fn new(name: &str) -> Catalogue {
+        Catalogue {
+            name: name.to_owned(),
+            state: watch::Sender::new(None),
+            asked: Notify::new(),
+            reader: Mutex::default(),
+        }
+    }
+
+    /// Returns the name of the data centre.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the newest table, which shows every write of this host. Fails only if there has never been one.
+    pub async fn table(&self) -> Result<Arc<Table>, Status> {
+        self.read_mirror();
+        if self.state.borrow().is_none() {
+            self.asked.notify_one();
+            let _ = timeout(
+                FIRST_LOAD,
+                self.state.subscribe().wait_for(Option::is_some).map(drop),
+            )
+            .await;
+        }
+        let state = self.state.borrow().clone();
+        let table = state.unwrap_or_else(|| Err("it does not respond".to_owned()));
+        table.map_err(|reason| {
+            Status::unavailable(format!(
+                "the services of data centre {} are not known: {reason}",
+                self.name
+            ))
+        })
+    }
+
+    /// Waits until there is a newer table than `seen`.
+    pub async fn changed(&self, seen: &Table) {
+        let mut states = self.state.subscribe();
+        let _ = states
+            .wait_for(|state| matches!(state, Some(Ok(table)) if !std::ptr::eq(&**table, seen)))
+            .await;
+    }
+
+    fn update(&self, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) {
+        let old = self.state.borrow().clone().and_then(Result::ok);
+        if let Some(table) = Table::next(old.as_deref(), cluster_id, revision, entries) {
+            self.state.send_replace(Some(Ok(Arc::new(table))));
+        }
+    }
+
+    fn fail(&self, reason: String) {
+        if !matches!(*self.state.borrow(), Some(Ok(_))) {
+            self.state.send_replace(Some(Err(reason)));
+        }
+    }
+
+    fn read_mirror(&self) {
+        let mut reader = self.reader.lock().ignore_poison();
+        let Some((reader, shown)) = reader
+            .as_mut()
+            .filter(|(reader, shown)| reader.generation() != *shown)
+        else {
+            return;
+        };
+        let mut read = || {
+            let snapshot = reader.snapshot()?;
+            let entries = snapshot
+                .iter_prefix(PREFIX.as_bytes())
+                .collect::<Result<Vec<_>, _>>()?;
+            self.update(snapshot.cluster_id(), snapshot.revision(), &entries);
+            Ok::<_, ReadError>(snapshot.generation())
+        };
+        match read() {
+            Ok(generation) => *shown = generation,
+            Err(ReadError::NotPublished { .. }) => {
+                self.fail("this host has no copy of the store yet".to_owned())
+            }
+            Err(error) => self.fail(error.to_string()),
+        }
+    }
+
+    pub(crate) async fn follow_mirror(&self, mirror: &dyn Mirror) {
+        self.asked.notified().await;
+        loop {
+            let published = mirror.published();
+            let is_usable = |(reader, _): &(Reader, u64)| reader.is_current(reader.dir());
+            if !self.reader.lock().ignore_poison().as_ref().is_some_and(is_usable) {
+                match mirror.open().await {
+                    Ok(reader) => *self.reader.lock().ignore_poison() = Some((reader, u64::MAX)),
+                    Err(status) => self.fail(status.message().to_owned()),
+                }
+            }
+            self.read_mirror();
+            let _ = timeout(RETRY, published).await;
+            // Every write of any key is a publication, and each costs a pass over the instances.
+            sleep(Duration::from_millis(5)).await;
+        }
+    }
+
+    pub(crate) async fn follow_members(&self, client: &Client) {
+        self.asked.notified().await;
+        let mut logged = None;
+        loop {
+            let Err(error) = self.copy(client).await;
+            if logged.replace(error.kind) != Some(error.kind) {
+                tracing::warn!(datacenter = self.name, %error, "the services of another data centre cannot be read");
+            }
+            self.fail(error.message);
+            sleep(RETRY).await;
+        }
+    }
+
+    async fn copy(&self, client: &Client) -> cfgstore_client::Result<std::convert::Infallible> {
+        let first = Range::prefix(PREFIX).limit(PAGE_KEYS);
+        let mut page = client.range(&first).await?;
+        let (cluster_id, mut revision, mut keys) = (page.cluster_id, page.revision, BTreeMap::new());
+        loop {
+            let rest = page
+                .kvs
+                .last()
+                .filter(|_| page.more)
+                .map(|last| first.clone().after(&last.key));
+            keys.extend(
+                page.kvs
+                    .into_iter()
+                    .map(|kv| (kv.key, (kv.value, kv.create_revision, kv.mod_revision))),
+            );
+            let Some(rest) = rest else { break };
+            page = client.range(&rest.revision(revision)).await?;
+        }
+        let mut watch = client.watch(
+            WatchOptions::prefix(PREFIX)
+                .from_revision(revision + 1)
+                .of_cluster(cluster_id),
+        )?;
+        loop {
+            let entries =
+                Vec::from_iter(
+                    keys.iter()
+                        .map(|(key, (value, create_revision, mod_revision))| Entry {
+                            key,
+                            value,
+                            create_revision: *create_revision,
+                            mod_revision: *mod_revision,
+                            version: 0,
+                        }),
+                );
+            self.update(cluster_id, revision, &entries);
+            let mut next = Some(watch.next().await);
+            while let Some(batch) = next.transpose()? {
+                revision = batch.revision;
+                for change in batch.changes {
+                    match change.kind {
+                        ChangeKind::Put => {
+                            keys.insert(change.key, (change.value, change.create_revision, revision))
+                        }
+                        ChangeKind::Delete => keys.remove(&change.key),
+                    };
+                }
+                next = watch.next().now_or_never();
+            }
+        }
+    }
+}

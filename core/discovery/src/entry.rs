@@ -1,0 +1,282 @@
+//! One registered instance: the states of its checks, and which of them are published. It does no I/O.
+
+use std::time::Duration;
+
+use cfgstore_client::services::{
+    Check, CheckState, Health, Instance, MAINTENANCE_CHECK, Registration, key_of,
+};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::Settings;
+
+/// So many recoveries of an instance are published at once, before it counts as flapping.
+const FREE_RECOVERIES: u32 = 5;
+
+/// What survives a restart.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub registration: Registration,
+    /// The name of the file in the folder of services that defines it.
+    pub file: Option<String>,
+    pub maintenance: Option<String>,
+    /// The published state of each check.
+    pub states: Vec<Health>,
+}
+
+pub(crate) struct Entry {
+    pub record: Record,
+    results: Vec<LastResult>,
+    /// Moves ahead by one interval with each published recovery.
+    recoveries_until: Instant,
+}
+
+#[derive(Clone)]
+struct LastResult {
+    status: Health,
+    output: String,
+    /// The time of the result, from which a TTL counts.
+    at: Instant,
+    /// Since when it has this status.
+    since: Instant,
+    /// It comes from before a restart.
+    is_inherited: bool,
+}
+
+impl Entry {
+    /// A check that `record` has no state for starts with its initial one.
+    pub fn new(mut record: Record, now: Instant) -> Entry {
+        let (checks, is_inherited) = (&record.registration.checks, !record.states.is_empty());
+        let initial = checks
+            .iter()
+            .map(|check| check.status.unwrap_or(Health::Critical));
+        let missing = Vec::from_iter(initial.skip(record.states.len()));
+        record.states.truncate(checks.len());
+        record.states.extend(missing);
+        let result = |status: &Health| LastResult {
+            status: *status,
+            output: String::new(),
+            at: now,
+            since: now,
+            is_inherited,
+        };
+        Entry {
+            results: record.states.iter().map(result).collect(),
+            record,
+            recoveries_until: now,
+        }
+    }
+
+    /// Takes over the maintenance and the results of the registration that this one replaces. Programs register again
+    /// whenever they start, which must not take an instance out of service, nor count as a heartbeat.
+    pub fn succeed(&mut self, old: &Entry) {
+        self.record.maintenance = old.record.maintenance.clone();
+        self.recoveries_until = old.recoveries_until;
+        for (index, check) in self.record.registration.checks.iter().enumerate() {
+            if let Some(before) = old.checks().iter().position(|old| old.id == check.id) {
+                self.results[index] = old.results[before].clone();
+                self.record.states[index] = old.record.states[before];
+            }
+        }
+    }
+
+    pub fn checks(&self) -> &[Check] {
+        &self.record.registration.checks
+    }
+
+    pub fn key(&self, settings: &Settings) -> String {
+        let Registration { name, id, .. } = &self.record.registration;
+        key_of(name, id, &settings.host)
+    }
+
+    /// Records a result, and returns whether the status has changed.
+    pub fn report(&mut self, index: usize, status: Health, output: String, now: Instant) -> bool {
+        let result = &mut self.results[index];
+        let has_changed = result.status != status;
+        *result = LastResult {
+            status,
+            output,
+            at: now,
+            since: if has_changed { now } else { result.since },
+            is_inherited: false,
+        };
+        has_changed
+    }
+
+    /// Stops trusting the states from before a restart.
+    pub fn forget_inherited(&mut self, now: Instant) {
+        for index in 0..self.results.len() {
+            if self.results[index].is_inherited {
+                self.report(
+                    index,
+                    Health::Critical,
+                    "no result since the host's return".to_owned(),
+                    now,
+                );
+            }
+        }
+    }
+
+    /// Expires TTLs, and publishes what is due. Returns when it must be called again, if nothing else happens.
+    ///
+    /// A failure is always published at once. Only a recovery waits, and so it bounds the failures too.
+    pub fn advance(&mut self, recovery_interval: Duration, now: Instant) -> Option<Instant> {
+        let mut due = Vec::new();
+        for index in 0..self.results.len() {
+            let result = &self.results[index];
+            if let Some(ttl) = self.checks()[index]
+                .ttl
+                .filter(|_| result.status != Health::Critical)
+            {
+                match result.at + ttl {
+                    end if end > now => due.push(end),
+                    _ => drop(self.report(index, Health::Critical, format!("no heartbeat for {ttl:?}"), now)),
+                }
+            }
+        }
+        let pairs = || self.results.iter().zip(&self.record.states);
+        let recovers = pairs().any(|(result, shown)| result.status < *shown);
+        let debt = self.recoveries_until.saturating_duration_since(now);
+        let wait = debt.saturating_sub(recovery_interval * (FREE_RECOVERIES - 1));
+        if recovers && wait.is_zero() {
+            self.recoveries_until = now + debt + recovery_interval;
+        } else if recovers {
+            due.push(now + wait);
+        }
+        for (result, shown) in self.results.iter().zip(&mut self.record.states) {
+            if result.status > *shown || wait.is_zero() {
+                *shown = result.status;
+            }
+        }
+        due.into_iter().chain(self.removal()).min()
+    }
+
+    /// Returns when the instance is deregistered, unless it recovers. A file's instance stays as long as its file.
+    pub fn removal(&self) -> Option<Instant> {
+        let pairs = self.checks().iter().zip(&self.results);
+        let critical =
+            pairs.filter(|(_, result)| result.status == Health::Critical && self.record.file.is_none());
+        critical
+            .filter_map(|(check, result)| Some(result.since + check.remove_after?))
+            .min()
+    }
+
+    /// Returns the instance as it is published.
+    pub fn published(&self, settings: &Settings) -> Instance {
+        self.instance(settings, |index| (self.record.states[index], String::new()))
+    }
+
+    /// Returns the instance with the last results of its checks.
+    pub fn present(&self, settings: &Settings) -> Instance {
+        self.instance(settings, |index| {
+            (self.results[index].status, self.results[index].output.clone())
+        })
+    }
+
+    fn instance(&self, settings: &Settings, result: impl Fn(usize) -> (Health, String)) -> Instance {
+        let Record {
+            registration,
+            maintenance,
+            ..
+        } = &self.record;
+        let state = |(index, check): (usize, &Check)| {
+            let (status, output) = result(index);
+            CheckState {
+                id: check.id.clone(),
+                name: check.name.clone(),
+                kind: check.kind().to_owned(),
+                status,
+                notes: check.notes.clone(),
+                output,
+            }
+        };
+        let mut checks = Vec::from_iter(self.checks().iter().enumerate().map(state));
+        checks.extend(maintenance.iter().map(|reason| CheckState {
+            id: format!("{MAINTENANCE_CHECK}{}", registration.id),
+            name: String::new(),
+            kind: "maintenance".to_owned(),
+            status: Health::Critical,
+            notes: reason.clone(),
+            output: String::new(),
+        }));
+        Instance {
+            service: registration.name.clone(),
+            id: registration.id.clone(),
+            host: settings.host.clone(),
+            address: address_of(registration, settings).to_owned(),
+            port: registration.port,
+            status: checks
+                .iter()
+                .map(|check| check.status)
+                .max()
+                .unwrap_or(Health::Passing),
+            tags: registration.tags.clone(),
+            meta: registration.meta.clone(),
+            weights: registration.weights,
+            checks,
+            host_address: settings.address.clone(),
+            has_own_address: !registration.address.is_empty(),
+            datacenter: String::new(),
+        }
+    }
+}
+
+pub(crate) fn address_of<'a>(registration: &'a Registration, settings: &'a Settings) -> &'a str {
+    match registration.address.is_empty() {
+        true => &settings.address,
+        false => &registration.address,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn entry(check: &str, now: Instant) -> Entry {
+        let json = format!(r#"{{"name":"pay","check":{check}}}"#);
+        let record = Record {
+            registration: Registration::parse(json.as_bytes()).unwrap().completed().unwrap(),
+            ..Record::default()
+        };
+        Entry::new(record, now)
+    }
+
+    #[test]
+    fn a_ttl_ends_although_the_program_registers_again() {
+        let start = Instant::now();
+        let mut old = entry(r#"{"ttl":5,"remove_after":60}"#, start);
+        assert_eq!(old.record.states, [Health::Critical]);
+        old.report(0, Health::Passing, String::new(), start);
+        assert_eq!(old.advance(10 * SECOND, start), Some(start + 5 * SECOND));
+        let mut new = entry(r#"{"ttl":5,"remove_after":60}"#, start + 4 * SECOND);
+        new.succeed(&old);
+        assert_eq!(new.record.states, [Health::Passing]);
+        assert_eq!(
+            new.advance(10 * SECOND, start + 5 * SECOND),
+            Some(start + 65 * SECOND)
+        );
+        assert_eq!(new.record.states, [Health::Critical]);
+    }
+
+    #[test]
+    fn a_flapping_check_is_published_a_bounded_number_of_times_and_never_as_better_than_it_is() {
+        let start = Instant::now();
+        let (mut entry, mut writes) = (entry(r#"{"tcp":true}"#, start), 0);
+        for step in 0..6_000 {
+            let (now, before) = (start + step * SECOND / 10, entry.record.states[0]);
+            let status = [Health::Passing, Health::Critical][step as usize % 2];
+            entry.report(0, status, String::new(), now);
+            entry.advance(10 * SECOND, now);
+            assert!(entry.record.states[0] >= status);
+            writes += u32::from(entry.record.states[0] != before);
+        }
+        assert_eq!(writes, 2 * (FREE_RECOVERIES + 59));
+        let now = start + 599 * SECOND + SECOND * 19 / 20;
+        entry.report(0, Health::Passing, String::new(), now);
+        let due = entry.advance(10 * SECOND, now).unwrap();
+        entry.advance(10 * SECOND, due);
+        assert_eq!(entry.record.states, [Health::Passing]);
+    }
+}

@@ -1,0 +1,348 @@
+//! Runs HTTP, TCP and command checks. A check connects only to its instance's address or to loopback, and only within
+//! the allowed networks. It keeps nothing of a response but the status, so it cannot be used to read a service.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_client::services::{Check, Health};
+use cfgstore_common::printable;
+use cfgstore_http::{SystemRoots, Tls};
+use cfgstore_tls::{ClientSettings, Connector};
+use futures_util::future::BoxFuture;
+use http_body_util::Full;
+use hyper::Request;
+use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING};
+use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::Semaphore;
+use url::{Position, Url};
+
+use crate::settings::{IpNet, Settings};
+
+const DEFAULT_TIME: Duration = Duration::from_secs(10);
+/// Checks must leave descriptors for the clients.
+const MAX_RUNNING: usize = 256;
+
+type RunCommand = fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>;
+
+/// What all checks of a host share.
+pub(crate) struct Prober {
+    networks: Vec<IpNet>,
+    roots: SystemRoots,
+    running: Semaphore,
+    run_command: RunCommand,
+}
+
+/// One check that the host runs itself.
+pub(crate) struct Probe {
+    pub interval: Duration,
+    timeout: Duration,
+    action: Action,
+    prober: Arc<Prober>,
+}
+
+enum Action {
+    Tcp(Target),
+    Http(Target, Box<Request<Full<Bytes>>>, Security),
+    Command(Vec<String>),
+}
+
+enum Security {
+    Plain,
+    Verified,
+    Unverified(Connector),
+}
+
+struct Target {
+    /// An IP address without brackets, or a name.
+    host: String,
+    port: u16,
+}
+
+impl Prober {
+    pub fn new(settings: &Settings, run_command: RunCommand) -> Arc<Prober> {
+        let usual = || {
+            ["127.0.0.0/8", "::1", &settings.address]
+                .into_iter()
+                .filter_map(crate::parse_network)
+                .collect()
+        };
+        Arc::new(Prober {
+            networks: settings.check_networks.clone().unwrap_or_else(usual),
+            roots: SystemRoots::default(),
+            running: Semaphore::new(MAX_RUNNING),
+            run_command,
+        })
+    }
+
+    /// Prepares a check of the instance at `address` and `port`. Returns `None` for a TTL check.
+    pub fn prepare(
+        self: &Arc<Self>,
+        check: &Check,
+        address: &str,
+        port: u16,
+    ) -> Result<Option<Probe>, String> {
+        let own = match address.contains(':') {
+            true => format!("[{address}]:{port}"),
+            false => format!("{address}:{port}"),
+        };
+        let action = if let Some(target) = &check.tcp {
+            let url = parse_url(&format!(
+                "tcp://{}",
+                if target.is_empty() { &own } else { target }
+            ))?;
+            Action::Tcp(self.target(&url, address)?)
+        } else if let Some(target) = &check.http {
+            let url = match target.starts_with('/') {
+                true => parse_url(&format!("http://{own}{target}"))?,
+                false => parse_url(target)?,
+            };
+            let security = security(&url, check)?;
+            Action::Http(
+                self.target(&url, address)?,
+                Box::new(request(&url, check)?),
+                security,
+            )
+        } else if let Some(command) = &check.command {
+            Action::Command(command.clone())
+        } else {
+            return Ok(None);
+        };
+        let interval = check.interval.unwrap_or(DEFAULT_TIME);
+        Ok(Some(Probe {
+            interval,
+            timeout: check.timeout.unwrap_or(interval.min(DEFAULT_TIME)),
+            action,
+            prober: self.clone(),
+        }))
+    }
+
+    fn target(&self, url: &Url, address: &str) -> Result<Target, String> {
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let port = url.port_or_known_default().filter(|port| *port != 0);
+        let port = port.ok_or("it has no port: give the instance one, or name the target in full")?;
+        let is_permitted = match host.parse::<IpAddr>() {
+            Ok(ip) => ip.is_loopback() || address.parse() == Ok(ip),
+            Err(_) => host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(address),
+        };
+        if !is_permitted {
+            return Err(format!(
+                "it may connect only to loopback or to the instance's address, {address}"
+            ));
+        }
+        if let Ok(ip) = host.parse() {
+            self.allow(ip)?;
+        }
+        Ok(Target {
+            host: host.to_owned(),
+            port,
+        })
+    }
+
+    fn allow(&self, ip: IpAddr) -> Result<(), String> {
+        match self
+            .networks
+            .iter()
+            .any(|network| network.contains(&ip.to_canonical()))
+        {
+            true => Ok(()),
+            false => Err(format!(
+                "checks may not connect to {ip}; add its network to --service-check-networks"
+            )),
+        }
+    }
+
+    /// The check then connects to exactly these addresses, so a name cannot lead elsewhere in between.
+    async fn resolve(&self, Target { host, port }: &Target) -> Result<Vec<SocketAddr>, String> {
+        let found = lookup_host((host.as_str(), *port)).await;
+        let mut addresses = Vec::from_iter(found.map_err(|error| format!("{host} has no address: {error}"))?);
+        let refusal = addresses
+            .iter()
+            .find_map(|address| self.allow(address.ip()).err());
+        addresses.retain(|address| self.allow(address.ip()).is_ok());
+        refusal
+            .filter(|_| addresses.is_empty())
+            .map_or(Ok(addresses), Err)
+    }
+}
+
+impl Probe {
+    /// Runs the check once, and returns its state with a line for people.
+    pub async fn run(&self) -> (Health, String) {
+        let _running = self.prober.running.acquire().await;
+        let late = |_| Err(format!("no result within {:?}", self.timeout));
+        let result = tokio::time::timeout(self.timeout, self.attempt()).await;
+        result
+            .unwrap_or_else(late)
+            .unwrap_or_else(|reason| (Health::Critical, reason))
+    }
+
+    async fn attempt(&self) -> Result<(Health, String), String> {
+        match &self.action {
+            Action::Tcp(target) => {
+                let connected = TcpStream::connect(&*self.prober.resolve(target).await?).await;
+                connected.map_err(|error| format!("can't connect: {error}"))?;
+                Ok((Health::Passing, "connected".to_owned()))
+            }
+            Action::Http(target, request, security) => {
+                let tls = match security {
+                    Security::Plain => None,
+                    Security::Verified => Some(Tls::System(&self.prober.roots)),
+                    Security::Unverified(connector) => Some(Tls::Settings(connector)),
+                };
+                let addresses = self.prober.resolve(target).await?;
+                let response =
+                    cfgstore_http::send(&*addresses, &target.host, tls, Request::clone(request)).await;
+                let status = response.map_err(|error| error.to_string())?.head.status;
+                let (health, remark) = match status.as_u16() {
+                    200..300 => (Health::Passing, ""),
+                    300..400 => (Health::Critical, "; a check follows no redirect"),
+                    429 => (Health::Warning, ""),
+                    _ => (Health::Critical, ""),
+                };
+                Ok((health, format!("HTTP {status}{remark}")))
+            }
+            Action::Command(command) => {
+                let status = (self.prober.run_command)(command).await;
+                let status = status.map_err(|error| format!("the command cannot be run: {error}"))?;
+                let health = match status.code() {
+                    Some(0) => Health::Passing,
+                    Some(1) => Health::Warning,
+                    _ => Health::Critical,
+                };
+                Ok((health, status.to_string()))
+            }
+        }
+    }
+}
+
+/// The message omits the target, whose query may hold a secret.
+fn parse_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).map_err(|error| {
+        format!("its target is not valid ({error}); http takes a URL or a path that begins with /, and tcp host:port")
+    })?;
+    match url.username().is_empty() && url.password().is_none() {
+        true => Ok(url),
+        false => Err("its target has a user; send an Authorization header instead".to_owned()),
+    }
+}
+
+fn security(url: &Url, check: &Check) -> Result<Security, String> {
+    let any_server = ClientSettings {
+        skip_verify: true,
+        ..ClientSettings::default()
+    };
+    match url.scheme() {
+        "http" => Ok(Security::Plain),
+        "https" if !check.tls_skip_verify => Ok(Security::Verified),
+        "https" => Connector::new(&any_server)
+            .map(Security::Unverified)
+            .map_err(|error| error.to_string()),
+        _ => Err("its URL must begin with http:// or https://".to_owned()),
+    }
+}
+
+fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, String> {
+    let method = if check.method.is_empty() {
+        "GET"
+    } else {
+        &check.method
+    };
+    if !["GET", "HEAD", "POST", "OPTIONS"].contains(&method) {
+        return Err("its method must be GET, HEAD, POST or OPTIONS".to_owned());
+    }
+    let mut request = Request::builder()
+        .method(method)
+        .uri(&url[Position::BeforePath..Position::AfterQuery])
+        .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
+        .header(CONNECTION, "close")
+        .body(Full::default())
+        .map_err(|error| format!("its URL is not valid: {error}"))?;
+    for (name, value) in &check.headers {
+        match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+            (Ok(name), Ok(value)) if name != CONTENT_LENGTH && name != TRANSFER_ENCODING => {
+                request.headers_mut().insert(name, value);
+            }
+            _ => return Err(format!("it cannot send the header \"{}\"", printable(name))),
+        }
+    }
+    Ok(request)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(networks: Option<&str>, address: &str, check: &str) -> String {
+        let settings = Settings {
+            address: "192.0.2.1".to_owned(),
+            check_networks: networks.map(|network| vec![network.parse().unwrap()]),
+            ..Settings::default()
+        };
+        let prober = Prober::new(&settings, |_| unreachable!());
+        let prepared = prober.prepare(&serde_json::from_str(check).unwrap(), address, 80);
+        prepared.err().unwrap_or_default()
+    }
+
+    #[test]
+    fn a_check_reaches_only_its_instance_or_loopback_within_the_allowed_networks() {
+        for (networks, address, check, expected) in [
+            (None, "192.0.2.1", r#"{"http":"/health"}"#, ""),
+            (None, "192.0.2.9", r#"{"tcp":"[::1]:9"}"#, ""),
+            (None, "192.0.2.9", r#"{"tcp":true}"#, "--service-check-networks"),
+            (
+                None,
+                "::ffff:192.0.2.9",
+                r#"{"tcp":true}"#,
+                "--service-check-networks",
+            ),
+            (Some("192.0.2.0/24"), "192.0.2.9", r#"{"tcp":true}"#, ""),
+            (
+                Some("192.0.2.0/24"),
+                "192.0.2.9",
+                r#"{"tcp":"127.0.0.1:9"}"#,
+                "--service-check-networks",
+            ),
+            (
+                Some("192.0.2.0/24"),
+                "192.0.2.9",
+                r#"{"http":"http://192.0.2.8/"}"#,
+                "only to loopback",
+            ),
+            (
+                None,
+                "192.0.2.1",
+                r#"{"http":"http://other.test/"}"#,
+                "only to loopback",
+            ),
+            (
+                None,
+                "192.0.2.1",
+                r#"{"http":"http://127.0.0.1@other.test/"}"#,
+                "has a user",
+            ),
+            (
+                None,
+                "192.0.2.1",
+                r#"{"http":"ftp://127.0.0.1/"}"#,
+                "must begin with",
+            ),
+            (
+                None,
+                "192.0.2.1",
+                r#"{"http":"/","headers":{"a":"b\r\nc: d"}}"#,
+                "cannot send",
+            ),
+            (None, "192.0.2.1", r#"{"tcp":"localhost"}"#, "no port"),
+        ] {
+            let found = refusal(networks, address, check);
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{check}: {found}"
+            );
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//! The instances of this host, with the tasks that run their checks.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use bytes::Bytes;
+use cfgstore_client::services::{Check, Health, Instance, Registration};
+use cfgstore_common::{IgnorePoison, printable};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior};
+use tonic::Status;
+
+use crate::Settings;
+use crate::entry::{Entry, Record, address_of};
+use crate::probe::{Probe, Prober};
+use crate::saved::Saved;
+
+/// Maximum number of instances on one host.
+pub const MAX_INSTANCES: usize = 1_024;
+
+pub(crate) struct Registry {
+    settings: Arc<Settings>,
+    prober: Arc<Prober>,
+    pub saved: Saved,
+    slots: Mutex<BTreeMap<String, Slot>>,
+    /// Keeps the saved records in the order of the changes.
+    saving: tokio::sync::Mutex<()>,
+    /// Counts the changes that may need a write.
+    pub version: watch::Sender<u64>,
+}
+
+struct Slot {
+    entry: Entry,
+    /// The key and its value, unless the entry has changed since.
+    published: Option<(Bytes, Bytes)>,
+    checks: JoinSet<()>,
+}
+
+/// What the store should hold for this host.
+pub(crate) struct Wanted {
+    pub version: u64,
+    pub values: BTreeMap<Bytes, Bytes>,
+    /// When that changes by itself.
+    pub until: Option<Instant>,
+}
+
+/// The key that an id must have for a change to go ahead, or `None` if it must be free. The caller's permission was
+/// checked for that key, and another client may have registered the id for another service since.
+pub(crate) type Expected<'a> = Option<&'a str>;
+
+impl Registry {
+    /// Resumes the saved registrations.
+    pub fn open(settings: Arc<Settings>, prober: Arc<Prober>) -> Arc<Registry> {
+        let registry = Arc::new(Registry {
+            saved: Saved::in_data_dir(&settings.data_dir),
+            settings,
+            prober,
+            slots: Mutex::default(),
+            saving: tokio::sync::Mutex::default(),
+            version: watch::Sender::new(0),
+        });
+        for record in registry.saved.records() {
+            let id = record.registration.id.clone();
+            match registry.probes(&record.registration) {
+                Ok(probes) => registry.insert(Entry::new(record, Instant::now()), probes),
+                Err(refusal) => tracing::error!(
+                    id,
+                    reason = refusal.message(),
+                    "a saved registration is not resumed"
+                ),
+            }
+        }
+        registry
+    }
+
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<String, Slot>> {
+        self.slots.lock().ignore_poison()
+    }
+
+    fn note_change(&self) {
+        self.version.send_modify(|version| *version += 1);
+    }
+
+    pub fn read<T>(&self, id: &str, read: impl FnOnce(&Entry) -> T) -> Option<T> {
+        self.slots().get(id).map(|slot| read(&slot.entry))
+    }
+
+    pub fn each<T>(&self, read: impl FnMut(&Entry) -> T) -> Vec<T> {
+        self.slots().values().map(|slot| &slot.entry).map(read).collect()
+    }
+
+    pub fn key_of(&self, id: &str) -> Option<String> {
+        self.read(id, |entry| entry.key(&self.settings))
+    }
+
+    fn expect(&self, id: &str, expected: Expected<'_>) -> Result<(), Status> {
+        match self.key_of(id) {
+            found if found.as_deref() == expected => Ok(()),
+            None => Err(unknown(id)),
+            Some(_) => Err(Status::already_exists(
+                "another client has just registered this id; repeat the call",
+            )),
+        }
+    }
+
+    /// Adds or replaces an instance. Registering the same again changes nothing.
+    pub async fn set(
+        self: &Arc<Self>,
+        registration: Registration,
+        file: Option<String>,
+        expected: Expected<'_>,
+    ) -> Result<(), Status> {
+        let (id, probes) = (registration.id.clone(), self.probes(&registration)?);
+        let _saving = self.saving.lock().await;
+        // Workers that start together all register the same instance, and only the first finds the id free.
+        let is_same = |old: &Entry| old.record.registration == registration && old.record.file == file;
+        if self.read(&id, is_same) == Some(true) {
+            return Ok(());
+        }
+        self.expect(&id, expected)?;
+        if file.is_none() {
+            self.check_not_of_file(&id)?;
+        }
+        self.check_room(&registration)?;
+        let record = Record {
+            registration,
+            file,
+            ..Record::default()
+        };
+        let mut entry = Entry::new(record, Instant::now());
+        self.read(&id, |old| entry.succeed(old));
+        self.saved
+            .set(&id, Some(&entry.record))
+            .await
+            .map_err(not_saved)?;
+        // A heartbeat may have arrived meanwhile.
+        self.read(&id, |old| entry.succeed(old));
+        self.insert(entry, probes);
+        self.note_change();
+        Ok(())
+    }
+
+    pub fn check_not_of_file(&self, id: &str) -> Result<(), Status> {
+        match self.read(id, |entry| entry.record.file.clone()).flatten() {
+            None => Ok(()),
+            Some(file) => Err(Status::failed_precondition(format!(
+                "instance \"{id}\" is defined by the agent's file {}; change or remove that file",
+                printable(&file)
+            ))),
+        }
+    }
+
+    fn check_room(&self, new: &Registration) -> Result<(), Status> {
+        let slots = self.slots();
+        if slots.len() >= MAX_INSTANCES && !slots.contains_key(&new.id) {
+            let message = format!("a host has at most {MAX_INSTANCES} instances; deregister some");
+            return Err(Status::resource_exhausted(message));
+        }
+        let others = slots
+            .iter()
+            .filter(|(id, _)| **id != new.id)
+            .flat_map(|(_, slot)| slot.entry.checks());
+        match others
+            .into_iter()
+            .find(|other| new.checks.iter().any(|check| check.id == other.id))
+        {
+            None => Ok(()),
+            Some(taken) => Err(Status::invalid_argument(format!(
+                "another instance of this host has a check \"{}\"; choose another id",
+                taken.id
+            ))),
+        }
+    }
+
+    fn probes(&self, registration: &Registration) -> Result<Vec<Option<Probe>>, Status> {
+        let address = address_of(registration, &self.settings);
+        let prepare = |check: &Check| {
+            let probe = self.prober.prepare(check, address, registration.port);
+            probe.map_err(|reason| Status::invalid_argument(format!("check \"{}\": {reason}", check.id)))
+        };
+        registration.checks.iter().map(prepare).collect()
+    }
+
+    fn insert(self: &Arc<Self>, entry: Entry, probes: Vec<Option<Probe>>) {
+        let (id, mut checks) = (entry.record.registration.id.clone(), JoinSet::new());
+        for (check, probe) in entry.checks().iter().zip(probes) {
+            if let Some(probe) = probe {
+                checks.spawn(repeat(Arc::downgrade(self), id.clone(), check.id.clone(), probe));
+            }
+        }
+        let slot = Slot {
+            entry,
+            published: None,
+            checks,
+        };
+        self.slots().insert(id, slot);
+    }
+
+    /// Removes an instance if `is_due` agrees.
+    pub async fn remove(&self, id: &str, is_due: impl FnOnce(&Entry) -> bool) -> Result<(), Status> {
+        let _saving = self.saving.lock().await;
+        if self.read(id, is_due) != Some(true) {
+            return Err(unknown(id));
+        }
+        self.saved.set(id, None).await.map_err(not_saved)?;
+        self.slots().remove(id);
+        self.note_change();
+        Ok(())
+    }
+
+    pub async fn maintain(
+        &self,
+        id: &str,
+        expected: Expected<'_>,
+        reason: Option<String>,
+    ) -> Result<(), Status> {
+        let _saving = self.saving.lock().await;
+        self.expect(id, expected)?;
+        let mut record = self
+            .read(id, |entry| entry.record.clone())
+            .ok_or_else(|| unknown(id))?;
+        record.maintenance = reason;
+        self.saved.set(id, Some(&record)).await.map_err(not_saved)?;
+        if let Some(slot) = self.slots().get_mut(id) {
+            (slot.entry.record.maintenance, slot.published) = (record.maintenance, None);
+        }
+        self.note_change();
+        Ok(())
+    }
+
+    /// Sets one TTL check of an instance, or all of them.
+    pub fn heartbeat(
+        &self,
+        id: &str,
+        expected: Expected<'_>,
+        check: &str,
+        status: Health,
+        note: &str,
+    ) -> Result<(), Status> {
+        self.expect(id, expected)?;
+        let is_meant = |own: &Check| own.ttl.is_some() && (check.is_empty() || own.id == check);
+        match self.report(id, is_meant, status, note) {
+            0 => Err(Status::failed_precondition(format!(
+                "instance \"{id}\" has no such TTL check; register it with one"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records a result for the checks that are meant, and returns their number.
+    fn report(&self, id: &str, is_meant: impl Fn(&Check) -> bool, status: Health, output: &str) -> usize {
+        let mut slots = self.slots();
+        let Some(Slot { entry, .. }) = slots.get_mut(id) else {
+            return 0;
+        };
+        let meant =
+            Vec::from_iter((0..entry.checks().len()).filter(|index| is_meant(&entry.checks()[*index])));
+        for index in &meant {
+            if entry.report(*index, status, output.to_owned(), Instant::now()) {
+                self.note_change();
+            }
+        }
+        meant.len()
+    }
+
+    pub fn forget_inherited(&self) {
+        self.slots()
+            .values_mut()
+            .for_each(|slot| slot.entry.forget_inherited(Instant::now()));
+        self.note_change();
+    }
+
+    /// Applies the passing of time, and returns what the store should hold.
+    pub async fn advance(&self) -> Wanted {
+        let now = Instant::now();
+        let is_due = |entry: &Entry| entry.removal().is_some_and(|removal| removal <= now);
+        let due = self.each(|entry| is_due(entry).then(|| entry.record.registration.id.clone()));
+        for id in due.into_iter().flatten() {
+            if self.remove(&id, is_due).await.is_ok() {
+                tracing::info!(id, "deregistered an instance that has been critical for too long");
+            }
+        }
+        let (wanted, changed) = self.wanted(now);
+        for id in changed {
+            let _saving = self.saving.lock().await;
+            let record = self.read(&id, |entry| entry.record.clone());
+            if let Err(error) = self.saved.set(&id, record.as_ref()).await {
+                tracing::warn!(id, %error, "the state of an instance cannot be saved");
+            }
+        }
+        wanted
+    }
+
+    /// Also returns the ids of the instances whose published states have changed.
+    fn wanted(&self, now: Instant) -> (Wanted, Vec<String>) {
+        let (mut slots, mut changed) = (self.slots(), Vec::new());
+        let mut wanted = Wanted {
+            version: *self.version.borrow(),
+            values: BTreeMap::new(),
+            until: None,
+        };
+        for (id, Slot { entry, published, .. }) in slots.iter_mut() {
+            let before = entry.record.states.clone();
+            let due = entry.advance(self.settings.recovery_interval, now);
+            wanted.until = wanted.until.into_iter().chain(due).min();
+            if entry.record.states != before {
+                *published = None;
+                changed.push(id.clone());
+                log(&entry.present(&self.settings));
+            }
+            let encode = || {
+                let instance = entry.published(&self.settings);
+                (instance.key().into(), instance.to_json().into())
+            };
+            wanted
+                .values
+                .extend([published.get_or_insert_with(encode).clone()]);
+        }
+        (wanted, changed)
+    }
+
+    /// Ends the checks. The registrations stay for the next start.
+    pub fn stop(&self) {
+        self.slots().values_mut().for_each(|slot| slot.checks.abort_all());
+    }
+}
+
+/// Leased keys have no history, so only the log tells who went down and when.
+fn log(instance: &Instance) {
+    let worst = instance.checks.iter().max_by_key(|check| check.status);
+    let (service, id, output) = (&instance.service, &instance.id, worst.map(|check| &check.output));
+    tracing::info!(
+        service,
+        id,
+        status = instance.status.name(),
+        output,
+        "a check has changed its state"
+    );
+}
+
+async fn repeat(registry: Weak<Registry>, id: String, check: String, probe: Probe) {
+    let mut ticks = tokio::time::interval(probe.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let (status, output) = probe.run().await;
+        let Some(registry) = registry.upgrade() else {
+            return;
+        };
+        registry.report(&id, |own| own.id == check, status, &output);
+    }
+}
+
+pub(crate) fn unknown(id: &str) -> Status {
+    let id = String::from_iter(printable(id).chars().take(128));
+    Status::not_found(format!("this host has no instance \"{id}\"; register it first"))
+}
+
+fn not_saved(error: std::io::Error) -> Status {
+    Status::resource_exhausted(format!(
+        "the change cannot be saved in the agent's data directory: {error}"
+    ))
+}
