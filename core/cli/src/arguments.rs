@@ -14,6 +14,7 @@ mod operate;
 mod paths;
 mod schema;
 mod security;
+mod services;
 mod tls;
 mod ui;
 mod users;
@@ -39,6 +40,7 @@ pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, Op
 pub use paths::{InLayers, PathWrite};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
+pub use services::{Fields, Find, Register, ServiceCommand};
 pub use tls::{TlsCommand, TlsInit};
 pub use ui::Ui;
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
@@ -61,6 +63,7 @@ Examples:
   cfgctl rollback --prefix /shop/ --to 41 --comment 'bad limits'
                                                   restore keys to an earlier revision
   cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
+  cfgctl service find payment                     print the healthy instances of a service
   cfgctl notify set ops --webhook https://ops.example.com/hook --secret env:CFGSTORE_SECRET_OPS --prefix app/
   cfgctl --endpoints http://a:2379,http://b:2379 status
   cfgctl --endpoints https://a:2379 --cacert ca.crt --user root user add shop
@@ -84,7 +87,7 @@ Exit codes:
 `zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
 `exec` exits with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
-`ls`, `tree` and `search` exit with 1 if they find nothing, and `doctor` if it finds a problem.";
+`ls`, `tree`, `search` and `service find` exit with 1 if they find nothing, and `doctor` if it finds a problem.";
 
 /// Command-line client for cfgstore and etcd.
 #[derive(Debug, Parser)]
@@ -208,6 +211,9 @@ pub enum Command {
     /// Send changes to a webhook, Slack, e-mail or DogStatsD
     #[command(subcommand)]
     Notify(NotifyCommand),
+    /// Register services, and find their healthy instances
+    #[command(subcommand)]
+    Service(ServiceCommand),
     /// Validate values with JSON Schemas
     #[command(subcommand)]
     Schema(SchemaCommand),

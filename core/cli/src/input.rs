@@ -139,6 +139,11 @@ impl Input {
             .to_json())
     }
 
+    /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
+    pub fn any_document(&self) -> Result<String, Failure> {
+        self.document(self.format.unwrap_or(Format::Json))
+    }
+
     fn invalid(&self, why: &str) -> Failure {
         Failure::invalid(format!(
             "{}: {why}",

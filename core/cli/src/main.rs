@@ -30,6 +30,7 @@ mod retry;
 mod schema;
 mod security;
 mod server_process;
+mod services;
 mod signals;
 mod snapshot;
 mod stop;
@@ -93,6 +94,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         }
         Command::Mirror(command) => mirror::run(connection, command, output).await,
         Command::Notify(command) => notify::run(connection, command, output).await,
+        Command::Service(command) => services::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
         Command::ChangeSet(command) => change_sets::run(connection, command, output).await,
         Command::Protect(command) => protect::run(&connect(connection)?, command, output).await,
@@ -168,21 +170,22 @@ fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
 /// Like `connect`, but never starts a server.
 fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, false)?;
-    let paths = options.host_paths();
-    // A server leaves its lock file behind, so the client still waits for one that is restarting.
-    let is_unused = || {
-        [paths.lock(), paths.socket()]
-            .iter()
-            .all(|path| matches!(path.try_exists(), Ok(false)))
-    };
-    if matches!(options.address, Address::Embedded | Address::Agent(_)) && is_unused() {
+    if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
         return Err(Failure::unreachable(format!(
             "no server has run in {} yet, and this command does not start one; start cfgstored, read or write \
              a key, or name another store with --data-dir or --endpoints",
-            paths.data_dir().display()
+            options.host_paths().data_dir().display()
         )));
     }
     Ok(Client::new(options)?)
+}
+
+/// A server leaves its lock file behind, so the client still waits for one that is restarting.
+fn has_never_run(options: &Options) -> bool {
+    let paths = options.host_paths();
+    [paths.lock(), paths.socket()]
+        .iter()
+        .all(|path| matches!(path.try_exists(), Ok(false)))
 }
 
 fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {

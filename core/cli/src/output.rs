@@ -11,6 +11,9 @@ use crate::failure::Failure;
 use crate::progress;
 use crate::value::{to_json, to_line, to_text};
 
+/// A longer cell shifts the rest of its own row only.
+const MAX_COLUMN_WIDTH: usize = 60;
+
 /// Standard output in text or JSON mode. A failed write stops the command.
 pub struct Output {
     json: bool,
@@ -254,6 +257,29 @@ impl Output {
             self.json(&json)?;
         } else {
             self.line(&text)?;
+        }
+        Ok(())
+    }
+
+    /// Prints aligned columns, with control characters escaped.
+    pub fn table<const N: usize>(
+        &mut self,
+        indent: &str,
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) -> io::Result<()> {
+        let escaped = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
+        let rows = Vec::from_iter(rows.into_iter().map(escaped));
+        let widths: [usize; N] = std::array::from_fn(|column| {
+            let lengths = rows.iter().map(|row| row[column].chars().count());
+            lengths.max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
+        });
+        for row in &rows {
+            let cells = Vec::from_iter(
+                row.iter()
+                    .zip(widths)
+                    .map(|(cell, width)| format!("{cell:width$}")),
+            );
+            self.line(format!("{indent}{}", cells.join("  ")).trim_end())?;
         }
         Ok(())
     }

@@ -10,6 +10,8 @@ use crate::response::Refusal;
 /// A body of this size is always accepted, so that large ones cannot stop heartbeats. The limit on connections bounds these.
 const FREE_BYTES: usize = 4 << 10;
 
+/// Clones share the limit.
+#[derive(Clone)]
 pub(crate) struct Budget {
     bytes: Arc<Semaphore>,
     total_bytes: usize,

@@ -2,11 +2,14 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::Visitors;
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS};
@@ -37,7 +40,11 @@ struct Connection<'a> {
     consul: &'a Consul,
     visitors: &'a dyn Visitors,
     waiting: Waiting,
+    /// The write in progress. It may have several steps, so it must go on if its client disconnects.
+    write: Mutex<Option<Write<'a>>>,
 }
+
+type Write<'a> = Shared<BoxFuture<'a, Result<Response, Refusal>>>;
 
 pub(crate) async fn serve(
     consul: &Consul,
@@ -51,6 +58,7 @@ pub(crate) async fn serve(
         consul,
         visitors,
         waiting: Waiting { places, is_stopping },
+        write: Mutex::default(),
     };
     // When the client disconnects, hyper drops the future of its request, and with it a blocking query.
     let serving = http1::Builder::new()
@@ -65,11 +73,18 @@ pub(crate) async fn serve(
     let mut serving = pin!(serving);
     // Clients close connections at any time, so an error is not worth a report.
     tokio::select! {
-        _ = &mut serving => return,
-        () = stopped => serving.as_mut().graceful_shutdown(),
+        _ = &mut serving => {}
+        () = stopped => {
+            serving.as_mut().graceful_shutdown();
+            stop.send_replace(true);
+            let _ = serving.as_mut().await;
+        }
     }
-    stop.send_replace(true);
-    let _ = serving.await;
+    // The stream is still open, so the limit on connections also covers such writes.
+    let abandoned = connection.write.lock().ignore_poison().take();
+    if let Some(write) = abandoned {
+        let _ = write.await;
+    }
 }
 
 impl Connection<'_> {
@@ -120,11 +135,15 @@ impl Connection<'_> {
             is_sole_voter: self.visitors.is_sole_voter(),
             waiting: self.waiting.clone(),
         };
-        let mut response = self.consul.route(&request).await?;
+        let is_read = request.method == Method::GET;
+        let mut response = match is_read {
+            true => self.consul.route(&request).await?,
+            false => self.carry_out(request).await?,
+        };
         if !response.is_charged {
             match self.consul.responses.charge(response.body.clone()) {
                 Ok(body) => response.body = body,
-                Err(refusal) if request.method == Method::GET => return Err(refusal),
+                Err(refusal) if is_read => return Err(refusal),
                 // The client must not take this for a refusal of its write.
                 Err(refusal) => {
                     let text = format!(
@@ -136,6 +155,15 @@ impl Connection<'_> {
             }
         }
         Ok(response)
+    }
+
+    async fn carry_out(&self, request: Request) -> Result<Response, Refusal> {
+        let consul = self.consul;
+        let write = async move { consul.route(&request).await }.boxed().shared();
+        *self.write.lock().ignore_poison() = Some(write.clone());
+        let outcome = write.await;
+        self.write.lock().ignore_poison().take();
+        outcome
     }
 
     async fn receive(&self, body: &mut Incoming) -> Result<Bytes, Refusal> {

@@ -11,6 +11,7 @@ mod head;
 mod request;
 mod response;
 mod router;
+mod services;
 mod stream;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use tokio::sync::Semaphore;
 
 use blocking::MAX_BLOCKING_QUERIES;
 use budget::Budget;
+use services::Services;
 
 const MAX_BUFFERED_REQUEST_BYTES: usize = 32 << 20;
 const MAX_BUFFERED_RESPONSE_BYTES: usize = 64 << 20;
@@ -47,15 +49,18 @@ pub struct Consul {
     blocking_places: Arc<Semaphore>,
     requests: Budget,
     responses: Budget,
+    services: Services,
 }
 
 impl Consul {
     /// Prepares the API. It does no I/O.
     pub fn new(settings: Settings, discovery: Arc<Discovery>) -> Arc<Consul> {
+        let responses = Budget::new(MAX_BUFFERED_RESPONSE_BYTES);
         Arc::new(Consul {
+            services: Services::new(discovery.clone(), responses.clone()),
             blocking_places: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
             requests: Budget::new(MAX_BUFFERED_REQUEST_BYTES),
-            responses: Budget::new(MAX_BUFFERED_RESPONSE_BYTES),
+            responses,
             settings,
             discovery,
         })

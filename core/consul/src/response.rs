@@ -7,9 +7,10 @@ use hyper::{Method, StatusCode};
 use serde::Serialize;
 use tonic::{Code, Status};
 
+pub(crate) const JSON: &str = "application/json";
 const MAX_ECHO_CHARS: usize = 256;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Response {
     pub status: StatusCode,
     pub headers: HeaderMap,
@@ -39,7 +40,8 @@ impl Response {
 
     pub fn json(value: &impl Serialize) -> Response {
         match serde_json::to_vec(value) {
-            Ok(body) => Response::bytes("application/json", body),
+            // Spare capacity would escape the limit on buffered bytes.
+            Ok(body) => Response::bytes(JSON, body.into_boxed_slice()),
             Err(error) => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into(),
         }
     }

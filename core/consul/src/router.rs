@@ -38,7 +38,7 @@ const UNSUPPORTED: [(&str, &str); 16] = [
         "a host has no checks of its own; use agent/service/maintenance for each instance",
     ),
 ];
-const NO_MESH: &str = "cfgstore has no service mesh";
+pub(crate) const NO_MESH: &str = "cfgstore has no service mesh";
 const ONLY_AGENTS: &str =
     "an instance lives with the lease of its host; use agent/service/register, which takes any address";
 
@@ -60,6 +60,7 @@ impl Consul {
         self.check_datacenter(request, matches!(part, "health" | "catalog"))?;
         // Each part has its own allocation, so that a waiting query does not take the room of the largest one.
         let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
+            "agent" | "catalog" | "health" | "status" => self.services.respond(request),
             _ => return Err(Refusal::unknown_call(&request.path)),
         };
         responding.await

@@ -124,3 +124,12 @@ groups:
     annotations:
       summary: A notification rule cannot deliver.
       description: Read the error with `cfgctl notify list`. See CfgstoreNotificationsFailing in docs/monitoring.md.
+  - alert: CfgstoreServicesUnpublished
+    expr: cfgstore_services_unpublished == 1
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: A host cannot write the instances of its services to the store.
+      description: Read the log of the host's cfgstored, and compare `cfgctl service local` with `cfgctl service
+        find`. See CfgstoreServicesUnpublished in docs/monitoring.md.

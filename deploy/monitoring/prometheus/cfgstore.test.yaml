@@ -148,3 +148,12 @@ tests:
       - expr: count by (alertname, rule) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 15m
         exp_samples: [{labels: '{alertname="CfgstoreNotificationsFailing", rule="bad"}', value: 1}]
+  - name: ServicesUnpublished
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_services_unpublished{instance="bad"}', values: 1x5}
+      - {series: 'cfgstore_services_unpublished{instance="brief"}', values: 1x4 0}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="CfgstoreServicesUnpublished", instance="bad"}', value: 1}]

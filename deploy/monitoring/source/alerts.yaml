@@ -110,3 +110,10 @@ NotificationsFailing:
   prometheus: max by (job, rule) (cfgstore_notifications_failing) == 1
   for: 15m
   datadog: min(last_15m):max:cfgstore.notifications.failing{*} by {rule} > 0
+ServicesUnpublished:
+  severity: warning
+  summary: A host cannot write the instances of its services to the store.
+  action: Read the log of the host's cfgstored, and compare `cfgctl service local` with `cfgctl service find`.
+  prometheus: cfgstore_services_unpublished == 1
+  for: 5m
+  datadog: min(last_5m):max:cfgstore.services.unpublished{*} by {host} > 0

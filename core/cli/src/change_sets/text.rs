@@ -16,8 +16,6 @@ use crate::schema::violation_line;
 use crate::time::utc;
 use crate::value::to_line;
 
-/// A longer cell shifts the rest of its own row only.
-const MAX_COLUMN_WIDTH: usize = 60;
 /// Each row searches three documents.
 const MAX_CONFLICT_ROWS: usize = 100;
 
@@ -63,7 +61,7 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
             title,
         ]
     });
-    table("", rows, output)
+    output.table("", rows)
 }
 
 pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
@@ -84,7 +82,7 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         .iter()
         .map(|it| step(it.kind.name(), it.time_unix_ms, &it.author, &it.comment));
     let proposal = step("proposed", set.time_unix_ms, &set.author, "");
-    table("", [proposal].into_iter().chain(reviews), output)?;
+    output.table("", [proposal].into_iter().chain(reviews))?;
     for requirement in &set.requirements {
         let mut line = rule_line(&requirement.rule);
         if !requirement.approved_by.is_empty() {
@@ -141,7 +139,7 @@ pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
             });
         }
         let is_cut = rows.iter().flatten().any(|cell| cell.ends_with('…'));
-        table("    ", rows, output)?;
+        output.table("    ", rows)?;
         if is_cut || paths.len() > MAX_CONFLICT_ROWS {
             output.line("    this is an excerpt; --json prints the whole values")?;
         }
@@ -157,26 +155,4 @@ fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
     };
     let differences = diff(base, current).into_iter().chain(diff(base, proposed));
     differences.map(|difference| difference.path).collect()
-}
-
-fn table<const N: usize>(
-    indent: &str,
-    rows: impl IntoIterator<Item = [String; N]>,
-    output: &mut Output,
-) -> io::Result<()> {
-    let escaped = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
-    let rows = Vec::from_iter(rows.into_iter().map(escaped));
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let lengths = rows.iter().map(|row| row[column].chars().count());
-        lengths.max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
-    });
-    for row in &rows {
-        let cells = Vec::from_iter(
-            row.iter()
-                .zip(widths)
-                .map(|(cell, width)| format!("{cell:width$}")),
-        );
-        output.line(format!("{indent}{}", cells.join("  ")).trim_end())?;
-    }
-    Ok(())
 }

@@ -8,6 +8,7 @@ import Key from "../screens/key";
 import Keys from "../screens/keys";
 import Overview from "../screens/overview";
 import Rules from "../screens/rules";
+import Services from "../screens/services";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { info, loggedIn, wasLoggedIn } from "../state/session";
@@ -22,6 +23,7 @@ const SCREENS = new Map<string, ComponentType>([
   ["key", Key],
   ["changes", Changes],
   ["activity", Activity],
+  ["services", Services],
   ["cluster", Cluster],
   ["rules", Rules],
   ["access", Access],
@@ -40,7 +42,7 @@ export function App() {
 function Shell() {
   const main = useRef<HTMLElement>(null);
   const { screen, query } = route.value;
-  const place = [screen, query.key, query.id, screen === "keys" && query.prefix].join();
+  const place = [screen, query.key, query.id, screen === "keys" && query.prefix, screen === "services" && query.name].join();
   // The link that had the focus may be gone, so the keyboard starts again at the content.
   useLayoutEffect(() => {
     main.current?.focus();

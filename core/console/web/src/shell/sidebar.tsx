@@ -13,6 +13,7 @@ const LINKS: [screen: string, label: string, icon: IconName][] = [
   ["keys", "Keys", "folder"],
   ["changes", "Change sets", "changes"],
   ["activity", "Activity", "activity"],
+  ["services", "Services", "services"],
   ["cluster", "Cluster", "cluster"],
   ["rules", "Rules", "rules"],
   ["access", "Access", "access"],

@@ -5,6 +5,7 @@ const PATHS = {
   changes: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
   activity: "M12 3a9 9 0 1 0 .01 0M12 7v5l3 3",
   cluster: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",
+  services: "M3 12h4l3-7 4 14 3-7h4",
   rules: "M12 3l8 3v6q0 6-8 9-8-3-8-9V6zM9 12l2 2 4-4",
   access: "M12 4a4 4 0 1 0 .01 0M4 21q1-6 8-6t8 6",
   edit: "M4 20l1-5L16 4l4 4L9 19zM14 6l4 4",

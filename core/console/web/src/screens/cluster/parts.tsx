@@ -42,7 +42,7 @@ export function Pager({ total }: { total: number }) {
   if (total <= PAGE_ROWS) return null;
   const [page, last] = [currentPage(total), Math.ceil(total / PAGE_ROWS)];
   const link = (page: number, label: string) => (
-    <a class="button small" href={href("cluster", { ...route.value.query, page })}>
+    <a class="button small" href={href(route.value.screen, { ...route.value.query, page })}>
       {label}
     </a>
   );

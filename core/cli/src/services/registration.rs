@@ -1,0 +1,52 @@
+//! Makes a registration from options or from a file.
+
+use std::os::unix::ffi::OsStrExt;
+
+use cfgstore_client::services::{Check, Registration, Weights};
+
+use crate::arguments::{Fields, Register};
+use crate::failure::Failure;
+use crate::input::Input;
+
+/// Checks the registration too, so that a wrong one starts no agent.
+pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure> {
+    let registration = match name.as_bytes() {
+        b"-" | [b'@' | b'{', ..] if fields != Fields::default() => {
+            return Err(Failure::invalid(
+                "give either a whole registration, or a name with options such as --port".to_owned(),
+            ));
+        }
+        b"-" | [b'@' | b'{', ..] => {
+            Registration::parse(Input::of_argument(&name)?.any_document()?.as_bytes())?
+        }
+        _ => of_fields(Input::of_argument(&name)?.text()?, fields),
+    };
+    Ok(registration.completed()?)
+}
+
+fn of_fields(name: String, fields: Fields) -> Registration {
+    let check = Check {
+        ttl: fields.ttl,
+        http: fields.http,
+        tcp: fields.tcp,
+        interval: fields.interval,
+        timeout: fields.check_timeout,
+        status: fields.status,
+        remove_after: fields.remove_after,
+        ..Check::default()
+    };
+    let usual = Weights::default();
+    Registration {
+        name,
+        id: fields.id.unwrap_or_default(),
+        address: fields.address.unwrap_or_default(),
+        port: fields.port.unwrap_or_default(),
+        tags: fields.tags,
+        meta: fields.meta.into_iter().collect(),
+        weights: Weights {
+            passing: fields.weight.unwrap_or(usual.passing),
+            warning: fields.warning_weight.unwrap_or(usual.warning),
+        },
+        checks: Vec::from_iter((check != Check::default()).then_some(check)),
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads instances from their keys, which needs no agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use cfgstore_client::browse::ListKeysRequest;
+use cfgstore_client::services::{Health, Instance, PREFIX, Query, check_name, prefix_of};
+use cfgstore_client::{Client, ErrorKind, KeyValue, Range, Result, Watch, WatchOptions};
+use serde::Serialize;
+
+/// A service, with the number of its instances in each state.
+#[derive(Default, Serialize)]
+pub struct Summary {
+    pub name: String,
+    pub passing: usize,
+    pub warning: usize,
+    pub critical: usize,
+    pub tags: BTreeSet<String>,
+}
+
+/// Returns the services that the caller may read, by name.
+pub async fn summaries(client: &Client) -> Result<Vec<Summary>> {
+    let mut services = BTreeMap::<String, Summary>::new();
+    for kv in readable_keys(client).await? {
+        let Some(instance) = Instance::read(&kv.key, &kv.value) else {
+            continue;
+        };
+        let summary = services
+            .entry(instance.service.to_ascii_lowercase())
+            .or_insert_with(|| Summary {
+                name: instance.service,
+                ..Summary::default()
+            });
+        *match instance.status {
+            Health::Passing => &mut summary.passing,
+            Health::Warning => &mut summary.warning,
+            Health::Critical => &mut summary.critical,
+        } += 1;
+        summary.tags.extend(instance.tags);
+    }
+    Ok(services.into_values().collect())
+}
+
+/// A range fails unless all of it is readable, but a listing omits the rest. So this descends where it is refused.
+async fn readable_keys(client: &Client) -> Result<Vec<KeyValue>> {
+    let (mut kvs, mut prefixes) = (Vec::new(), vec![Bytes::from(PREFIX)]);
+    while let Some(prefix) = prefixes.pop() {
+        match client.range(&Range::prefix(&prefix)).await {
+            Err(error) if error.kind == ErrorKind::Denied => {}
+            found => {
+                kvs.extend(found?.kvs);
+                continue;
+            }
+        }
+        let mut request = ListKeysRequest {
+            prefix,
+            ..ListKeysRequest::default()
+        };
+        loop {
+            let page = client.list_keys(&request, false).await?;
+            for entry in page.entries {
+                match entry.key_count {
+                    0 => kvs.extend(client.range(&Range::key(&entry.name)).await?.kvs),
+                    _ => prefixes.push(entry.name),
+                }
+            }
+            request.cursor = page.cursor;
+            if request.cursor.is_empty() {
+                break;
+            }
+        }
+    }
+    Ok(kvs)
+}
+
+/// The instances of one service at one revision.
+pub struct Service {
+    name: String,
+    instances: BTreeMap<Bytes, Instance>,
+    /// The changes after that revision. It connects only when it is first used.
+    changes: Watch,
+}
+
+impl Service {
+    pub async fn read(client: &Client, name: &str) -> Result<Service> {
+        check_name("the name of a service", name)?;
+        let prefix = prefix_of(name);
+        let found = client.range(&Range::prefix(&prefix)).await?;
+        let later = WatchOptions::prefix(&prefix).from_revision(found.revision + 1);
+        let read = |kv: KeyValue| Instance::read(&kv.key, &kv.value).map(|instance| (kv.key, instance));
+        Ok(Service {
+            name: name.to_owned(),
+            changes: client.watch(later.of_cluster(found.cluster_id))?,
+            instances: found.kvs.into_iter().filter_map(read).collect(),
+        })
+    }
+
+    pub fn matching(&self, query: &Query) -> Vec<Instance> {
+        let wanted = self.instances.values().filter(|instance| query.matches(instance));
+        wanted.cloned().collect()
+    }
+
+    /// Waits for the next revision that changes a key of the service.
+    pub async fn advance(&mut self, client: &Client) -> Result<()> {
+        match self.changes.next().await {
+            Err(error) if error.kind == ErrorKind::Compacted => {
+                *self = Service::read(client, &self.name).await?
+            }
+            batch => {
+                for change in batch?.changes {
+                    match Instance::read(&change.key, &change.value) {
+                        Some(instance) => self.instances.insert(change.key, instance),
+                        None => self.instances.remove(&change.key),
+                    };
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,123 @@
+//! The reads below `agent/`: this host, and its own instances with the last results of their checks.
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::services::Instance;
+use cfgstore_discovery::Discovery;
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::lists::View;
+use super::shapes::{Check, Indexes, Service};
+use crate::request::Request;
+use crate::response::{Refusal, Response, quoted};
+
+/// The release of Consul whose API is served. Clients choose their calls by it.
+const API_VERSION: &str = "1.7.3";
+/// Patroni reads this after a session's TTL was refused.
+const MIN_SESSION_TTL_NANOS: u64 = 10_000_000_000;
+/// Consul's code for a member that is alive.
+const ALIVE: u8 = 1;
+
+pub(super) async fn respond(
+    discovery: &Discovery,
+    request: &Request,
+    call: &str,
+) -> Result<Response, Refusal> {
+    match (call, call.strip_prefix("service/")) {
+        ("self", _) => {
+            request.expect(Method::GET, &[])?;
+            Ok(Response::json(&describe(discovery)))
+        }
+        ("members", _) => members(discovery, request).await,
+        ("services", _) => {
+            let instances = local(discovery, request).await?;
+            let by_id = instances
+                .iter()
+                .map(|instance| (&instance.id, Service::new(instance, None)));
+            Ok(Response::json(&BTreeMap::from_iter(by_id)))
+        }
+        ("checks", _) => {
+            let instances = local(discovery, request).await?;
+            let checks = instances
+                .iter()
+                .flat_map(|instance| Check::of_instance(instance, Indexes::default()));
+            Ok(Response::json(&BTreeMap::from_iter(
+                checks.map(|check| (check.id, check)),
+            )))
+        }
+        (_, Some(id)) => {
+            let instances = local(discovery, request).await?;
+            let instance = instances.iter().find(|instance| instance.id == id);
+            let instance =
+                instance.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {}", quoted(id))))?;
+            // Go's client demands the headers here too.
+            Ok(Response::json(&Service::new(instance, None)).with_index(1))
+        }
+        _ => Err(Refusal::unknown_call(&request.path)),
+    }
+}
+
+async fn local(discovery: &Discovery, request: &Request) -> Result<Vec<Instance>, Refusal> {
+    request.expect(Method::GET, &[])?;
+    let (readable, mut instances) = (request.caller.readable().await?, discovery.local());
+    if let Some(readable) = readable {
+        instances.retain(|instance| readable.contains(instance.key().as_bytes()));
+    }
+    Ok(instances)
+}
+
+fn describe(discovery: &Discovery) -> Value {
+    let settings = discovery.settings();
+    json!({
+        "Config": {
+            "Datacenter": settings.datacenter,
+            "NodeName": settings.host,
+            "NodeID": "",
+            "Revision": format!("cfgstore {}", cfgstore_client::VERSION),
+            "Server": false,
+            "Version": API_VERSION,
+            "SessionTTLMin": MIN_SESSION_TTL_NANOS,
+        },
+        "DebugConfig": {},
+        "Member": member(&settings.host, &settings.address, &settings.datacenter),
+        "Stats": {},
+        "Meta": {},
+    })
+}
+
+async fn members(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
+    request.expect(Method::GET, &["segment", "wan"])?;
+    if request.query.flag("wan")? == Some(true)
+        || request
+            .query
+            .all("segment")
+            .any(|name| !matches!(name, "" | "_all"))
+    {
+        return Err(Refusal::bad(
+            "cfgstore has no WAN pool and no segments; use catalog/nodes with dc",
+        ));
+    }
+    let (settings, readable) = (discovery.settings(), request.caller.readable().await?);
+    let table = discovery.catalogue("")?.table().await?;
+    let view = View {
+        table: &table,
+        readable: readable.as_deref(),
+        datacenter: &settings.datacenter,
+        own_host: Some((&settings.host, &settings.address)),
+    };
+    let members = view
+        .nodes()
+        .map(|node| member(node.node, node.address, view.datacenter));
+    Ok(Response::json(&Vec::from_iter(members)))
+}
+
+fn member(name: &str, address: &str, datacenter: &str) -> Value {
+    json!({
+        "Name": name,
+        "Addr": address,
+        "Port": 0,
+        "Tags": { "role": "node", "dc": datacenter, "build": API_VERSION, "vsn": "2", "segment": "" },
+        "Status": ALIVE,
+    })
+}

@@ -1,0 +1,113 @@
+//! Feeds damaged requests to the parsers. `CFGSTORE_FUZZ_ROUNDS` and `CFGSTORE_FUZZ_SEED` ask for more and other ones.
+
+use cfgstore_client::services::Registration;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::question::Question;
+use super::{changes, definition};
+use crate::blocking;
+use crate::fields::Fields;
+use crate::head::{self, Target};
+use crate::request::Query;
+use crate::response::Refusal;
+
+const TARGETS: [&str; 4] = [
+    "/v1/health/service/web?passing=1&tag=a%20b&index=7&wait=1m30.5s&dc=dc1",
+    "/v1/agent/check/pass/service:a%2Fb:1?note=x+y",
+    "/v1/health/state/any?stale&index=18446744073709551615",
+    "/v1/kv/a/./b/../c//?recurse",
+];
+const BODIES: [&str; 3] = [
+    r#"{"Name":"a","ID":"b","Port":80,"Tags":["x"],"Meta":{"k":"v"},"Weights":{"Passing":2,"Warning":1}}"#,
+    r#"{"name":"a","check":{"ttl":"15.0s"},"checks":[{"HTTP":"http://a/","Interval":1000000000,"Header":{"a":["b"]}}]}"#,
+    r#"{"Name":"c","ServiceID":"a","TCP":"a:1","Interval":"1s","Status":"passing","Timeout":"2ms"}"#,
+];
+const PIECES: &str = "/ // .. . % %2F %2e %ff %00 %0d%0a ? & = + \" \\ \\u0000 \\ud800 { } [ ] , : null true - 0 1e999 \
+    99999999999999999999 h µs é \u{202e} _";
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
+}
+
+fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
+    let mut bytes = samples.choose(random).unwrap().as_bytes().to_vec();
+    let pieces = Vec::from_iter(PIECES.split(' ').chain([""; 8]));
+    for _ in 0..random.random_range(1..4) {
+        let start = random.random_range(0..=bytes.len());
+        let end = bytes.len().min(start + random.random_range(0..4));
+        let piece = pieces
+            .choose(random)
+            .unwrap()
+            .repeat(*[1, 1, 1, 2, 300].choose(random).unwrap());
+        bytes.splice(start..end, piece.into_bytes());
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Returns what was accepted. A refusal must blame the client, in one short line.
+fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
+    if let Err(Refusal { status, text }) = &outcome {
+        let is_line = text.len() < 4_096 && !text.contains(char::is_control);
+        assert!(
+            status.is_client_error() && is_line,
+            "{input:?}: {status} {text:?}"
+        );
+    }
+    outcome.ok()
+}
+
+fn read_target(input: &str) -> Option<Question> {
+    let (path, query) = input.split_once('?').unwrap_or((input, ""));
+    let query = judged(input, Query::parse(query))?;
+    judged(input, blocking::parse(&query));
+    match judged(input, head::target(path))? {
+        Target::Moved(clean) => {
+            assert!(
+                !matches!(head::target(&clean), Ok(Target::Moved(_))),
+                "{input:?} moves twice"
+            );
+            assert!(
+                clean.starts_with('/') && !clean.starts_with("//") && clean.is_ascii(),
+                "{input:?}"
+            );
+            None
+        }
+        Target::Call(path) => {
+            changes::parse(path.strip_prefix("agent/").unwrap_or_default());
+            let question = judged(input, Question::parse(&path, &query))?;
+            judged(input, query.allow(question.list.parameters())).map(|()| question)
+        }
+    }
+}
+
+fn read_body(input: &str) -> Option<Registration> {
+    judged(
+        input,
+        Fields::parse(input.as_bytes()).and_then(definition::added_check),
+    );
+    let registration = judged(
+        input,
+        Fields::parse(input.as_bytes()).and_then(definition::registration),
+    )?;
+    // The agent must be able to resume what it has accepted.
+    let saved = Registration::parse(registration.to_json().as_bytes()).and_then(Registration::completed);
+    assert!(saved.is_ok(), "{input:?}: {saved:?}");
+    Some(registration)
+}
+
+#[test]
+fn damaged_requests_are_read_or_refused() {
+    let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
+    let (rounds, mut questions, mut registrations) = (setting("CFGSTORE_FUZZ_ROUNDS", 5_000), 0, 0);
+    for _ in 0..rounds {
+        questions += u64::from(read_target(&damaged(&mut random, &TARGETS)).is_some());
+        registrations += u64::from(read_body(&damaged(&mut random, &BODIES)).is_some());
+    }
+    // Otherwise the damage would hide the code behind the first refusal.
+    assert!(
+        questions.min(registrations) >= rounds / 200,
+        "{questions} {registrations}"
+    );
+}

@@ -1,0 +1,163 @@
+//! Answers a question from a table. Like Consul, it omits silently what the caller may not read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_client::services::Health;
+use cfgstore_discovery::{Listed, Table};
+use cfgstore_mirror::KeyRanges;
+use serde::Serialize;
+
+use super::question::{List, Question};
+use super::shapes::{CatalogService, Check, Indexes, Node, Service};
+use crate::response::Response;
+
+/// A table as one caller sees it.
+pub(super) struct View<'a> {
+    pub table: &'a Table,
+    pub readable: Option<&'a KeyRanges>,
+    pub datacenter: &'a str,
+    /// The name and the address of this host, if it is in the data centre.
+    pub own_host: Option<(&'a str, &'a str)>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct HealthEntry<'a> {
+    node: Node<'a>,
+    service: Service<'a>,
+    checks: Vec<Check<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeEntry<'a> {
+    node: Node<'a>,
+    services: BTreeMap<&'a str, Service<'a>>,
+}
+
+impl<'a> View<'a> {
+    pub fn answer(&self, question: &Question) -> Response {
+        match &question.list {
+            List::Services if question.demands_node_meta => Response::json(&BTreeMap::<(), ()>::new()),
+            _ if question.demands_node_meta => Response::json(&[(); 0]),
+            List::HealthOfService(name) => array(self.instances(name, question).map(|listed| {
+                HealthEntry {
+                    node: self.node_of(listed),
+                    service: service(listed),
+                    checks: Vec::from_iter(
+                        [Check::of_host(&listed.instance.host)]
+                            .into_iter()
+                            .chain(checks(listed)),
+                    ),
+                }
+            })),
+            List::Service(name) => array(self.instances(name, question).map(|listed| {
+                CatalogService::new(self.node_of(listed), &listed.instance, Indexes::of(listed))
+            })),
+            List::ChecksOfService(name) => array(self.instances(name, question).flat_map(checks)),
+            List::ChecksOfNode(name) => array(self.checks(|check| check.node.eq_ignore_ascii_case(name))),
+            List::ChecksInState(state) => {
+                array(self.checks(|check| state.is_none_or(|state| state == check.status.name())))
+            }
+            List::Services => Response::json(&self.tags_by_service()),
+            List::Nodes => array(self.nodes()),
+            List::Node(name) => Response::json(&self.node_entry(name)),
+        }
+    }
+
+    fn may_read(&self, listed: &Listed) -> bool {
+        self.readable
+            .is_none_or(|readable| readable.contains(&listed.key))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &'a Listed> {
+        let instances = self.table.services().flat_map(|service| &service.instances);
+        instances.filter(|listed| self.may_read(listed))
+    }
+
+    /// The order is Consul's. Traefik pairs the entries of two calls by their position.
+    fn instances(&self, name: &str, question: &Question) -> impl Iterator<Item = &'a Listed> {
+        let is_meant = |listed: &&Listed| {
+            self.may_read(listed)
+                && (!question.only_passing || listed.instance.status == Health::Passing)
+                && question.tags.iter().all(|tag| listed.instance.has_tag(tag))
+        };
+        let instances = self
+            .table
+            .service(name)
+            .into_iter()
+            .flat_map(|service| &service.instances);
+        let mut found = Vec::from_iter(instances.filter(is_meant));
+        found.sort_by_key(|listed| (&listed.instance.host, &listed.instance.id));
+        found.into_iter()
+    }
+
+    fn node_of(&self, listed: &'a Listed) -> Node<'a> {
+        Node::new(
+            &listed.instance.host,
+            &listed.instance.host_address,
+            self.datacenter,
+        )
+    }
+
+    /// Returns this host and those with an instance, sorted by name.
+    pub fn nodes(&self) -> impl Iterator<Item = Node<'a>> {
+        let others = self
+            .all()
+            .map(|listed| (&*listed.instance.host, &*listed.instance.host_address));
+        let hosts = BTreeMap::from_iter(others.chain(self.own_host));
+        hosts
+            .into_iter()
+            .map(|(name, address)| Node::new(name, address, self.datacenter))
+    }
+
+    fn node_entry(&self, name: &str) -> Option<NodeEntry<'a>> {
+        let own = self
+            .all()
+            .filter(|listed| listed.instance.host.eq_ignore_ascii_case(name));
+        Some(NodeEntry {
+            node: self.nodes().find(|node| node.node.eq_ignore_ascii_case(name))?,
+            services: own
+                .map(|listed| (&*listed.instance.id, service(listed)))
+                .collect(),
+        })
+    }
+
+    fn checks(&self, is_meant: impl Fn(&Check<'a>) -> bool) -> impl Iterator<Item = Check<'a>> {
+        let of_hosts = self.nodes().map(|node| Check::of_host(node.node));
+        let mut found = Vec::from_iter(of_hosts.chain(self.all().flat_map(checks)).filter(is_meant));
+        found.sort_by_key(|check| (check.node, check.id));
+        found.into_iter()
+    }
+
+    fn tags_by_service(&self) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+        let entry = |service: &'a cfgstore_discovery::Service| {
+            let mut instances = service
+                .instances
+                .iter()
+                .filter(|listed| self.may_read(listed))
+                .peekable();
+            let name = &*instances.peek()?.instance.service;
+            Some((
+                name,
+                instances
+                    .flat_map(|listed| &listed.instance.tags)
+                    .map(String::as_str)
+                    .collect(),
+            ))
+        };
+        self.table.services().filter_map(entry).collect()
+    }
+}
+
+fn service(listed: &Listed) -> Service<'_> {
+    Service::new(&listed.instance, Some(Indexes::of(listed)))
+}
+
+fn checks(listed: &Listed) -> impl Iterator<Item = Check<'_>> {
+    Check::of_instance(&listed.instance, Indexes::of(listed))
+}
+
+fn array(items: impl Iterator<Item = impl Serialize>) -> Response {
+    Response::json(&Vec::from_iter(items))
+}

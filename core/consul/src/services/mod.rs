@@ -1,0 +1,83 @@
+//! The calls below `agent/`, `catalog/`, `health/` and `status/`.
+
+mod agent;
+mod cache;
+mod changes;
+mod definition;
+#[cfg(test)]
+mod fuzz;
+mod lists;
+mod question;
+mod shapes;
+mod status;
+
+use std::sync::Arc;
+
+use cfgstore_discovery::Discovery;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hyper::Method;
+
+use crate::blocking::until_due;
+use crate::budget::Budget;
+use crate::request::Request;
+use crate::response::{Refusal, Response};
+use cache::Cache;
+use changes::Changes;
+use lists::View;
+use question::Question;
+
+pub(crate) struct Services {
+    discovery: Arc<Discovery>,
+    changes: Changes,
+    cache: Cache,
+}
+
+impl Services {
+    pub fn new(discovery: Arc<Discovery>, responses: Budget) -> Services {
+        Services {
+            changes: Changes::new(discovery.clone()),
+            cache: Cache::new(responses),
+            discovery,
+        }
+    }
+
+    /// Each kind of call has its own allocation, so that a waiting query does not take the room of the largest one.
+    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
+        match request.path.split_once('/').unwrap_or_default() {
+            ("agent", call) => match changes::parse(call) {
+                Some(change) => self.changes.respond(request, change).boxed(),
+                None => agent::respond(&self.discovery, request, call).boxed(),
+            },
+            ("status", _) | ("catalog", "datacenters") => status::respond(&self.discovery, request).boxed(),
+            _ => self.list(request).boxed(),
+        }
+    }
+
+    async fn list(&self, request: &Request) -> Result<Response, Refusal> {
+        let question = Question::parse(&request.path, &request.query)?;
+        request.expect(Method::GET, question.list.parameters())?;
+        let catalogue = self.discovery.catalogue(&question.datacenter)?;
+        let observe = || async {
+            let table = catalogue.table().await?;
+            Ok((question.list.index(&table), async move {
+                catalogue.changed(&table).await
+            }))
+        };
+        until_due(request, observe).await?;
+        // The caller may have lost a permission while it waited.
+        let readable = request.caller.readable().await?;
+        let (table, settings) = (catalogue.table().await?, self.discovery.settings());
+        let view = View {
+            table: &table,
+            readable: readable.as_deref(),
+            datacenter: catalogue.name(),
+            own_host: (catalogue.name() == settings.datacenter)
+                .then_some((&settings.host, &settings.address)),
+        };
+        let response = self
+            .cache
+            .get_or_make(&question, &table, &readable, || view.answer(&question))?;
+        Ok(response.with_index(question.list.index(&table)))
+    }
+}

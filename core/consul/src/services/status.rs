@@ -1,0 +1,58 @@
+//! The members of the cluster, and the names of the data centres.
+
+use std::time::Duration;
+
+use cfgstore_client::{Error, Member};
+use cfgstore_discovery::Discovery;
+use hyper::{Method, StatusCode};
+use tokio::time::timeout;
+
+use crate::request::Request;
+use crate::response::{Refusal, Response};
+
+/// Health probes call this, and must not wait for the end of an outage.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) async fn respond(discovery: &Discovery, request: &Request) -> Result<Response, Refusal> {
+    let wants_leader = match &*request.path {
+        "status/leader" => true,
+        "status/peers" => false,
+        "catalog/datacenters" => {
+            request.expect(Method::GET, &[])?;
+            return Ok(Response::json(&discovery.datacenters()));
+        }
+        path => return Err(Refusal::unknown_call(path)),
+    };
+    request.expect(Method::GET, &[])?;
+    let failed = |reason: &str| {
+        Refusal::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            format!("No cluster leader: {reason}"),
+        )
+    };
+    let answer = timeout(PATIENCE, ask(discovery, wants_leader)).await;
+    answer
+        .map_err(|_| failed("the members do not respond"))?
+        .map_err(|error| failed(&error.message))
+}
+
+async fn ask(discovery: &Discovery, wants_leader: bool) -> Result<Response, Error> {
+    let client = discovery.client();
+    let address = |member: &Member| match member.peer_urls.first().and_then(|url| url.split_once("://")) {
+        Some((_, address)) => address.to_owned(),
+        // The embedded store has no port for peers.
+        None => "127.0.0.1:0".to_owned(),
+    };
+    if !wants_leader {
+        let members = client.members().await?.members;
+        let voters = members.iter().filter(|member| !member.is_learner);
+        return Ok(Response::json(&Vec::from_iter(voters.map(address))));
+    }
+    let leader_id = client.member_status().await?.leader_id;
+    let members = match leader_id {
+        0 => Vec::new(),
+        _ => client.members().await?.members,
+    };
+    let leader = members.iter().find(|member| member.id == leader_id);
+    Ok(Response::json(&leader.map(address).unwrap_or_default()))
+}
