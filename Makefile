@@ -3,6 +3,7 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 WEB := core/console/web
+FOREIGN := target/foreign
 # The parts to build or install, out of server, php, c and python. Default: all.
 PARTS ?=
 # LTO=no leaves out the link-time optimisation of cfgstored and cfgctl.
@@ -11,8 +12,8 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-upgrade freeze-release soak fuzz
-.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl fmt clean
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-upgrade freeze-release soak fuzz
+.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
 
 help:
@@ -36,6 +37,7 @@ help:
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
+	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
@@ -46,6 +48,7 @@ help:
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
+	@echo "make bench-discovery    Measures look-ups in PHP, and DNS and Consul's API beside Consul (needs micromamba)."
 	@echo "make bench-console      Measures the console on 100,000 keys."
 	@echo "make screenshot         Writes docs/console.png, the picture in the README."
 
@@ -133,6 +136,10 @@ test-monitoring: setup-test build
 test-zookeeper: setup-test build
 	@scripts/test-zookeeper.sh --full
 
+test-consul: setup-test build
+	@tests/foreign/consul/fetch.sh $(FOREIGN) --full
+	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/run.py --full
+
 test-upgrade: setup-test build
 	@scripts/test-upgrade.sh $(OLD)
 
@@ -155,6 +162,10 @@ bench-monitoring: setup-test build
 
 bench-cfgctl: build
 	@scripts/bench-cfgctl.py $(BUILD)
+
+bench-discovery: build
+	@tests/foreign/consul/fetch.sh $(FOREIGN) --server
+	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/bench.py
 
 bench-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench

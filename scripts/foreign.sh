@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Fetches and builds the clients of other projects that the tests run, unpatched, in pinned versions: etcdctl and etcdutl, a
-# program over etcd's Go client, jetcd, python-etcd3, ZooKeeper and Kafka. A second run reuses the downloads.
+# program over etcd's Go client, jetcd, python-etcd3, Consul and its clients, ZooKeeper and Kafka. A second run reuses the downloads.
 # usage: foreign.sh FOLDER
 set -euo pipefail
 cd "$(dirname "$0")/.."
 root=$PWD
 mkdir -p "${1:?usage: foreign.sh FOLDER}"
 out=$(cd "$1" && pwd)
+
+tests/foreign/consul/fetch.sh "$out"
 
 go=$root/scripts/go.sh
 # These programs take far longer to compile than to run, so they get neither optimisation nor debug information.
