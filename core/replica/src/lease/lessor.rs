@@ -1,6 +1,6 @@
 //! Lease deadlines. They exist only on the leader and are not replicated, so every lease gets its full TTL
-//! again after a restart or leader change. It also does after a loss of the quorum. The revocation of an
-//! expired lease is bound to the term in which its deadline passed.
+//! again after a restart or leader change. It also does after a loss of the quorum, and when the leader
+//! was frozen. The revocation of an expired lease is bound to the term in which its deadline passed.
 //!
 //! The lessor follows the log. It starts the deadlines when the first entry of this member's term is applied,
 //! because the state then contains all grants and revocations of earlier leaders. It discards them at the
@@ -22,6 +22,8 @@ use crate::leadership::Leader;
 const REVOKED_AT_ONCE: usize = 256;
 /// Delay before a failed revocation is retried.
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
+/// A timer that is later than this shows that the process was frozen, and could not receive renewals.
+const FROZEN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy)]
 struct Deadline {
@@ -57,6 +59,14 @@ impl Deadlines {
         if self.heap.len() > 64 + 4 * self.by_id.len() {
             self.rebuild_heap();
         }
+    }
+
+    fn restart_all(&mut self) {
+        // A revocation that was proposed earlier may still be committed.
+        for deadline in self.by_id.values_mut().filter(|deadline| !deadline.revoking) {
+            deadline.at = after(deadline.ttl_secs);
+        }
+        self.rebuild_heap();
     }
 
     fn rebuild_heap(&mut self) {
@@ -142,11 +152,7 @@ impl Lessor {
         let mut deadlines = self.lock();
         let was_suspended = std::mem::replace(&mut deadlines.suspended, !has_quorum);
         if was_suspended && has_quorum {
-            // A revocation that was proposed earlier may still be committed.
-            for deadline in deadlines.by_id.values_mut().filter(|deadline| !deadline.revoking) {
-                deadline.at = after(deadline.ttl_secs);
-            }
-            deadlines.rebuild_heap();
+            deadlines.restart_all();
             drop(deadlines);
             self.changed.notify_one();
         }
@@ -234,6 +240,9 @@ impl Lessor {
                         () = tokio::time::sleep_until(at) => {}
                         () = changed => {}
                     }
+                    if at.elapsed() > FROZEN {
+                        self.lock().restart_all();
+                    }
                 }
                 None => changed.await,
             }
@@ -319,6 +328,22 @@ mod tests {
         assert_eq!(expired(&lessor).await, [1]);
         lessor.retry(OWN, 1);
         assert_eq!(expired(&lessor).await, [1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frozen_leader_gives_every_lease_its_ttl_again() {
+        let lessor = leading();
+        lessor.granted(1, 10);
+        lessor.granted(2, 10);
+        let mut waiting = std::pin::pin!(expired(&lessor));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        tokio::time::advance(Duration::from_secs(60)).await;
+        let resumed = Instant::now();
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        tokio::time::advance(Duration::from_secs(5)).await;
+        assert_eq!(lessor.renew(2), Some(10));
+        assert_eq!(waiting.await, [1]);
+        assert_eq!(resumed.elapsed().as_secs(), 10);
     }
 
     #[tokio::test(start_paused = true)]
