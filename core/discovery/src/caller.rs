@@ -7,22 +7,22 @@ use cfgstore_mirror::KeyRanges;
 use futures_util::future::BoxFuture;
 use tonic::Status;
 
+/// Some keys, or `None` for all that the host itself may use.
+pub type Allowed = Result<Option<Arc<KeyRanges>>, Status>;
+
 /// One client of the host's server.
 pub trait Caller: Send + Sync {
     /// Makes a unary gRPC call with the client's rights. Both messages are encoded, and have no frame.
     fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>>;
 
-    /// Returns the keys that the client may read, or `None` for all that the host may read.
-    fn readable(&self) -> BoxFuture<'_, Result<Option<Arc<KeyRanges>>, Status>>;
+    /// Returns the keys that the client may read. During an outage, these are the last known ones.
+    fn readable(&self) -> BoxFuture<'_, Allowed>;
+
+    /// Returns the keys that the client may write, likewise.
+    fn writable(&self) -> BoxFuture<'_, Allowed>;
 
     /// Returns whether the client has all rights of the host, so that no member needs to be asked about it.
     fn is_unrestricted(&self) -> bool;
-
-    /// Returns a text that two callers share only if they have the same rights, such as the token. The host can then
-    /// remember what a member allowed, and accept the client's heartbeats during an outage.
-    fn identity(&self) -> Option<String> {
-        None
-    }
 }
 
 /// Identifies the clients of a port, which have no unix user.
@@ -34,4 +34,9 @@ pub trait Visitors: Send + Sync {
     /// Returns whether this process is the only voter of its store, and has applied every acknowledged write. A
     /// serializable read is then linearizable, and much cheaper.
     fn is_sole_voter(&self) -> bool;
+
+    /// Returns the store's present revision, if this process is its only voter.
+    fn applied_revision(&self) -> Option<i64> {
+        None
+    }
 }

@@ -8,7 +8,6 @@ mod caller;
 mod catalogue;
 mod entry;
 mod files;
-mod grants;
 mod probe;
 mod publisher;
 mod registry;
@@ -28,9 +27,8 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tonic::Status;
 
-pub use caller::{Caller, Visitors};
+pub use caller::{Allowed, Caller, Visitors};
 pub use catalogue::Catalogue;
-use grants::Grants;
 use probe::Prober;
 use publisher::{Progress, Publisher};
 pub use registry::MAX_INSTANCES;
@@ -48,7 +46,6 @@ pub struct Discovery {
     settings: Arc<Settings>,
     links: Links,
     registry: Arc<Registry>,
-    grants: Grants,
     progress: watch::Sender<Progress>,
     bad_files: AtomicUsize,
     own: Catalogue,
@@ -84,7 +81,6 @@ impl Discovery {
             own: Catalogue::new(&settings.datacenter),
             settings,
             links,
-            grants: Grants::default(),
             progress: watch::Sender::default(),
             bad_files: AtomicUsize::new(0),
             others,
@@ -150,23 +146,21 @@ impl Discovery {
             key_of(&registration.name, &id, &self.settings.host),
             self.registry.key_of(&id),
         );
-        self.grants.check(caller, key.clone()).await?;
+        check_writable(caller, &key).await?;
         if let Some(old_key) = old_key.clone().filter(|old_key| *old_key != key) {
-            self.grants.check(caller, old_key).await?;
+            check_writable(caller, &old_key).await?;
         }
         // Whoever may write the key may also replace what a concurrent call has registered under it.
         let old_key = self.registry.key_of(&id).filter(|now| *now == key).or(old_key);
-        self.registry.set(registration, None, old_key.as_deref()).await?;
+        let (registry, expected) = (self.registry.clone(), old_key.clone());
+        to_its_end(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
         let change = self.published(&id).await;
         let Some(refusal) = self.progress.borrow().refused.get(key.as_bytes()).cloned() else {
             return Ok(change);
         };
         if old_key.is_none() {
             // Another call may have removed it already.
-            let _ = self
-                .registry
-                .remove(&id, |entry| entry.key(&self.settings) == key)
-                .await;
+            let _ = self.remove(&id, key).await;
             self.published(&id).await;
         }
         let message = format!("the store refuses the agent's write of the instance: {refusal}");
@@ -180,10 +174,13 @@ impl Discovery {
     pub async fn deregister(&self, caller: &dyn Caller, id: &str) -> Result<ServiceChange, Status> {
         let key = self.permitted_key(caller, id).await?;
         self.registry.check_not_of_file(id)?;
-        self.registry
-            .remove(id, |entry| entry.key(&self.settings) == key)
-            .await?;
+        self.remove(id, key).await?;
         Ok(self.published(id).await)
+    }
+
+    async fn remove(&self, id: &str, key: String) -> Result<(), Status> {
+        let (registry, settings, id) = (self.registry.clone(), self.settings.clone(), id.to_owned());
+        to_its_end(async move { registry.remove(&id, |entry| entry.key(&settings) == key).await }).await
     }
 
     /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
@@ -209,15 +206,14 @@ impl Discovery {
         reason: Option<&str>,
     ) -> Result<ServiceChange, Status> {
         let key = self.permitted_key(caller, id).await?;
-        self.registry
-            .maintain(id, Some(&key), reason.map(shortened))
-            .await?;
+        let (registry, own_id, reason) = (self.registry.clone(), id.to_owned(), reason.map(shortened));
+        to_its_end(async move { registry.maintain(&own_id, Some(&key), reason).await }).await?;
         Ok(self.published(id).await)
     }
 
     async fn permitted_key(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
         let key = self.registry.key_of(id).ok_or_else(|| unknown(id))?;
-        self.grants.check(caller, key.clone()).await?;
+        check_writable(caller, &key).await?;
         Ok(key)
     }
 
@@ -320,6 +316,21 @@ impl Discovery {
             bad_files: self.bad_files.load(Relaxed),
         }
     }
+}
+
+async fn check_writable(caller: &dyn Caller, key: &str) -> Result<(), Status> {
+    match caller.writable().await? {
+        Some(keys) if !keys.contains(key.as_bytes()) => Err(Status::permission_denied(format!(
+            "changing this instance needs the permission to write {key}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Completes a change although its client may leave. The saved records would otherwise differ from the registry.
+async fn to_its_end(change: impl Future<Output = Result<(), Status>> + Send + 'static) -> Result<(), Status> {
+    let ended = tokio::spawn(change).await;
+    ended.map_err(|_| Status::unavailable("cfgstored is stopping"))?
 }
 
 fn shortened(text: &str) -> String {

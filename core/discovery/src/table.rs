@@ -74,12 +74,7 @@ impl Table {
     ///
     /// No key tells when another was removed. So a service that differs from `old`, and each one of a first table, gets
     /// the present revision: an index may be too high, which only wakes a client in vain.
-    pub(crate) fn next(
-        old: Option<&Table>,
-        cluster_id: u64,
-        revision: i64,
-        entries: &[Entry<'_>],
-    ) -> Option<Table> {
+    pub fn next(old: Option<&Table>, cluster_id: u64, revision: i64, entries: &[Entry<'_>]) -> Option<Table> {
         let (old, revision) = (old.filter(|old| old.cluster_id == cluster_id), revision.max(1));
         let revisions = entries.iter().map(|entry| (entry.key, entry.mod_revision));
         if old.is_some_and(|old| {

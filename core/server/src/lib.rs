@@ -55,7 +55,8 @@ mod role;
 mod tasks;
 mod watch;
 
-// Health checks, the page of metrics and the JSON gateway.
+// Service discovery; health checks, the page of metrics and the JSON gateway.
+mod discovery;
 mod http;
 
 // The protocols on the sockets.
@@ -82,7 +83,7 @@ use cfgstore_proto::rpc;
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
 pub use config::{
-    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, TlsConfig,
+    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, ServicesConfig, TlsConfig,
     ZooKeeperConfig,
 };
 pub use embedded::thread::ServerThread;

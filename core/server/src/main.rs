@@ -57,12 +57,10 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     let runtime = runtime.map_err(|error| {
         format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
     })?;
+    let listeners = flags.listeners()?;
     match agent {
-        Some(config) => runtime.block_on(serve_host(config, hooks))?,
-        None => {
-            let (listeners, config) = (flags.listeners()?, flags.into_config()?);
-            runtime.block_on(serve(config, listeners, hooks))?;
-        }
+        Some(config) => runtime.block_on(serve_host(config, listeners, hooks))?,
+        None => runtime.block_on(serve(flags.into_config()?, listeners, hooks))?,
     }
     // All required work is complete, so do not wait for background threads.
     runtime.shutdown_background();
@@ -87,6 +85,8 @@ async fn serve(
             server.socket(),
             &[
                 ("console", server.listening().of("console")),
+                ("consul", server.listening().of("consul")),
+                ("dns", server.listening().of("dns")),
                 ("zookeeper", server.listening().of("zookeeper")),
                 ("urls", server.urls()),
             ],
@@ -114,10 +114,14 @@ async fn serve(
 }
 
 /// Runs an agent until a signal arrives.
-async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn Error>> {
+async fn serve_host(
+    config: AgentConfig,
+    listeners: Vec<Box<dyn Listener>>,
+    hooks: Vec<Hook>,
+) -> Result<(), Box<dyn Error>> {
     let mut signals = TerminationSignals::new()?;
     let agent = tokio::select! {
-        agent = Agent::start(config) => agent?,
+        agent = Agent::start_with(config, listeners) => agent?,
         Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
     };
     let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir(), agent.registry())?;
@@ -125,7 +129,11 @@ async fn serve_host(config: AgentConfig, hooks: Vec<Hook>) -> Result<(), Box<dyn
         announce(
             agent.data_dir(),
             agent.socket(),
-            &[("endpoints", agent.endpoints())],
+            &[
+                ("consul", agent.listening().of("consul")),
+                ("dns", agent.listening().of("dns")),
+                ("endpoints", agent.endpoints()),
+            ],
         );
         signals.next().await.name
     };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::config::Config;
 use crate::context::Context;
+use crate::host::mirrors::Rights;
 use crate::metrics::Registry;
 use crate::stop::Stop;
 
@@ -22,6 +23,8 @@ pub(crate) trait AgentRole: Send + Sync {
     fn fault(&self) -> Option<&'static str>;
     /// Returns whether local processes have something to read, however old it is.
     fn has_copy(&self) -> bool;
+    /// Returns what a member last said about the agent's rights, also before a restart.
+    fn rights(&self) -> Option<Arc<Rights>>;
 }
 
 impl Role {
@@ -37,6 +40,14 @@ impl Role {
         match self {
             Role::Member(ctx) => &ctx.stop,
             Role::Agent(agent) => agent.stop(),
+        }
+    }
+
+    /// Returns `None` for an agent that no member has ever answered.
+    pub fn is_auth_enabled(&self) -> Option<bool> {
+        match self {
+            Role::Member(ctx) => Some(ctx.member.state().auth().is_enabled()),
+            Role::Agent(agent) => agent.rights().map(|rights| rights.auth_enabled),
         }
     }
 

@@ -10,13 +10,13 @@ use futures_util::future::BoxFuture;
 use crate::certificates::Certificates;
 use crate::config::Config;
 use crate::context::Context;
+use crate::discovery::HostServices;
 use crate::features::{self, Features};
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::mirror::{Mirror, MirrorThread};
 use crate::host::placed::Placed;
 use crate::host::rules::Rules;
 use crate::host::{guard, member_source};
-use crate::http::HttpService;
 use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
@@ -162,8 +162,9 @@ impl Server {
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
         let thread = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
-        let urls = match listeners.publish() {
-            Ok(urls) => urls,
+        let opened = HostServices::discovery(&ctx.config, thread.mirror(), None);
+        let (discovery, urls) = match opened.and_then(|discovery| Ok((discovery, listeners.publish()?))) {
+            Ok(opened) => opened,
             Err(error) => {
                 thread.stop().await;
                 return Err(error);
@@ -175,8 +176,11 @@ impl Server {
         let features = features::start(ctx, mirror, &mut tasks);
         zookeeper::start(ctx, zookeeper, &mut tasks);
         mirror.register(&ctx.metrics.registry);
-        let [remote, local] = [false, true].map(|local| endpoint(ctx, &features, mirror, local));
-        let serving = listeners.serve(mirror, remote, local);
+        let [remote, local] = [false, true].map(|local| grpc_server(ctx, &features, mirror, local));
+        let role = Role::Member(ctx.clone());
+        let services = HostServices::new(discovery, role.clone(), local, rules);
+        let [remote, local] = [Arc::new(remote), services.server()].map(|grpc| Endpoint::new(&role, grpc));
+        let serving = listeners.serve(mirror, &services, remote, local);
         let guarded = ctx.clone();
         tasks.spawn(async move {
             let member = Some(guarded.member.clone());
@@ -260,20 +264,14 @@ impl Server {
 }
 
 /// Creates a member's services for either local or remote clients.
-fn endpoint(ctx: &Arc<Context>, features: &Arc<Features>, mirror: &Mirror, local: bool) -> Arc<Endpoint> {
+fn grpc_server(ctx: &Arc<Context>, features: &Arc<Features>, mirror: &Mirror, local: bool) -> grpc::Server {
     // Local and remote clients have separate budgets, so neither group can starve the other.
     let request_budget = MemoryBudget::new(ctx.config.max_pending_bytes());
-    let grpc = Arc::new(grpc::Server {
+    grpc::Server {
         calls: ctx.metrics.calls.clone(),
         tracer: ctx.tracer.clone(),
         backend: Box::new(Gate::new(ctx, features, request_budget, mirror, local)),
-    });
-    Arc::new(Endpoint {
-        role: Role::Member(ctx.clone()),
-        http: HttpService::new(Role::Member(ctx.clone()), grpc.clone()),
-        grpc,
-        unsent: Arc::default(),
-    })
+    }
 }
 
 impl Running {

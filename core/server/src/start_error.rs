@@ -163,6 +163,17 @@ impl StartError {
         StartError::Config { setting, reason }
     }
 
+    /// Makes the error about an address in use name the flag that has this address.
+    pub(crate) fn caused_by(self, setting: &'static str) -> StartError {
+        match self {
+            StartError::AddressInUse { address } => StartError::config(
+                setting,
+                format!("{address} is in use by another process: stop it, or choose another address"),
+            ),
+            other => other,
+        }
+    }
+
     /// Classifies an I/O error by the remedy that the operator needs.
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> StartError {
         let path = path.to_path_buf();

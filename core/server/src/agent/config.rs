@@ -6,7 +6,7 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Address, Client, ClusterPin, Credentials, MemberAddress, Options, TlsOptions};
 
-use crate::config::{Config, ListenAddress, TlsConfig};
+use crate::config::{Config, ListenAddress, ServicesConfig, TlsConfig};
 use crate::metrics::MetricsConfig;
 use crate::otlp::OtlpConfig;
 use crate::start_error::StartError;
@@ -49,12 +49,14 @@ pub struct AgentConfig {
     pub shutdown_grace: Duration,
     /// Addresses that serve metrics and health checks, as the host's socket does. Empty by default.
     pub listen_metrics: Vec<ListenAddress>,
-    /// TLS for `listen_metrics`.
+    /// TLS for `listen_metrics` and for further listeners.
     pub metrics_tls: TlsConfig,
     /// See [`Config::host_whitelist`].
     pub host_whitelist: Vec<String>,
     /// Optional metrics, and where metrics are pushed.
     pub metrics: MetricsConfig,
+    /// Service discovery.
+    pub services: ServicesConfig,
     /// Set if clients start the agent on demand. See [`Agent::gave_up`](super::Agent::gave_up).
     pub give_up_after: Option<Duration>,
 }
@@ -80,6 +82,7 @@ impl AgentConfig {
             metrics_tls: TlsConfig::default(),
             host_whitelist: Vec::new(),
             metrics: MetricsConfig::default(),
+            services: ServicesConfig::default(),
             give_up_after: None,
         }
     }
@@ -135,6 +138,7 @@ impl AgentConfig {
             client_tls: self.metrics_tls.clone(),
             host_whitelist: self.host_whitelist.clone(),
             metrics: self.metrics.clone(),
+            services: self.services.clone(),
             max_connections: self.max_connections,
             ..Config::new(&self.data_dir)
         }
@@ -171,7 +175,7 @@ impl AgentConfig {
     }
 
     /// Returns the options for connecting to the members.
-    pub(super) fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         Options {
             address: self.upstream.clone(),
             tls: self.tls.clone(),

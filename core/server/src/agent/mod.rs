@@ -42,12 +42,12 @@ use tokio::task::JoinHandle;
 pub use config::AgentConfig;
 
 use crate::certificates::Certificates;
+use crate::discovery::HostServices;
 use crate::grpc;
 use crate::host::data_dir::{self, DataDirLock};
 use crate::host::guard;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
-use crate::http::HttpService;
 use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
@@ -136,9 +136,12 @@ impl Agent {
         }
 
         let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
-        let started = Agent::services(&config, &monitor, certificates)
-            .and_then(|services| listeners.publish().map(|urls| (services, urls)));
-        let (services, urls) = match started {
+        let started = Agent::services(&config, &monitor, certificates).and_then(|services| {
+            let members = (services.holds.client.clone(), config.upstream.urls());
+            let discovery = HostServices::discovery(&monitor.listening, &monitor.mirror, Some(members))?;
+            Ok((services, discovery, listeners.publish()?))
+        });
+        let (services, discovery, urls) = match started {
             Ok(started) => started,
             Err(error) => {
                 reporting.finish().await;
@@ -147,19 +150,15 @@ impl Agent {
             }
         };
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
-        let grpc = Arc::new(grpc::Server {
+        let grpc = grpc::Server {
             calls: monitor.calls.clone(),
             tracer: tracer.clone(),
             backend: Box::new(services),
-        });
+        };
         let role = Role::Agent(monitor.clone());
-        let endpoint = Arc::new(Endpoint {
-            http: HttpService::new(role.clone(), grpc.clone()),
-            role,
-            grpc,
-            unsent: Arc::default(),
-        });
-        let serving = listeners.serve(&monitor.mirror, endpoint.clone(), endpoint);
+        let services = HostServices::new(discovery, role.clone(), grpc, &rules);
+        let endpoint = Endpoint::new(&role, services.server());
+        let serving = listeners.serve(&monitor.mirror, &services, endpoint.clone(), endpoint);
         let (paths, placed, stop) = (config.paths(), lock.placed.clone(), monitor.stop.clone());
         let guard = tokio::spawn(async move { guard::run(paths, placed, None, &stop).await });
         Ok(Agent {

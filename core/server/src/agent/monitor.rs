@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use super::remote_source::{Shared, SyncState};
 use crate::config::Config;
 use crate::host::mirror::Mirror;
+use crate::host::mirrors::Rights;
 use crate::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
 use crate::role::AgentRole;
 use crate::stop::Stop;
@@ -66,6 +67,10 @@ impl AgentRole for Monitor {
             SyncState::Refused(_) => Some("LOGIN REFUSED"),
             SyncState::Starting | SyncState::Failed(_) => Some("NOT FOLLOWING"),
         }
+    }
+
+    fn rights(&self) -> Option<Arc<Rights>> {
+        self.shared.last_rights.borrow().clone()
     }
 
     fn has_copy(&self) -> bool {

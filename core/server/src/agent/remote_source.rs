@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub keys: Arc<LockKeys>,
     pub sync_state: watch::Sender<SyncState>,
     pub standing: watch::Sender<Standing>,
+    /// The rights that the mirrors follow, unless no member has ever responded.
+    pub last_rights: watch::Sender<Option<Arc<Rights>>>,
     /// Signals that a process may wait for a revision that changed no readable key.
     pub catch_up: Arc<Notify>,
     pub upstream: Arc<Upstream>,
@@ -84,6 +86,7 @@ impl Default for Shared {
             keys: Arc::default(),
             sync_state: watch::Sender::new(SyncState::Starting),
             standing: watch::Sender::new(Standing::Unknown),
+            last_rights: watch::Sender::default(),
             catch_up: Arc::default(),
             upstream: Arc::default(),
             was_called: Arc::default(),
@@ -105,7 +108,8 @@ pub(super) async fn start(
         rules,
     );
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
-    let (roles, rights_path) = (rules.roles(), config.paths().last_rights());
+    let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
+    roles.extend(config.services.role.clone());
     let client = config.client(&shared.cluster)?;
     let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
@@ -113,7 +117,9 @@ pub(super) async fn start(
         if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
             shared.cluster.learn(id);
         }
-        let rights = Arc::new(rights::load(&rights_path));
+        let saved = rights::load(&rights_path);
+        shared.last_rights.send_replace(saved.clone());
+        let rights = saved.unwrap_or_else(rights::before_first_contact);
         mirrors.set_rights(&rights, true);
         mirrors.main.progress().send_modify(|progress| {
             if let Some(published) = mirrors.main.current() {
@@ -391,7 +397,12 @@ impl RemoteSource {
             Standing::Unknown => {}
             Standing::Unreachable(reason) => self.fall_back(reason, mirrors),
             Standing::Refused(reason) => {
-                self.set_rights(Arc::default(), mirrors);
+                // Members refuse nobody while authentication is off.
+                let nothing = Rights {
+                    auth_enabled: true,
+                    ..Rights::default()
+                };
+                self.set_rights(Arc::new(nothing), mirrors);
                 self.report_failure(reason.clone(), mirrors);
                 self.shared.sync_state.send_replace(SyncState::Refused(reason));
             }
@@ -421,7 +432,12 @@ impl RemoteSource {
             };
             mirrors.publish_full(origin, &rights.readable, &[]);
         }
-        if rights != self.rights
+        if self
+            .shared
+            .last_rights
+            .send_replace(Some(rights.clone()))
+            .as_ref()
+            != Some(&rights)
             && let Err(error) = rights::save(&self.rights_path, &rights)
         {
             tracing::warn!(%error, "the rights were not saved, so rules grant nothing after a restart until a member responds");

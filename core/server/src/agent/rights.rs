@@ -99,21 +99,20 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
     }
 }
 
-/// Returns the saved rights. Without them, a stored copy is served whole in the main mirror and in no other.
-pub(super) fn load(path: &Path) -> Rights {
-    let saved = std::fs::read(path).ok().and_then(|bytes| {
-        let (crc, message) = bytes.split_first_chunk()?;
-        WatchAccessResponse::decode(message)
-            .ok()
-            .filter(|_| *crc == crc32c::crc32c(message).to_le_bytes())
-    });
-    saved.map_or_else(
-        || Rights {
-            readable: KeyRanges::all(),
-            ..Rights::default()
-        },
-        from_wire,
-    )
+/// Returns the saved rights.
+pub(super) fn load(path: &Path) -> Option<Arc<Rights>> {
+    let bytes = std::fs::read(path).ok()?;
+    let (crc, message) = bytes.split_first_chunk()?;
+    let saved = WatchAccessResponse::decode(message).ok()?;
+    (*crc == crc32c::crc32c(message).to_le_bytes()).then(|| Arc::new(from_wire(saved)))
+}
+
+/// Without saved rights, a stored copy is served whole in the main mirror and in no other.
+pub(super) fn before_first_contact() -> Arc<Rights> {
+    Arc::new(Rights {
+        readable: KeyRanges::all(),
+        ..Rights::default()
+    })
 }
 
 /// Replaces the saved rights. After a failure, the old ones do not remain.

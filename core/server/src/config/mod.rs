@@ -8,6 +8,7 @@ mod address;
 pub(crate) mod compaction;
 pub(crate) mod discovery;
 mod exposure;
+mod services;
 mod tls;
 mod zookeeper;
 
@@ -26,6 +27,7 @@ use crate::start_error::{StartError, check_socket_path};
 pub use address::ListenAddress;
 pub(crate) use address::{host_of, without_port};
 pub use compaction::{AutoCompaction, BOUNDED_REVISIONS};
+pub use services::ServicesConfig;
 pub use tls::TlsConfig;
 pub use zookeeper::ZooKeeperConfig;
 
@@ -90,6 +92,8 @@ pub struct Config {
     pub metrics: MetricsConfig,
     /// ZooKeeper's wire protocol, which is off by default.
     pub zookeeper: ZooKeeperConfig,
+    /// Service discovery.
+    pub services: ServicesConfig,
     /// TLS for `listen`, `listen_http`, `listen_metrics` and `zookeeper`.
     pub client_tls: TlsConfig,
 
@@ -203,6 +207,7 @@ impl Config {
             host_whitelist: Vec::new(),
             metrics: MetricsConfig::default(),
             zookeeper: ZooKeeperConfig::default(),
+            services: ServicesConfig::default(),
             client_tls: TlsConfig::default(),
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),

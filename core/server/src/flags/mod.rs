@@ -13,6 +13,7 @@ mod metrics;
 mod notifications;
 mod otlp;
 mod peers;
+mod services;
 mod sources;
 #[cfg(test)]
 mod tests;
@@ -33,8 +34,8 @@ use crate::config::{Config, ListenAddress, MirrorUse};
 use crate::duration;
 use crate::hooks::Hook;
 use crate::host::data_dir;
-use crate::listeners::Listener;
 use crate::listeners::console::{self, ConsoleListener};
+use crate::listeners::{Listener, consul};
 use crate::start_error::StartError;
 
 /// Stores and serves configuration for this host or for a cluster.
@@ -202,10 +203,16 @@ pub struct Flags {
 
     #[command(flatten)]
     zookeeper: zookeeper::ZooKeeperFlags,
+
+    #[command(flatten)]
+    services: services::ServiceFlags,
 }
 
 /// etcd's default client address. It ensures that clients can reach a cluster member.
 const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
+
+/// An agent's usual limit would leave no connection beside the blocking queries.
+const CONNECTIONS_WITH_CONSUL: usize = 16_384;
 
 impl Flags {
     /// Returns the logging settings. Fails if a flag is invalid.
@@ -223,13 +230,14 @@ impl Flags {
         self.notifications.hooks()
     }
 
-    /// Returns the listeners that a member has besides the built-in ones. Fails if a flag is invalid.
+    /// Returns the listeners that the process has besides the built-in ones. Fails if a flag is invalid.
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
+        let mut listeners = self.services.listeners()?;
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
-        if urls.is_empty() {
-            return Ok(Vec::new());
+        if !urls.is_empty() {
+            listeners.push(Box::new(ConsoleListener::new(urls)?));
         }
-        Ok(vec![Box::new(ConsoleListener::new(urls)?)])
+        Ok(listeners)
     }
 
     /// Returns the agent settings, or `None` without `--endpoints`. Fails if a flag is invalid.
@@ -276,7 +284,12 @@ impl Flags {
         };
         let mut config = AgentConfig::new(data_dir, members);
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
-        config.metrics_tls = self.tls.for_agent(&config.listen_metrics)?;
+        let mut ports = addresses(consul::FLAG, &self.services.listen_consul_urls)?;
+        if !ports.is_empty() {
+            config.max_connections = CONNECTIONS_WITH_CONSUL;
+        }
+        ports.extend(config.listen_metrics.clone());
+        config.metrics_tls = self.tls.for_agent(&ports)?;
         config.host_whitelist = listed(&self.host_whitelist);
         config.metrics = self.metrics.read()?;
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
@@ -284,6 +297,7 @@ impl Flags {
         config.local_access = self.local_access.clone();
         config.tls = tls;
         config.credentials = self.agent.credentials()?;
+        config.services = self.services.read(&config.options())?;
         config.give_up_after = self.agent.give_up_after;
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();
@@ -346,6 +360,7 @@ impl Flags {
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
         config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
+        config.services = self.services.read(&Options::default())?;
         config.auth = self.auth.read()?;
         config.max_txn_ops = self.max_txn_ops;
         config.max_concurrent_streams = self.max_concurrent_streams;

@@ -133,10 +133,10 @@ impl TlsFlags {
         })
     }
 
-    /// Returns the settings for the metrics addresses of an agent. Fails for flags that would have no effect.
-    pub fn for_agent(&self, listen_metrics: &[ListenAddress]) -> Result<TlsConfig, StartError> {
+    /// Returns the settings for the ports of an agent. Fails for flags that would have no effect.
+    pub fn for_agent(&self, ports: &[ListenAddress]) -> Result<TlsConfig, StartError> {
         let config = self.for_clients()?;
-        let is_unused = config.is_set() && !listen_metrics.iter().any(ListenAddress::is_tls);
+        let is_unused = config.is_set() && !ports.iter().any(ListenAddress::is_tls);
         if is_unused || self.for_peers()?.is_set() {
             return Err(StartError::config(
                 "--endpoints",

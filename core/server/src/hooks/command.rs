@@ -1,5 +1,6 @@
-//! Runs the command of a hook once.
+//! Runs the command of a hook or of a health check once.
 
+use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -44,20 +45,9 @@ impl Drop for Group {
     }
 }
 
-/// Runs the command and waits for it to exit. The error describes the failure.
-pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
-    let hook = invocation.hook;
-    let mut command = Command::new(&hook.command[0]);
-    command
-        .args(&hook.command[1..])
-        .env("CFGSTORE_PREFIX", &hook.prefix)
-        .env("CFGSTORE_REVISION", invocation.revision.to_string())
-        .env("CFGSTORE_CHANGES", invocation.changes.to_string())
-        .env("CFGSTORE_MISSED", if invocation.missed { "1" } else { "0" })
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0);
+fn prepare(words: &[String]) -> Command {
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).process_group(0);
     // Hide the secrets of notification rules from the command.
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with(ENV_PREFIX) {
@@ -65,6 +55,37 @@ pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
         }
     }
     open_files::restore_limit(&mut command);
+    command
+}
+
+/// Runs a command without input and output. Dropping the future kills it with its children.
+pub(crate) fn run_silently(words: &[String]) -> impl Future<Output = io::Result<ExitStatus>> + Send + use<> {
+    let mut command = prepare(words);
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    async move {
+        let mut child = Child::spawn(&mut command)?;
+        let mut group = Group(child.id());
+        let status = child.wait().await?;
+        group.0 = None;
+        Ok(status)
+    }
+}
+
+/// Runs the command and waits for it to exit. The error describes the failure.
+pub(super) async fn run(invocation: &Run<'_>) -> Result<(), String> {
+    let hook = invocation.hook;
+    let mut command = prepare(&hook.command);
+    command
+        .env("CFGSTORE_PREFIX", &hook.prefix)
+        .env("CFGSTORE_REVISION", invocation.revision.to_string())
+        .env("CFGSTORE_CHANGES", invocation.changes.to_string())
+        .env("CFGSTORE_MISSED", if invocation.missed { "1" } else { "0" })
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let name = &hook.command[0];
     let mut child =
         Child::spawn(&mut command).map_err(|error| format!("{name} cannot be started: {error}"))?;

@@ -17,6 +17,7 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 
 use crate::metrics::Registry;
+pub(crate) use command::run_silently;
 use command::{Run, run};
 use position::Position;
 use runs::Runs;

@@ -139,14 +139,7 @@ impl MemberSource {
         if self.catching_up.is_some() || self.auth.as_ref().is_some_and(is_reflected) {
             return;
         }
-        let readable = |role: &String| {
-            let caller = Caller {
-                roles: Some(vec![role.clone()]),
-                ..Caller::internal()
-            };
-            let pairs = auth.access(&caller).ok()?.readable().to_pairs();
-            Some((role.clone(), KeyRanges::from_pairs(pairs)))
-        };
+        let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
         let rights = Rights {
             readable: KeyRanges::all(),
             roles: self.roles.iter().filter_map(readable).collect(),
@@ -155,6 +148,17 @@ impl MemberSource {
         mirrors.set_rights(&rights, is_open);
         self.auth = Some((auth.clone(), is_open));
     }
+}
+
+/// Returns the keys that a role may read, or `None` if it does not exist.
+pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
+    let caller = Caller {
+        roles: Some(vec![role.to_owned()]),
+        ..Caller::internal()
+    };
+    Some(KeyRanges::from_pairs(
+        auth.access(&caller).ok()?.readable().to_pairs(),
+    ))
 }
 
 /// Returns a future that completes when the member has caught up, if the existing mirror is ahead of it.

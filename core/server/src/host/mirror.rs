@@ -10,11 +10,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use cfgstore_mirror::PublishError;
+use cfgstore_mirror::{PublishError, Reader};
 use cfgstore_proto::cfgstore::v1::StatusResponse;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
+use tonic::Status;
 
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
@@ -102,6 +103,22 @@ impl Mirror {
             cluster_id,
             self.layout.progress().map(revision).min().unwrap_or(0),
         )
+    }
+
+    /// Opens the main mirror for reading.
+    pub async fn reader(&self) -> Result<Reader, Status> {
+        self.ensure_open().await.map_err(Status::unavailable)?;
+        let dir = self.dir();
+        let dir = dir.ok_or_else(|| Status::unavailable("the host has no space for its mirror"))?;
+        Reader::open(&dir).map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    /// Returns a future that completes when the main mirror next changes.
+    pub fn next_publication(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut progress = self.progress.clone();
+        progress.mark_unchanged();
+        // The layout owns the sender, so the channel stays open.
+        async move { progress.changed().await.unwrap_or_default() }
     }
 
     /// Waits until the main mirror shows `revision`.

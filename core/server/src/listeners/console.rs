@@ -65,7 +65,8 @@ impl Listener for ConsoleListener {
     fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             self.tls = config.start_browser_tls(FLAG, &self.urls)?;
-            Port::bind_all(&mut self.urls).await
+            let ports = Port::bind_all(&mut self.urls).await;
+            ports.map_err(|error| error.caused_by(FLAG))
         })
     }
 

@@ -46,6 +46,15 @@ impl Responder for Endpoint {
 }
 
 impl Endpoint {
+    pub fn new(role: &Role, grpc: Arc<grpc::Server>) -> Arc<Endpoint> {
+        Arc::new(Endpoint {
+            role: role.clone(),
+            http: HttpService::new(role.clone(), grpc.clone()),
+            grpc,
+            unsent: Arc::default(),
+        })
+    }
+
     /// Returns the permit for a request, or the response that refuses it.
     fn admit(
         &self,

@@ -5,6 +5,8 @@
 
 mod accept;
 pub(crate) mod console;
+pub(crate) mod consul;
+pub(crate) mod dns;
 mod endpoint;
 mod socket;
 
@@ -17,6 +19,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 
 use crate::config::{Config, ListenAddress};
+use crate::discovery::HostServices;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
 use crate::net::dropped::Dropped;
@@ -36,6 +39,11 @@ pub use socket::{Host, Socket, Stream};
 pub trait Listener: Send {
     /// The name under which [`Urls`] has the addresses.
     fn name(&self) -> &'static str;
+
+    /// Returns how [`Urls`] shows a bound address.
+    fn url(&self, address: &ListenAddress) -> String {
+        address.to_string()
+    }
 
     /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
     /// that an address in use is reported immediately.
@@ -92,7 +100,7 @@ impl Listeners {
         for (listener, ports) in &mut self.bound {
             for port in ports {
                 port.listener.publish()?;
-                let bound = port.urls.iter().map(ToString::to_string);
+                let bound = port.urls.iter().map(|address| listener.url(address));
                 urls.entry(listener.name()).or_default().extend(bound);
             }
         }
@@ -100,7 +108,13 @@ impl Listeners {
     }
 
     /// Starts serving until the server stops. `remote` serves the TCP ports, and `local` the unix sockets.
-    pub fn serve(self, mirror: &Mirror, remote: Arc<Endpoint>, local: Arc<Endpoint>) -> Serving {
+    pub fn serve(
+        self,
+        mirror: &Mirror,
+        services: &Arc<HostServices>,
+        remote: Arc<Endpoint>,
+        local: Arc<Endpoint>,
+    ) -> Serving {
         let role = remote.role.clone();
         let max_connections = open_files::max_connections(role.config().max_connections);
         let slots = || match role {
@@ -131,11 +145,15 @@ impl Listeners {
                 Socket { acceptor, entrance }
             };
             let sockets = ports.into_iter().map(open).collect();
-            let (role, mirror) = (role.clone(), mirror.clone());
-            serving
-                .tasks
-                .spawn(listener.serve(sockets, Host { role, mirror }));
+            let host = Host {
+                role: role.clone(),
+                mirror: mirror.clone(),
+                services: services.clone(),
+            };
+            serving.tasks.spawn(listener.serve(sockets, host));
         }
+        let (discovery, stopped) = (services.discovery.clone(), role.stop().stopped());
+        serving.tasks.spawn(async move { discovery.run(stopped).await });
         serving
     }
 }

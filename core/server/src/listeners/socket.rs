@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::Endpoint;
+use crate::discovery::HostServices;
 use crate::grpc::Channel;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
@@ -31,6 +32,7 @@ const MAX_QUEUED: usize = 4_096;
 pub struct Host {
     pub(crate) role: Role,
     pub(crate) mirror: Mirror,
+    pub(crate) services: Arc<HostServices>,
 }
 
 impl Host {
@@ -41,10 +43,7 @@ impl Host {
 
     /// Opens the main mirror. It has every key that the host may read, so the listener must limit what it reveals.
     pub async fn mirror(&self) -> Result<Reader, Status> {
-        self.mirror.ensure_open().await.map_err(Status::unavailable)?;
-        let dir = self.mirror.dir();
-        let dir = dir.ok_or_else(|| Status::unavailable("the host has no space for its mirror"))?;
-        Reader::open(&dir).map_err(|error| Status::unavailable(error.to_string()))
+        self.mirror.reader().await
     }
 }
 

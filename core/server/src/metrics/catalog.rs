@@ -68,6 +68,13 @@ catalog! {
     LOCK_WAIT: Histogram<Seconds> "lock.wait.duration" []
         "Time until a lock was acquired or the wait for it timed out.";
 
+    // Services
+    SERVICE_INSTANCES: Gauge<Number> "services.instances" [status] "Number of instances that are registered on this host.";
+    SERVICE_WRITES: Counter<Number> "services.writes" [] "Number of writes and deletions of this host's instances.";
+    SERVICES_UNPUBLISHED: Gauge<Number> "services.unpublished" []
+        "Whether the store lacks a change of this host's instances, or does not renew their lease.";
+    SERVICE_BAD_FILES: Gauge<Number> "services.bad_files" [] "Number of files in --services-dir that are not applied.";
+
     // PHP pools
     PHP_PROCESSES: Gauge<Number> "php.processes" [pool] "Number of living processes that have read the store.";
     PHP_REQUESTS: Counter<Number> "php.requests" [pool] "Number of requests that have ended.";

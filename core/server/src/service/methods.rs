@@ -12,6 +12,7 @@ use super::{access, agent, auth, cluster, election, health, kv, lease, lock, mai
 use crate::auth::Call;
 use crate::config::Config;
 use crate::context::Context;
+use crate::discovery;
 use crate::features::{Features, hosts};
 use crate::grpc::request::{decode, decode_each};
 use crate::grpc::response::{ResponseBody, encode, encode_each};
@@ -219,6 +220,10 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Schemas/Check" => method!(features.schemas.check, single => single),
         "/cfgstore.v1.ZooKeeper/Import" => method!(import.import, single => single),
         "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),
+        // The host's socket has served these before they reach the gate.
+        path if path.starts_with(discovery::CALLS) => {
+            Method::OneRequest(|_, _, _, _| Box::pin(async { Err(discovery::not_local()) }))
+        }
         path => unreachable!("{path} has a row but no method"),
     }
 }

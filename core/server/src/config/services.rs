@@ -1,0 +1,50 @@
+//! The settings of service discovery.
+
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::path::Path;
+
+use cfgstore_discovery::Settings;
+
+use super::host_of;
+
+/// An address for documentation (RFC 5737), which only the default route covers.
+const ELSEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
+/// Service discovery on one host.
+#[derive(Clone, Debug, Default)]
+pub struct ServicesConfig {
+    /// An empty host or address selects the default.
+    pub settings: Settings,
+    /// The role of DNS clients, and of Consul's clients without a token.
+    pub role: Option<String>,
+}
+
+impl ServicesConfig {
+    /// Fills in the defaults. `urls` are those under which the store is reached.
+    pub(crate) fn completed(&self, data_dir: &Path, host_name: String, urls: &[String]) -> Settings {
+        let mut settings = self.settings.clone();
+        settings.data_dir = data_dir.to_owned();
+        if settings.host.is_empty() {
+            settings.host = host_name;
+        }
+        if settings.address.is_empty() {
+            let routed = urls.iter().find_map(|url| address_towards(url));
+            settings.address = routed.unwrap_or(Ipv4Addr::LOCALHOST.into()).to_string();
+        }
+        settings
+    }
+}
+
+/// Returns the address from which this host would reach `url`. It resolves no name, so that a start never waits for DNS.
+fn address_towards(url: &str) -> Option<IpAddr> {
+    let host = host_of(url)?;
+    let target = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) if !address.is_unspecified() => address,
+        _ if host == "localhost" => return None,
+        _ => ELSEWHERE,
+    };
+    let socket = UdpSocket::bind(if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    // Connecting a UDP socket only chooses the route, and sends nothing.
+    socket.connect((target, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}

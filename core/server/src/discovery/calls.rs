@@ -1,0 +1,135 @@
+//! The `cfgstore.v1.Services` service. It needs no member, so a host keeps its checks going during an outage.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::services::{Health, Instance, Query, Registration};
+use cfgstore_discovery::{Caller, Discovery};
+use cfgstore_proto::cfgstore::v1 as pb;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::HeaderMap;
+use tonic::codegen::http::request::Parts;
+
+use super::HostServices;
+use super::caller::Process;
+use crate::grpc::request::{Reader, decode};
+use crate::grpc::response::{self, ResponseBody, encode};
+use crate::grpc::{Backend, Responding};
+use crate::host::rules::{LocalAccess, NO_RULE};
+use crate::net::budget::MemoryBudget;
+use crate::net::caller::Peer;
+use crate::rpc::{RPCS, Rpc};
+
+pub(crate) const PREFIX: &str = "/cfgstore.v1.Services/";
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
+
+/// Refuses a call that did not arrive at the host's socket.
+pub(crate) fn not_local() -> Status {
+    Status::failed_precondition(
+        "cfgstore: services belong to a host, so this call needs the unix socket of that host's cfgstored; run an agent there",
+    )
+}
+
+impl Backend for Arc<HostServices> {
+    fn request_budget(&self, rpc: &'static Rpc, headers: &HeaderMap, peer: &Peer) -> &MemoryBudget {
+        self.server.backend.request_budget(rpc, headers, peer)
+    }
+
+    fn call<'a>(
+        &'a self,
+        row: Option<usize>,
+        head: &'a mut Parts,
+        body: Body,
+        peer: &'a Arc<Peer>,
+    ) -> Responding<'a> {
+        let Some(method) = row.and_then(|row| RPCS[row].path.strip_prefix(PREFIX)) else {
+            return self.server.backend.call(row, head, body, peer);
+        };
+        Box::pin(async move {
+            let caller = Process::new(self.clone(), peer.clone(), &head.headers);
+            match peer.local.as_ref().ok_or_else(not_local)? {
+                LocalAccess::Refused if !caller.is_logged_in() => {
+                    return Err(Status::permission_denied(NO_RULE));
+                }
+                _ => {}
+            }
+            let request = Reader::new(&head.headers, body, MAX_MESSAGE_BYTES)?
+                .single()
+                .await?;
+            let message = serve(&self.discovery, &caller, method, request).await?;
+            let body = Body::new(ResponseBody::Single(Some(message)));
+            Ok(response::start(HeaderMap::new(), body))
+        })
+    }
+}
+
+async fn serve(
+    discovery: &Discovery,
+    caller: &dyn Caller,
+    method: &str,
+    request: Bytes,
+) -> Result<Bytes, Status> {
+    Ok(match method {
+        "Register" => {
+            let pb::RegisterServiceRequest { registration } = decode(request)?;
+            let registration = Registration::parse(registration.as_bytes());
+            let registration = registration.map_err(|error| Status::invalid_argument(error.message))?;
+            encode(&discovery.register(caller, registration).await?)
+        }
+        "Deregister" => {
+            let pb::DeregisterServiceRequest { id } = decode(request)?;
+            encode(&discovery.deregister(caller, &id).await?)
+        }
+        "Heartbeat" => {
+            let beat: pb::ServiceHeartbeatRequest = decode(request)?;
+            let status = match beat.status.as_str() {
+                "" => Health::Passing,
+                name => Health::parse(name).ok_or_else(|| {
+                    Status::invalid_argument("the status must be passing, warning or critical")
+                })?,
+            };
+            encode(
+                &discovery
+                    .heartbeat(caller, &beat.id, &beat.check, status, &beat.note)
+                    .await?,
+            )
+        }
+        "Maintain" => {
+            let pb::MaintainServiceRequest { id, enable, reason } = decode(request)?;
+            encode(
+                &discovery
+                    .maintain(caller, &id, enable.then_some(&*reason))
+                    .await?,
+            )
+        }
+        "Local" => {
+            let readable = caller.readable().await?;
+            let mut instances = discovery.local();
+            instances.retain(|one| {
+                readable
+                    .as_ref()
+                    .is_none_or(|keys| keys.contains(one.key().as_bytes()))
+            });
+            encode(&pb::LocalServicesResponse {
+                instances: instances.iter().map(Instance::to_json).collect(),
+                datacenters: discovery.datacenters(),
+            })
+        }
+        "Find" => {
+            let asked: pb::FindServiceRequest = decode(request)?;
+            let query = Query {
+                name: asked.name,
+                tags: asked.tags,
+                datacenter: asked.datacenter,
+                fallback: asked.fallback,
+                all: asked.all,
+            };
+            let found = discovery.find(caller, &query).await?;
+            encode(&pb::FindServiceResponse {
+                instances: found.iter().map(Instance::to_json).collect(),
+            })
+        }
+        _ => return Err(Status::unimplemented("")),
+    })
+}

@@ -1,0 +1,253 @@
+//! The clients of a port, which have no unix user: a *stranger* has no token, and a *guest* has one.
+
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use cfgstore_client::host::Subject;
+use cfgstore_client::upstream::AUTHENTICATE;
+use cfgstore_common::IgnorePoison;
+use cfgstore_discovery::{Allowed, Caller, Visitors};
+use cfgstore_mirror::KeyRanges;
+use cfgstore_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use cfgstore_store::Auth;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use prost::Message;
+use tonic::codegen::http::{HeaderMap, HeaderValue};
+use tonic::{Code, Status};
+
+use super::HostServices;
+use super::permissions::{Identity, Keys, Recent};
+use crate::admission::TOKEN;
+use crate::errors;
+use crate::grpc::request::decode;
+use crate::host::member_source::keys_of_role;
+use crate::host::rules::{LocalAccess, Rule};
+use crate::net::caller::Peer;
+use crate::role::Role;
+
+const NO_ROLE: &str =
+    "clients without a token have no rights on this host; send a token, or give cfgstored a --service-role";
+
+/// The token for each `USER:PASSWORD`, so that not every request costs a password hash.
+pub(super) type Logins = Recent<HeaderValue>;
+
+/// On a member, the keys that `--service-role` may read under a version of the users and roles.
+pub(super) type RoleKeys = Mutex<Option<(Arc<Auth>, Option<Arc<KeyRanges>>)>>;
+
+/// One connection, or the socket for UDP.
+pub(super) struct Port(Arc<Stranger>);
+
+impl Port {
+    pub fn new(host: Arc<HostServices>, peer: Arc<Peer>, protocol: &str) -> Port {
+        let with = |local| {
+            Arc::new(Peer {
+                local: Some(local),
+                ..Peer::clone(&peer)
+            })
+        };
+        let rule = |role: &String| Rule {
+            subject: Subject::User(cfgstore_os::effective_user_id()),
+            name: protocol.to_owned(),
+            roles: vec![role.clone()],
+        };
+        let rule = host.role.config().services.role.as_ref().map(rule);
+        Port(Arc::new(Stranger {
+            as_owner: with(LocalAccess::Owner),
+            with_role: rule.map(|rule| with(LocalAccess::Rule(Arc::new(rule)))),
+            peer,
+            host,
+        }))
+    }
+}
+
+impl Visitors for Port {
+    fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>> {
+        Box::pin(async move {
+            let Stranger { host, peer, .. } = &*self.0;
+            let Some(secret) = token.filter(|_| host.role.is_auth_enabled() == Some(true)) else {
+                self.0.acting_peer()?;
+                return Ok(self.0.clone() as Arc<dyn Caller>);
+            };
+            let guest = Guest {
+                host: host.clone(),
+                peer: peer.clone(),
+                identity: Identity::of_parts([secret.as_bytes()]),
+                secret: secret.to_owned(),
+            };
+            guest.keys().await?;
+            Ok(Arc::new(guest))
+        })
+    }
+
+    fn is_sole_voter(&self) -> bool {
+        // Without a peer URL, no other member can reach this one. It has applied its whole log at the start.
+        matches!(&self.0.host.role, Role::Member(ctx) if ctx.config.peer_urls.is_empty() && ctx.member.members().len() == 1)
+    }
+
+    fn applied_revision(&self) -> Option<i64> {
+        match &self.0.host.role {
+            Role::Member(ctx) if self.is_sole_voter() => Some(ctx.member.state().revision()),
+            _ => None,
+        }
+    }
+}
+
+/// Its rights are decided anew for each call, because a blocking query may outlast a change of them.
+struct Stranger {
+    host: Arc<HostServices>,
+    peer: Arc<Peer>,
+    as_owner: Arc<Peer>,
+    with_role: Option<Arc<Peer>>,
+}
+
+impl Stranger {
+    fn acting_peer(&self) -> Result<&Arc<Peer>, Status> {
+        if self.is_unrestricted() {
+            return Ok(&self.as_owner);
+        }
+        if self.host.role.is_auth_enabled().is_none() {
+            return Err(Status::unavailable("no member has responded yet"));
+        }
+        self.with_role
+            .as_ref()
+            .ok_or_else(|| Status::permission_denied(NO_ROLE))
+    }
+
+    /// Needs no member, so that DNS also works after a restart during an outage.
+    fn keys_of_role(&self) -> Option<Arc<KeyRanges>> {
+        let role = self.host.role.config().services.role.as_ref()?;
+        let ctx = match &self.host.role {
+            Role::Agent(agent) => return agent.rights()?.roles.get(role).cloned().map(Arc::new),
+            Role::Member(ctx) => ctx,
+        };
+        let (auth, mut known) = (
+            ctx.member.state().auth().clone(),
+            self.host.role_keys.lock().ignore_poison(),
+        );
+        known.take_if(|(version, _)| !Arc::ptr_eq(version, &auth));
+        let (_, keys) = known.get_or_insert_with(|| (auth.clone(), keys_of_role(&auth, role).map(Arc::new)));
+        keys.clone()
+    }
+}
+
+impl Caller for Stranger {
+    fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
+        async move {
+            self.host
+                .call_as(self.acting_peer()?, HeaderMap::new(), path, &request)
+                .await
+        }
+        .boxed()
+    }
+
+    fn readable(&self) -> BoxFuture<'_, Allowed> {
+        Box::pin(async move {
+            if Arc::ptr_eq(self.acting_peer()?, &self.as_owner) {
+                return Ok(None);
+            }
+            let unusable =
+                "the --service-role grants nothing: it must exist, and an agent's user must have it";
+            self.keys_of_role()
+                .map(Some)
+                .ok_or_else(|| Status::permission_denied(unusable))
+        })
+    }
+
+    fn writable(&self) -> BoxFuture<'_, Allowed> {
+        Box::pin(async move {
+            let peer = self.acting_peer()?;
+            if Arc::ptr_eq(peer, &self.as_owner) {
+                return Ok(None);
+            }
+            let identity = Identity::of(&peer.local, &HeaderMap::new());
+            Ok(Some(
+                self.host.permissions.of(identity, self).await?.writable.clone(),
+            ))
+        })
+    }
+
+    fn is_unrestricted(&self) -> bool {
+        // A port that is open to all would let local processes avoid their rules.
+        !self.host.has_rules && self.host.role.is_auth_enabled() == Some(false)
+    }
+}
+
+struct Guest {
+    host: Arc<HostServices>,
+    peer: Arc<Peer>,
+    /// `USER:PASSWORD`, or the result of a login.
+    secret: String,
+    identity: Identity,
+}
+
+impl Guest {
+    async fn keys(&self) -> Result<Arc<Keys>, Status> {
+        self.host.permissions.of(self.identity, self).await
+    }
+
+    async fn token(&self) -> Result<HeaderValue, Status> {
+        let header = |token: &str| HeaderValue::try_from(token).map_err(|_| errors::invalid_token());
+        let Some((name, password)) = self.secret.split_once(':') else {
+            return header(&self.secret);
+        };
+        if let Some((token, _)) = self.host.logins.get(self.identity) {
+            return Ok(token);
+        }
+        let (name, password) = (name.to_owned(), password.to_owned());
+        let login = AuthenticateRequest { name, password }.encode_to_vec();
+        let response = self
+            .host
+            .call_as(&self.peer, HeaderMap::new(), AUTHENTICATE, &login)
+            .await;
+        let response: AuthenticateResponse = decode(response.map_err(|status| match status.code() {
+            Code::InvalidArgument | Code::Unknown => Status::unauthenticated(status.message()),
+            _ => status,
+        })?)?;
+        let token = header(&response.token)?;
+        self.host.logins.set(self.identity, token.clone());
+        Ok(token)
+    }
+
+    async fn attempt(&self, path: &'static str, request: &[u8]) -> Result<Bytes, Status> {
+        // A member would ignore the token, and the guest would avoid the rules for strangers.
+        if self.host.role.is_auth_enabled() != Some(true) {
+            return Err(Status::unavailable(
+                "authentication has been disabled; repeat the request",
+            ));
+        }
+        let headers = HeaderMap::from_iter([(TOKEN, self.token().await?)]);
+        self.host.call_as(&self.peer, headers, path, request).await
+    }
+}
+
+impl Caller for Guest {
+    fn call(&self, path: &'static str, request: Bytes) -> BoxFuture<'_, Result<Bytes, Status>> {
+        Box::pin(async move {
+            let has_old_login = self.host.logins.get(self.identity).is_some();
+            let is_expired = |status: &Status| {
+                status.code() == Code::Unauthenticated
+                    || status.message().ends_with("revision of auth store is old")
+            };
+            match self.attempt(path, &request).await {
+                Err(status) if has_old_login && is_expired(&status) => {
+                    self.host.logins.forget(self.identity);
+                    self.attempt(path, &request).await
+                }
+                result => result,
+            }
+        })
+    }
+
+    fn readable(&self) -> BoxFuture<'_, Allowed> {
+        async { Ok(Some(self.keys().await?.readable.clone())) }.boxed()
+    }
+
+    fn writable(&self) -> BoxFuture<'_, Allowed> {
+        async { Ok(Some(self.keys().await?.writable.clone())) }.boxed()
+    }
+
+    fn is_unrestricted(&self) -> bool {
+        false
+    }
+}
