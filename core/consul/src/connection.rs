@@ -132,7 +132,7 @@ impl Connection<'_> {
             path,
             query,
             caller,
-            is_sole_voter: self.visitors.is_sole_voter(),
+            applied_revision: self.visitors.applied_revision(),
             waiting: self.waiting.clone(),
         };
         let is_read = request.method == Method::GET;

@@ -8,10 +8,12 @@ mod budget;
 mod connection;
 mod fields;
 mod head;
+mod kv;
 mod request;
 mod response;
 mod router;
 mod services;
+mod session;
 mod stream;
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use tokio::sync::Semaphore;
 
 use blocking::MAX_BLOCKING_QUERIES;
 use budget::Budget;
+use kv::Kv;
 use services::Services;
 
 const MAX_BUFFERED_REQUEST_BYTES: usize = 32 << 20;
@@ -50,6 +53,7 @@ pub struct Consul {
     requests: Budget,
     responses: Budget,
     services: Services,
+    kv: Kv,
 }
 
 impl Consul {
@@ -58,6 +62,7 @@ impl Consul {
         let responses = Budget::new(MAX_BUFFERED_RESPONSE_BYTES);
         Arc::new(Consul {
             services: Services::new(discovery.clone(), responses.clone()),
+            kv: Kv::new(&settings.prefix, discovery.clone(), responses.clone()),
             blocking_places: Arc::new(Semaphore::new(MAX_BLOCKING_QUERIES)),
             requests: Budget::new(MAX_BUFFERED_REQUEST_BYTES),
             responses,
@@ -68,7 +73,7 @@ impl Consul {
 
     /// Does the background work, until the future is dropped.
     pub async fn run(&self) {
-        std::future::pending().await
+        self.kv.run().await;
     }
 
     /// Serves HTTP/1 until the connection ends. After `stopped`, it only completes the current request, and a blocking

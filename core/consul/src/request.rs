@@ -36,8 +36,8 @@ pub(crate) struct Request {
     pub query: Query,
     pub body: Bytes,
     pub caller: Arc<dyn Caller>,
-    /// See [`cfgstore_discovery::Visitors::is_sole_voter`].
-    pub is_sole_voter: bool,
+    /// See [`cfgstore_discovery::Visitors::applied_revision`].
+    pub applied_revision: Option<i64>,
     pub waiting: Waiting,
 }
 

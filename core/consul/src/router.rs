@@ -61,6 +61,8 @@ impl Consul {
         // Each part has its own allocation, so that a waiting query does not take the room of the largest one.
         let responding: BoxFuture<'_, Result<Response, Refusal>> = match part {
             "agent" | "catalog" | "health" | "status" => self.services.respond(request),
+            "kv" | "txn" => self.kv.respond(request),
+            "session" => Box::pin(self.kv.sessions.respond(request)),
             _ => return Err(Refusal::unknown_call(&request.path)),
         };
         responding.await

@@ -1,0 +1,167 @@
+//! etcd's transactions, with the rights of a caller.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_discovery::Caller;
+use cfgstore_mirror::KeyRanges;
+use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use cfgstore_proto::etcdserverpb::request_op::Request as Op;
+use cfgstore_proto::etcdserverpb::response_op::Response as Outcome;
+use cfgstore_proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse,
+};
+use cfgstore_proto::mvccpb::KeyValue;
+use hyper::StatusCode;
+use prost::Message;
+use tokio::time::timeout;
+use tonic::{Code, Status};
+
+use super::entry::{MAX_LISTED_KEYS, too_many};
+use super::layout::Pair;
+use super::snapshot::Position;
+use crate::response::Refusal;
+
+/// A call waits this long for a leader, as in Consul.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
+/// The default limit on the operations of a transaction.
+pub(super) const MAX_OPERATIONS: usize = 128;
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Reading {
+    pub is_serializable: bool,
+    pub keys_only: bool,
+}
+
+pub(super) async fn txn(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    let call = caller.call("/etcdserverpb.KV/Txn", request.encode_to_vec().into());
+    let response = timeout(PATIENCE, call).await.map_err(|_| no_response())?;
+    let response = response.map_err(|status| match status.code() {
+        Code::Unavailable | Code::DeadlineExceeded => no_leader(status.message()),
+        _ => status.into(),
+    })?;
+    TxnResponse::decode(response).map_err(|error| Status::internal(error.to_string()).into())
+}
+
+/// Reads ranges at one revision.
+pub(super) async fn read(
+    caller: &dyn Caller,
+    ranges: &[Pair],
+    reading: Reading,
+) -> Result<(Position, Vec<KeyValue>), Refusal> {
+    let (mut first, mut stored) = (None::<Position>, Vec::new());
+    // A caller with many permissions has more ranges than one transaction.
+    for chunk in ranges.chunks(MAX_OPERATIONS) {
+        let revision = first.map_or(0, |at| at.revision);
+        let ranges = chunk.iter().map(|pair| range(pair.clone(), reading, revision));
+        let response = txn(caller, &unconditional(ranges)).await?;
+        first.get_or_insert(response.header.into());
+        collect(response.responses, &mut stored)?;
+    }
+    Ok((first.unwrap_or_default(), stored))
+}
+
+/// Adds the keys that a transaction has read.
+pub(super) fn collect(outcomes: Vec<ResponseOp>, stored: &mut Vec<KeyValue>) -> Result<(), Refusal> {
+    for outcome in outcomes {
+        if let Some(Outcome::ResponseRange(range)) = outcome.response {
+            stored.extend(range.kvs);
+            // Each value may have a side record.
+            if range.more || stored.len() > 2 * MAX_LISTED_KEYS {
+                return Err(too_many());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the caller may write the ranges. It is for the calls in which the caller itself writes nothing.
+pub(crate) async fn check_writable(
+    caller: &dyn Caller,
+    ranges: impl IntoIterator<Item = Pair>,
+    what: &str,
+) -> Result<(), Refusal> {
+    let needed = KeyRanges::from_pairs(ranges);
+    match caller.writable().await? {
+        Some(writable) if writable.intersection(&needed) != needed => {
+            Err(Status::permission_denied(format!("this call needs the permission to write {what}")).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(super) fn unconditional(operations: impl IntoIterator<Item = RequestOp>) -> TxnRequest {
+    TxnRequest {
+        success: operations.into_iter().collect(),
+        ..TxnRequest::default()
+    }
+}
+
+pub(super) fn range((key, range_end): Pair, reading: Reading, revision: i64) -> RequestOp {
+    let request = Some(Op::RequestRange(RangeRequest {
+        key,
+        range_end,
+        revision,
+        limit: MAX_LISTED_KEYS as i64,
+        serializable: reading.is_serializable,
+        keys_only: reading.keys_only,
+        ..RangeRequest::default()
+    }));
+    RequestOp { request }
+}
+
+pub(super) fn put(key: Bytes, value: Bytes) -> RequestOp {
+    let request = Some(Op::RequestPut(PutRequest {
+        key,
+        value,
+        ..PutRequest::default()
+    }));
+    RequestOp { request }
+}
+
+pub(super) fn delete((key, range_end): Pair) -> RequestOp {
+    let request = Some(Op::RequestDeleteRange(DeleteRangeRequest {
+        key,
+        range_end,
+        prev_kv: false,
+    }));
+    RequestOp { request }
+}
+
+pub(super) fn equals(key: Bytes, expected: TargetUnion) -> Compare {
+    let target = match expected {
+        TargetUnion::Version(_) => CompareTarget::Version,
+        TargetUnion::CreateRevision(_) => CompareTarget::Create,
+        TargetUnion::ModRevision(_) => CompareTarget::Mod,
+        TargetUnion::Value(_) => CompareTarget::Value,
+        TargetUnion::Lease(_) => CompareTarget::Lease,
+    };
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: target.into(),
+        key,
+        range_end: Bytes::new(),
+        target_union: Some(expected),
+    }
+}
+
+/// Requires that no key of a range was put after a revision.
+pub(super) fn not_put_after((key, range_end): Pair, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Less.into(),
+        range_end,
+        ..equals(key, TargetUnion::ModRevision(revision + 1))
+    }
+}
+
+pub(crate) fn no_response() -> Refusal {
+    no_leader("the members do not respond, and a write may still take effect")
+}
+
+/// Go's lock retries status 500, but not 503.
+pub(crate) fn no_leader(reason: &str) -> Refusal {
+    Refusal::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        format!("No cluster leader: {reason}"),
+    )
+}

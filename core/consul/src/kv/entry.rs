@@ -1,0 +1,181 @@
+//! Consul's entry, which is a key of the store together with its side record.
+//!
+//! Other clients write the key and know nothing of the record, so revisions decide what of it still counts. Such a put
+//! resets the flags and the lock index and keeps the holder, as Consul's plain put does, and a deletion ends all three.
+
+use std::fmt::Write;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use cfgstore_proto::mvccpb::KeyValue;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+
+use crate::response::Refusal;
+
+pub(super) const MAX_LISTED_KEYS: usize = 200_000;
+const MAX_LISTED_BYTES: usize = 32 << 20;
+
+/// What an entry has besides its value.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Side {
+    pub flags: u64,
+    pub lock_index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holder: Option<Box<Holder>>,
+}
+
+/// The session that holds a key. The session's own record is gone when these facts are needed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Holder {
+    pub session: String,
+    pub node: String,
+    pub deletes: bool,
+    pub lock_delay_ms: u64,
+}
+
+impl Side {
+    /// Another client may have written anything to the record. That counts as no content.
+    pub fn decode(value: &[u8]) -> Side {
+        serde_json::from_slice(value).unwrap_or_default()
+    }
+
+    pub fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Entry {
+    pub name: Bytes,
+    pub value: Bytes,
+    pub side: Side,
+    pub create_index: i64,
+    pub modify_index: i64,
+    /// Whether the key ends with a lease. A put detaches it, and so is a change even with an equal value.
+    pub is_leased: bool,
+}
+
+impl Entry {
+    pub fn of(name: Bytes, stored: &KeyValue, record: Option<&KeyValue>) -> Entry {
+        let mut entry = Entry {
+            name,
+            value: stored.value.clone(),
+            side: Side::default(),
+            create_index: stored.create_revision,
+            modify_index: stored.mod_revision,
+            is_leased: stored.lease != 0,
+        };
+        if let Some(record) = record.filter(|record| record.mod_revision >= stored.create_revision) {
+            entry.side = Side::decode(&record.value);
+            if record.mod_revision < stored.mod_revision {
+                (entry.side.flags, entry.side.lock_index) = (0, 0);
+            } else if record.mod_revision > stored.mod_revision {
+                // Only the end of a session writes the record alone.
+                (entry.side.holder, entry.modify_index) = (None, record.mod_revision);
+            }
+        }
+        entry
+    }
+
+    /// Returns the id of the holder, or an empty text.
+    pub fn session(&self) -> &str {
+        self.side.holder.as_ref().map_or("", |holder| &holder.session)
+    }
+
+    pub fn render(&self, json: &mut String) {
+        let Side {
+            flags, lock_index, ..
+        } = self.side;
+        json.reserve(160 + self.name.len() + self.value.len() / 3 * 4);
+        let _ = write!(json, r#"{{"LockIndex":{lock_index},"Key":"#);
+        render_text(&self.name, json);
+        let _ = write!(json, r#","Flags":{flags},"Value":"#);
+        if self.value.is_empty() {
+            json.push_str("null");
+        } else {
+            json.push('"');
+            BASE64_STANDARD.encode_string(&self.value, json);
+            json.push('"');
+        }
+        if self.side.holder.is_some() {
+            json.push_str(r#","Session":"#);
+            render_text(self.session().as_bytes(), json);
+        }
+        let (created, modified) = (self.create_index, self.modify_index);
+        let _ = write!(json, r#","CreateIndex":{created},"ModifyIndex":{modified}}}"#);
+    }
+}
+
+/// Appends a JSON string. Like Go, it replaces what is not UTF-8.
+pub(super) fn render_text(text: &[u8], json: &mut String) {
+    json.push_str(&serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default());
+}
+
+/// Appends a JSON array.
+pub(super) fn render_all<T>(items: &[T], json: &mut String, render: impl Fn(&T, &mut String)) {
+    json.push('[');
+    for (position, item) in items.iter().enumerate() {
+        json.push_str(if position == 0 { "" } else { "," });
+        render(item, json);
+    }
+    json.push(']');
+}
+
+/// Refuses a result that is too large for one response.
+pub(super) fn check_size(entries: &[Entry]) -> Result<(), Refusal> {
+    let sizes = entries.iter().map(|entry| entry.name.len() + entry.value.len());
+    match entries.len() > MAX_LISTED_KEYS || sizes.sum::<usize>() > MAX_LISTED_BYTES {
+        true => Err(too_many()),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn too_many() -> Refusal {
+    let mib = MAX_LISTED_BYTES >> 20;
+    Refusal::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        format!("a result has at most {MAX_LISTED_KEYS} keys and {mib} MiB; ask for a longer prefix"),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revisions_decide_what_of_a_record_counts() {
+        let stored = KeyValue {
+            create_revision: 5,
+            mod_revision: 7,
+            ..KeyValue::default()
+        };
+        let read = |mod_revision| {
+            let record = KeyValue {
+                value: r#"{"flags":9,"lock_index":2,"holder":{"session":"s"}}"#.into(),
+                mod_revision,
+                ..KeyValue::default()
+            };
+            let entry = Entry::of("a".into(), &stored, Some(&record));
+            let Side {
+                flags, lock_index, ..
+            } = entry.side;
+            format!("{flags} {lock_index} {} {}", entry.session(), entry.modify_index)
+        };
+        assert_eq!([4, 5, 7, 8].map(read), ["0 0  7", "0 0 s 7", "9 2 s 7", "9 2  8"]);
+    }
+
+    #[test]
+    fn a_result_is_limited_in_keys_and_bytes() {
+        let large = Entry {
+            value: vec![0; 1 << 20].into(),
+            ..Entry::default()
+        };
+        check_size(&vec![large.clone(); 32]).unwrap();
+        assert_eq!(check_size(&vec![large; 33]).unwrap_err().status, 413);
+        assert!(check_size(&vec![Entry::default(); MAX_LISTED_KEYS + 1]).is_err());
+    }
+}

@@ -1,0 +1,231 @@
+//! The one watch of a host, with the host's own rights. It wakes all blocking queries, and finds the sessions that end.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use cfgstore_client::{ChangeBatch, ChangeKind, Client, Error, ErrorKind, Result, WatchOptions};
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::KeyRanges;
+use cfgstore_proto::cfgstore::v1::WatchAccessResponse;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::calls::PATIENCE;
+use super::layout::{Layout, Meaning, pairs};
+use super::snapshot::Position;
+use super::topics::Topics;
+use crate::session::Holdings;
+
+const RETRY: Duration = Duration::from_millis(500);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PAGE_KEYS: i64 = 1_000;
+
+pub(crate) struct Follower {
+    layout: Arc<Layout>,
+    client: Client,
+    topics: Mutex<Topics>,
+    advanced: Notify,
+    catch_up: Arc<Notify>,
+    /// What the host may read. `None` until a member has said so.
+    readable: watch::Sender<Option<Arc<KeyRanges>>>,
+    /// Changes whenever the members fail to confirm a read.
+    pub(super) outages: watch::Sender<()>,
+    /// Changes when there may be work for the background tasks of sessions.
+    pub holdings: watch::Sender<Holdings>,
+    /// A revision that is at least that of the last start or end of a session.
+    pub sessions_index: watch::Sender<i64>,
+    host: String,
+}
+
+impl Follower {
+    pub fn new(layout: Arc<Layout>, client: Client, host: String) -> Follower {
+        Follower {
+            layout,
+            client,
+            host,
+            topics: Mutex::default(),
+            advanced: Notify::new(),
+            catch_up: Arc::default(),
+            readable: watch::Sender::default(),
+            outages: watch::Sender::default(),
+            holdings: watch::Sender::default(),
+            sessions_index: watch::Sender::default(),
+        }
+    }
+
+    pub(super) fn topics(&self) -> MutexGuard<'_, Topics> {
+        self.topics.lock().ignore_poison()
+    }
+
+    /// Returns what the host may read, or `None` for all keys.
+    pub(super) fn readable(&self) -> Option<Arc<KeyRanges>> {
+        self.readable.borrow().clone().filter(|ranges| !ranges.is_all())
+    }
+
+    /// Notes a write that a client is about to be told of.
+    pub fn wrote(&self, revision: i64) {
+        let mut topics = self.topics();
+        topics.written = topics.written.max(revision);
+    }
+
+    /// Waits until every change up to a position has been reported, and returns whether that happened in time.
+    pub async fn reach(&self, wanted: Position, patience: Duration) -> bool {
+        let reached = async {
+            loop {
+                let advanced = self.advanced.notified();
+                if self.topics().has_reached(wanted) {
+                    break;
+                }
+                self.catch_up.notify_one();
+                advanced.await;
+            }
+        };
+        timeout(patience, reached).await.is_ok()
+    }
+
+    pub async fn run(&self) {
+        tokio::join!(self.follow_rights(), self.follow_keys());
+    }
+
+    async fn follow_rights(&self) {
+        let report = |access: WatchAccessResponse| {
+            let ranges = access.readable.iter().map(|range| (&range.key, &range.range_end));
+            let new = Some(Arc::new(KeyRanges::from_pairs(ranges)));
+            (self.readable).send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
+        };
+        loop {
+            // The agent's own log already says why it cannot reach the members.
+            if self.client.follow_readable(&[], report).await.is_err() {
+                sleep(RETRY).await;
+            }
+            sleep(RETRY / 10).await;
+        }
+    }
+
+    async fn follow_keys(&self) {
+        let (mut rights, mut logged) = (self.readable.subscribe(), None);
+        loop {
+            let readable = rights.borrow_and_update().clone();
+            let failure = tokio::select! {
+                _ = rights.changed() => None,
+                Err(error) = self.follow(readable.as_deref()) => Some(error),
+            };
+            *self.topics() = Topics::default();
+            if let Some(error) = failure {
+                if logged.replace(error.kind) != Some(error.kind) {
+                    tracing::warn!(%error, "the watch for Consul's blocking queries has ended; retrying");
+                }
+                sleep(RETRY).await;
+            }
+        }
+    }
+
+    async fn follow(&self, readable: Option<&KeyRanges>) -> Result<Infallible> {
+        let watched = pairs(&self.layout.listed(b"", readable));
+        let (Some(readable), Some((first, _))) = (readable, watched.first()) else {
+            return std::future::pending().await;
+        };
+        let probe = RangeRequest {
+            key: first.clone(),
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        // With all keys, each revision has an event, so the watch needs no requests for its progress.
+        let mut watch = match readable.is_all() {
+            true => self.client.watch(WatchOptions::prefix("").with_reserved())?,
+            false => self.client.watch_ranges(watched, self.catch_up.clone())?,
+        };
+        watch.opened().await?;
+        let start = Position::from(self.client.range_as_is(probe.clone()).await?.header);
+        if start.cluster_id != watch.cluster_id() || start.revision + 1 < watch.position() {
+            return Err(Error::new(ErrorKind::Compacted, "the store was replaced"));
+        }
+        let holdings = self.load(readable, start.revision).await?;
+        self.holdings.send_replace(holdings);
+        self.sessions_index.send_replace(start.revision);
+        *self.topics() = Topics::starting(start);
+        self.advanced.notify_waiters();
+        let report = async {
+            loop {
+                self.report(watch.next().await?);
+            }
+        };
+        tokio::select! {
+            failure = report => failure,
+            failure = self.verify(probe) => Err(failure),
+        }
+    }
+
+    async fn load(&self, readable: &KeyRanges, revision: i64) -> Result<Holdings> {
+        let mut holdings = Holdings::default();
+        let records = KeyRanges::from_pairs([self.layout.records_below(b"")]);
+        for (key, range_end) in pairs(&records.intersection(readable)) {
+            let mut request = RangeRequest {
+                key,
+                range_end,
+                revision,
+                limit: PAGE_KEYS,
+                ..RangeRequest::default()
+            };
+            loop {
+                let page = self.client.range_as_is(request.clone()).await?;
+                for kv in &page.kvs {
+                    holdings.apply(
+                        &self.layout.meaning(&kv.key),
+                        Some((&kv.value, kv.lease)),
+                        &self.host,
+                    );
+                }
+                match page.kvs.last().filter(|_| page.more) {
+                    Some(last) => request.key = [&last.key[..], b"\0"].concat().into(),
+                    None => break,
+                }
+            }
+        }
+        Ok(holdings)
+    }
+
+    fn report(&self, ChangeBatch { revision, changes }: ChangeBatch) {
+        let mut topics = self.topics();
+        if revision <= topics.at.revision {
+            return;
+        }
+        for change in &changes {
+            let meaning = self.layout.meaning(&change.key);
+            let put = (change.kind == ChangeKind::Put).then_some((&change.value[..], change.lease));
+            match (&meaning, put) {
+                (Meaning::Value(name), None) => topics.deleted(name, revision),
+                (Meaning::Value(name) | Meaning::Side(name), _) => topics.changed(name),
+                (Meaning::Session(_), _) => drop(self.sessions_index.send_replace(revision)),
+                (Meaning::Delay(_) | Meaning::Foreign, _) => {}
+            }
+            if matches!(meaning, Meaning::Side(_) | Meaning::Session(_)) {
+                (self.holdings).send_if_modified(|holdings| holdings.apply(&meaning, put, &self.host));
+            }
+        }
+        topics.at.revision = revision;
+        drop(topics);
+        self.advanced.notify_waiters();
+    }
+
+    /// A watch is silent while its host is cut off, but the holder of a lock must then learn that it may have lost it.
+    /// Returns if the members respond and the watch does not.
+    async fn verify(&self, probe: RangeRequest) -> Error {
+        loop {
+            sleep(PROBE_INTERVAL).await;
+            if self.topics().is_idle() {
+                continue;
+            }
+            match timeout(PATIENCE / 2, self.client.range_as_is(probe.clone())).await {
+                Ok(Ok(now)) => {
+                    if !self.reach(now.header.into(), PATIENCE).await {
+                        return Error::new(ErrorKind::Timeout, "it does not keep up with the store");
+                    }
+                }
+                _ => self.outages.send_replace(()),
+            }
+        }
+    }
+}

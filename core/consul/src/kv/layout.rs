@@ -1,0 +1,211 @@
+//! Where Consul's keys and their records are in the store. A *name* is Consul's key, and a *key* is the store's.
+//!
+//! The records are in the namespace of locks, so that a permission on a prefix covers them too.
+
+use bytes::Bytes;
+use cfgstore_client::services::PREFIX as SERVICES;
+use cfgstore_common::namespace::{LOCK_PREFIX, RESERVED_PREFIX};
+use cfgstore_common::prefix_range_end;
+use cfgstore_mirror::KeyRanges;
+
+use crate::response::{Refusal, quoted};
+
+const MARK: &str = "##consul/";
+const SIDE: &[u8] = b"##consul/entry";
+const DELAY: &[u8] = b"##consul/delay";
+const SESSIONS: &[u8] = b"##consul/sessions/";
+/// A recursive deletion must not remove these.
+const HIDDEN: [&[u8]; 2] = [RESERVED_PREFIX, SERVICES.as_bytes()];
+
+/// A range in etcd's notation.
+pub(crate) type Pair = (Bytes, Bytes);
+
+/// What a key of the store means.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Meaning<'a> {
+    Value(&'a [u8]),
+    /// The flags and the holder of this name.
+    Side(&'a [u8]),
+    /// The lock-delay of this name.
+    Delay(&'a [u8]),
+    Session(&'a [u8]),
+    Foreign,
+}
+
+pub(crate) struct Layout {
+    prefix: Vec<u8>,
+    /// The keys that have a name.
+    view: KeyRanges,
+}
+
+impl Layout {
+    pub fn new(prefix: &str) -> Layout {
+        let prefix = prefix.as_bytes().to_vec();
+        // The prefix itself would have the empty name.
+        let named = ([&prefix[..], b"\0"].concat().into(), prefix_range_end(&prefix));
+        let shown = without(&KeyRanges::from_pairs(HIDDEN.map(pair_of)));
+        let view = KeyRanges::from_pairs([named]).intersection(&shown);
+        Layout { prefix, view }
+    }
+
+    pub fn key(&self, name: &[u8]) -> Bytes {
+        [&self.prefix, name].concat().into()
+    }
+
+    fn record(&self, name: &[u8], ending: &[u8]) -> Bytes {
+        [LOCK_PREFIX, &self.prefix, name, ending].concat().into()
+    }
+
+    pub fn side(&self, name: &[u8]) -> Bytes {
+        self.record(name, SIDE)
+    }
+
+    pub fn delay(&self, name: &[u8]) -> Bytes {
+        self.record(name, DELAY)
+    }
+
+    /// With an empty id, this is the prefix of all sessions.
+    pub fn session(&self, id: &str) -> Bytes {
+        self.record(SESSIONS, id.as_bytes())
+    }
+
+    /// Returns the range of the side record and the lock-delay of one name.
+    pub fn records_of(&self, name: &[u8]) -> Pair {
+        pair_of(&self.record(name, MARK.as_bytes()))
+    }
+
+    /// Returns the keys of all names that begin with `start`.
+    pub fn values_below(&self, start: &[u8]) -> KeyRanges {
+        KeyRanges::from_pairs([pair_of(&self.key(start))]).intersection(&self.view)
+    }
+
+    /// Returns the range of their records, which also contains cfgstore's own locks.
+    pub fn records_below(&self, start: &[u8]) -> Pair {
+        pair_of(&self.record(start, b""))
+    }
+
+    /// Returns the values and records that a list reads. It has no key that the caller may not read.
+    pub fn listed(&self, start: &[u8], readable: Option<&KeyRanges>) -> KeyRanges {
+        let values = pairs(&self.values_below(start));
+        let all = KeyRanges::from_pairs(values.into_iter().chain([self.records_below(start)]));
+        match readable {
+            Some(readable) => all.intersection(readable),
+            None => all,
+        }
+    }
+
+    /// Returns whether the records of a name are readable. A permission on one exact key does not cover them.
+    pub fn has_records(&self, name: &[u8], readable: Option<&KeyRanges>) -> bool {
+        readable.is_none_or(|readable| readable.contains_prefix(&self.record(name, MARK.as_bytes())))
+    }
+
+    pub fn shows(&self, name: &[u8]) -> bool {
+        self.view.contains(&[&self.prefix, name].concat())
+    }
+
+    /// Refuses a name that must not be written.
+    pub fn check_writable(&self, name: &str) -> Result<(), Refusal> {
+        let reason = if !self.shows(name.as_bytes()) {
+            "the keys below /services/ and /_cfgstore/ belong to cfgstore"
+        } else if name.contains(MARK) {
+            "cfgstore marks its records of locks with ##consul/"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::bad(format!(
+            "the key {} cannot be written: {reason}",
+            quoted(name)
+        )))
+    }
+
+    pub fn meaning<'a>(&self, key: &'a [u8]) -> Meaning<'a> {
+        if self.view.contains(key) {
+            return Meaning::Value(&key[self.prefix.len()..]);
+        }
+        let rest = key.strip_prefix(LOCK_PREFIX);
+        let Some(rest) = rest.and_then(|rest| rest.strip_prefix(&*self.prefix)) else {
+            return Meaning::Foreign;
+        };
+        let named = |ending| rest.strip_suffix(ending).filter(|name| self.shows(name));
+        (rest.strip_prefix(SESSIONS).map(Meaning::Session))
+            .or_else(|| named(SIDE).map(Meaning::Side))
+            .or_else(|| named(DELAY).map(Meaning::Delay))
+            .unwrap_or(Meaning::Foreign)
+    }
+}
+
+/// Returns the range of the keys with a prefix.
+pub(crate) fn pair_of(prefix: &[u8]) -> Pair {
+    let start = if prefix.is_empty() { b"\0" } else { prefix };
+    (Bytes::copy_from_slice(start), prefix_range_end(prefix))
+}
+
+pub(crate) fn single(key: Bytes) -> Pair {
+    (key, Bytes::new())
+}
+
+pub(crate) fn pairs(ranges: &KeyRanges) -> Vec<Pair> {
+    let owned = |(start, end)| (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
+    ranges.pairs().map(owned).collect()
+}
+
+/// Returns all keys except `excluded`.
+pub(crate) fn without(excluded: &KeyRanges) -> KeyRanges {
+    // As a start this is the first key, and as an end it is beyond the last.
+    const EDGE: &[u8] = b"\0";
+    let (mut gaps, mut from) = (Vec::new(), Some(EDGE));
+    for (start, end) in excluded.pairs() {
+        gaps.extend(from.filter(|_| start != EDGE).map(|from| (from, start)));
+        from = Some(end).filter(|end| *end != EDGE);
+    }
+    KeyRanges::from_pairs(gaps.into_iter().chain(from.map(|from| (from, EDGE))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instances_and_reserved_keys_have_no_name() {
+        for (prefix, slash) in [("/", ""), ("", "/")] {
+            let layout = Layout::new(prefix);
+            for (name, is_shown) in [
+                ("services", true),
+                ("services/a/b", false),
+                ("services0", true),
+                ("_cfgstore/lock/a", false),
+                ("é", true),
+            ] {
+                let name = format!("{slash}{name}");
+                let key = layout.key(name.as_bytes());
+                assert_eq!(layout.check_writable(&name).is_ok(), is_shown, "{name}");
+                assert_eq!(layout.values_below(b"").contains(&key), is_shown, "{name}");
+            }
+        }
+        assert!(Layout::new("/shop/").shows(b"services/a") && !Layout::new("/shop/").shows(b""));
+    }
+
+    #[test]
+    fn each_key_has_one_meaning() {
+        let layout = Layout::new("/");
+        assert_eq!(layout.meaning(&layout.key(b"a")), Meaning::Value(b"a"));
+        assert_eq!(layout.meaning(&layout.side(b"a")), Meaning::Side(b"a"));
+        assert_eq!(layout.meaning(&layout.delay(b"a")), Meaning::Delay(b"a"));
+        assert_eq!(layout.meaning(&layout.session("1")), Meaning::Session(b"1"));
+        for key in [
+            layout.side(b"services/a"),
+            "/_cfgstore/lock//a/1".into(),
+            "a".into(),
+        ] {
+            assert_eq!(layout.meaning(&key), Meaning::Foreign);
+        }
+        assert!(layout.check_writable("##consul/sessions/a").is_err());
+    }
+
+    #[test]
+    fn the_complement_includes_both_ends() {
+        assert!(without(&KeyRanges::default()).is_all() && without(&KeyRanges::all()).is_empty());
+        let rest = without(&KeyRanges::from_pairs([("b", ""), ("x", "\0")]));
+        assert_eq!(rest, KeyRanges::from_pairs([("\0", "b"), ("b\0", "x")]));
+    }
+}

@@ -1,0 +1,85 @@
+//! The calls below `kv/`, and `txn`.
+//!
+//! Consul's keys are the store's keys, and are read and written with the caller's rights. A side record holds what the
+//! store does not know of: flags, the lock index and the holder. Most keys need none.
+
+pub(crate) mod calls;
+pub(crate) mod entry;
+pub(crate) mod follower;
+pub(crate) mod layout;
+mod operation;
+mod overlay;
+mod question;
+pub(crate) mod read;
+pub(crate) mod snapshot;
+mod topics;
+mod transaction;
+mod write;
+
+use std::sync::Arc;
+
+use cfgstore_discovery::Discovery;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use hyper::Method;
+use tokio::sync::Semaphore;
+
+use crate::budget::Budget;
+use crate::request::Request;
+use crate::response::{Refusal, Response};
+use crate::session::Sessions;
+use follower::Follower;
+use layout::Layout;
+use operation::Operation;
+
+/// These bound the memory of the reads in progress, when one change wakes thousands of queries.
+const MAX_LOOKUPS: usize = 64;
+const MAX_LISTS: usize = 8;
+
+pub(crate) struct Kv {
+    layout: Arc<Layout>,
+    follower: Arc<Follower>,
+    pub sessions: Sessions,
+    lookups: Semaphore,
+    lists: Semaphore,
+    responses: Budget,
+}
+
+impl Kv {
+    pub fn new(prefix: &str, discovery: Arc<Discovery>, responses: Budget) -> Kv {
+        let layout = Arc::new(Layout::new(prefix));
+        let (client, host) = (discovery.client().clone(), discovery.settings().host.clone());
+        let follower = Arc::new(Follower::new(layout.clone(), client, host));
+        Kv {
+            sessions: Sessions::new(discovery, layout.clone(), follower.clone()),
+            lookups: Semaphore::new(MAX_LOOKUPS),
+            lists: Semaphore::new(MAX_LISTS),
+            layout,
+            follower,
+            responses,
+        }
+    }
+
+    pub async fn run(&self) {
+        tokio::join!(self.follower.run(), self.sessions.run());
+    }
+
+    /// A read has its own allocation, so that a waiting query does not take the room of a transaction.
+    pub fn respond<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Refusal>> {
+        match request.path.strip_prefix("kv/") {
+            Some(name) if request.method == Method::GET => self.get(request, name).boxed(),
+            name => self.change(request, name).boxed(),
+        }
+    }
+
+    async fn change(&self, request: &Request, name: Option<&str>) -> Result<Response, Refusal> {
+        let operation = match (name, &request.method) {
+            (None, _) if request.path == "txn" => return self.txn(request).await,
+            (None, _) => return Err(Refusal::unknown_call(&request.path)),
+            (Some(name), &Method::PUT) => Operation::of_put(name, &request.query, request.body.clone())?,
+            (Some(name), &Method::DELETE) => Operation::of_delete(name, &request.query)?,
+            (_, other) => return Err(Refusal::method(other, "GET, PUT or DELETE")),
+        };
+        self.write(request, operation).await
+    }
+}

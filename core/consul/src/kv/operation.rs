@@ -1,0 +1,179 @@
+//! The operations of a transaction. A put or a deletion is a transaction with one of them.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use hyper::StatusCode;
+use serde_json::Value;
+
+use super::question::missing_name;
+use crate::fields::{Fields, undecodable};
+use crate::request::Query;
+use crate::response::{Refusal, quoted};
+
+const MAX_OPERATIONS: usize = 64;
+const MAX_VALUE_BYTES: usize = 512 << 10;
+/// The key of a record is longer than its name, and cfgstore's clients accept keys of 64 KiB.
+const MAX_NAME_BYTES: usize = 16 << 10;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Verb {
+    #[default]
+    Set,
+    Cas,
+    Lock,
+    Unlock,
+    Delete,
+    DeleteCas,
+    DeleteTree,
+    Get,
+    GetOrEmpty,
+    GetTree,
+    CheckIndex,
+    CheckSession,
+    CheckNotExists,
+}
+
+pub(super) const VERBS: [(&str, Verb); 13] = [
+    ("set", Verb::Set),
+    ("cas", Verb::Cas),
+    ("lock", Verb::Lock),
+    ("unlock", Verb::Unlock),
+    ("delete", Verb::Delete),
+    ("delete-cas", Verb::DeleteCas),
+    ("delete-tree", Verb::DeleteTree),
+    ("get", Verb::Get),
+    ("get-or-empty", Verb::GetOrEmpty),
+    ("get-tree", Verb::GetTree),
+    ("check-index", Verb::CheckIndex),
+    ("check-session", Verb::CheckSession),
+    ("check-not-exists", Verb::CheckNotExists),
+];
+
+impl Verb {
+    pub fn writes(self) -> bool {
+        use Verb::{Cas, Delete, DeleteCas, DeleteTree, Lock, Set, Unlock};
+        matches!(self, Set | Cas | Lock | Unlock | Delete | DeleteCas | DeleteTree)
+    }
+
+    pub fn is_of_tree(self) -> bool {
+        matches!(self, Verb::DeleteTree | Verb::GetTree)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Operation {
+    pub verb: Verb,
+    pub name: String,
+    pub value: Bytes,
+    pub flags: u64,
+    pub index: u64,
+    pub session: String,
+}
+
+impl Operation {
+    pub fn of_put(name: &str, query: &Query, value: Bytes) -> Result<Operation, Refusal> {
+        query.allow(&["flags", "cas", "acquire", "release"])?;
+        let choices = [
+            ("cas", Verb::Cas),
+            ("acquire", Verb::Lock),
+            ("release", Verb::Unlock),
+        ];
+        let session = query.get("acquire").or(query.get("release"));
+        let operation = Operation {
+            flags: query.number("flags")?.unwrap_or_default(),
+            session: session.unwrap_or_default().to_owned(),
+            value,
+            ..Operation::chosen(name, query, Verb::Set, &choices)?
+        };
+        operation.within_limits()
+    }
+
+    pub fn of_delete(name: &str, query: &Query) -> Result<Operation, Refusal> {
+        query.allow(&["cas", "recurse"])?;
+        let choices = [("cas", Verb::DeleteCas), ("recurse", Verb::DeleteTree)];
+        Operation::chosen(name, query, Verb::Delete, &choices)?.within_limits()
+    }
+
+    fn chosen(
+        name: &str,
+        query: &Query,
+        plain: Verb,
+        choices: &[(&str, Verb)],
+    ) -> Result<Operation, Refusal> {
+        let mut chosen = choices.iter().filter(|(parameter, _)| query.has(parameter));
+        let verb = match (chosen.next(), chosen.next()) {
+            (Some((first, _)), Some((second, _))) => {
+                return Err(Refusal::bad(format!("Conflicting flags: {first} and {second}")));
+            }
+            (choice, _) => choice.map_or(plain, |(_, verb)| *verb),
+        };
+        if name.is_empty() && !verb.is_of_tree() {
+            return Err(missing_name());
+        }
+        Ok(Operation {
+            verb,
+            name: name.to_owned(),
+            index: query.number("cas")?.unwrap_or_default(),
+            ..Operation::default()
+        })
+    }
+
+    pub fn of_transaction(body: &[u8]) -> Result<Vec<Operation>, Refusal> {
+        let items: Option<Vec<Value>> = serde_json::from_slice(body).map_err(undecodable)?;
+        let items = items.unwrap_or_default();
+        if items.len() > MAX_OPERATIONS {
+            let count = items.len();
+            return Err(too_large(format!(
+                "Transaction contains too many operations ({count} > {MAX_OPERATIONS})"
+            )));
+        }
+        items.into_iter().map(Operation::of_json).collect()
+    }
+
+    fn of_json(item: Value) -> Result<Operation, Refusal> {
+        let mut item = Fields::of(item)?;
+        for kind in ["Node", "Service", "Check"] {
+            item.refuse(
+                kind,
+                "a transaction has only KV operations; use agent/service/register",
+            )?;
+        }
+        let mut fields = Fields::of(item.value("KV").unwrap_or_default())?;
+        item.finish()?;
+        let verb: String = fields.or_default("Verb")?;
+        let Some(&(_, verb)) = VERBS.iter().find(|(name, _)| *name == verb) else {
+            return Err(Refusal::bad(format!("unknown KV verb {}", quoted(&verb))));
+        };
+        let value = BASE64_STANDARD.decode(fields.or_default::<String>("Value")?);
+        let value = value.map_err(|error| undecodable(format!("Value is not base64: {error}")))?;
+        let operation = Operation {
+            verb,
+            name: fields.or_default("Key")?,
+            value: value.into(),
+            flags: fields.or_default("Flags")?,
+            index: fields.or_default("Index")?,
+            session: fields.or_default("Session")?,
+        };
+        fields.finish()?;
+        operation.within_limits()
+    }
+
+    fn within_limits(self) -> Result<Operation, Refusal> {
+        for (what, size_bytes, limit) in [
+            ("Value", self.value.len(), MAX_VALUE_BYTES),
+            ("Key", self.name.len(), MAX_NAME_BYTES),
+        ] {
+            if size_bytes > limit {
+                return Err(too_large(format!(
+                    "{what} ({size_bytes} bytes) too large, max size: {limit} bytes"
+                )));
+            }
+        }
+        Ok(self)
+    }
+}
+
+fn too_large(text: String) -> Refusal {
+    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text)
+}

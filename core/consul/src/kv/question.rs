@@ -1,0 +1,90 @@
+//! What a read asks for, and the body of its answer.
+
+use bytes::Bytes;
+
+use super::entry::{Entry, render_all, render_text};
+use crate::request::Query;
+use crate::response::Refusal;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Shape {
+    Entry,
+    Raw,
+    Entries,
+    /// Names, which are cut after this separator unless it is empty.
+    Names(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Question<'a> {
+    /// A name, or for a list the beginning of the names.
+    pub name: &'a [u8],
+    pub shape: Shape,
+}
+
+impl Shape {
+    pub fn is_list(&self) -> bool {
+        matches!(self, Shape::Entries | Shape::Names(_))
+    }
+
+    pub fn separator(&self) -> &[u8] {
+        match self {
+            Shape::Names(separator) => separator.as_bytes(),
+            _ => b"",
+        }
+    }
+}
+
+impl<'a> Question<'a> {
+    pub fn parse(name: &'a str, query: &Query) -> Result<Question<'a>, Refusal> {
+        // Consul also accepts the misspelling of its first releases.
+        query.allow(&["recurse", "keys", "raw", "separator", "seperator"])?;
+        let shape = if query.has("keys") {
+            let separator = query.get("separator").or(query.get("seperator"));
+            Shape::Names(separator.unwrap_or_default().to_owned())
+        } else if query.has("recurse") {
+            Shape::Entries
+        } else if name.is_empty() {
+            return Err(missing_name());
+        } else if query.has("raw") {
+            Shape::Raw
+        } else {
+            Shape::Entry
+        };
+        let name = name.as_bytes();
+        Ok(Question { name, shape })
+    }
+
+    /// Returns `None` if nothing was found.
+    pub fn body(&self, entries: &[Entry]) -> Option<Bytes> {
+        let (first, mut json) = (entries.first()?, String::new());
+        match &self.shape {
+            // The value is a part of a larger buffer, which the cache must not keep.
+            Shape::Raw => return Some(Bytes::copy_from_slice(&first.value)),
+            Shape::Entry | Shape::Entries => render_all(entries, &mut json, Entry::render),
+            Shape::Names(separator) => {
+                let mut names =
+                    Vec::from_iter(entries.iter().map(|entry| self.folded(&entry.name, separator)));
+                names.dedup();
+                render_all(&names, &mut json, |name, json| render_text(name, json));
+            }
+        }
+        Some(json.into_bytes().into_boxed_slice().into())
+    }
+
+    fn folded<'n>(&self, name: &'n [u8], separator: &str) -> &'n [u8] {
+        let mut start = self.name.len();
+        // The search in a text takes linear time, which one in bytes would not.
+        for chunk in name[start..].utf8_chunks().filter(|_| !separator.is_empty()) {
+            if let Some(found) = chunk.valid().find(separator) {
+                return &name[..start + found + separator.len()];
+            }
+            start += chunk.valid().len() + chunk.invalid().len();
+        }
+        name
+    }
+}
+
+pub(super) fn missing_name() -> Refusal {
+    Refusal::bad("Missing key name")
+}

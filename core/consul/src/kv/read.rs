@@ -1,0 +1,231 @@
+//! `GET kv/…`: one call to the store, or none if a kept answer is known to be current.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::KeyRanges;
+use hyper::StatusCode;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::time::{sleep, timeout};
+
+use super::Kv;
+use super::calls::{self, PATIENCE, Reading, no_leader};
+use super::entry::check_size;
+use super::follower::Follower;
+use super::layout::{Pair, pairs, single};
+use super::question::{Question, Shape};
+use super::snapshot::{Position, Snapshot};
+use super::topics::Answer;
+use crate::blocking::{self, until_due};
+use crate::request::Request;
+use crate::response::{JSON, Refusal, Response};
+
+/// How long a read waits for the watch, before it does without.
+pub(crate) const WATCH_LAG: Duration = Duration::from_secs(1);
+/// The interval of a blocking query whose changes the watch does not see.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interest of one request in a topic.
+struct Subscription<'a> {
+    follower: &'a Follower,
+    question: &'a Question<'a>,
+    /// Present until the drop.
+    receiver: Option<watch::Receiver<()>>,
+    since: Position,
+}
+
+impl<'a> Subscription<'a> {
+    fn new(follower: &'a Follower, question: &'a Question<'a>) -> Subscription<'a> {
+        let (receiver, since) = follower.topics().subscribe(question);
+        Subscription {
+            follower,
+            question,
+            receiver: Some(receiver),
+            since,
+        }
+    }
+
+    /// Returns whether the topic sees every change after a read.
+    fn follows(&self, read: Position) -> bool {
+        self.since.cluster_id == read.cluster_id && (1..=read.revision).contains(&self.since.revision)
+    }
+
+    async fn ended(mut self) {
+        if let Some(receiver) = &mut self.receiver {
+            let _ = receiver.changed().await;
+        }
+    }
+}
+
+impl Drop for Subscription<'_> {
+    fn drop(&mut self) {
+        if let Some(receiver) = self.receiver.take() {
+            self.follower.topics().unsubscribe(self.question, receiver);
+        }
+    }
+}
+
+impl Kv {
+    pub(super) async fn get(&self, request: &Request, name: &str) -> Result<Response, Refusal> {
+        let question = Question::parse(name, &request.query)?;
+        let answer = match blocking::parse(&request.query)? {
+            Some((seen, _)) => Box::pin(self.answer_when_due(request, &question, seen)).await?,
+            None => self.answer(request, &question).await?.0,
+        };
+        let response = match (answer.body, &question.shape) {
+            (None, _) => Response::empty().with_status(StatusCode::NOT_FOUND),
+            (Some(body), Shape::Raw) => Response::bytes("text/plain", body),
+            (Some(body), _) => Response::bytes(JSON, body),
+        };
+        Ok(Response {
+            is_charged: true,
+            ..response.with_index(answer.index)
+        })
+    }
+
+    async fn answer_when_due(
+        &self,
+        request: &Request,
+        question: &Question<'_>,
+        seen: i64,
+    ) -> Result<Answer, Refusal> {
+        let due = Mutex::new(None);
+        let observe = || async {
+            let subscription = Subscription::new(&self.follower, question);
+            let mut outages = self.follower.outages.subscribe();
+            let (answer, is_followed) = self.answer(request, question).await?;
+            let topics = self.follower.topics();
+            // A client may send the index of another query. Only one that this store has not reached is from the future.
+            let index = match (topics.floor..=topics.at.revision).contains(&seen) {
+                true => answer.index.max(seen),
+                false => answer.index,
+            };
+            *due.lock().ignore_poison() = (index > seen).then_some(answer);
+            Ok((index, async move {
+                tokio::select! {
+                    () = subscription.ended() => {}
+                    _ = outages.changed(), if !request.query.has("stale") => {}
+                    () = sleep(POLL_INTERVAL), if !is_followed => {}
+                }
+            }))
+        };
+        until_due(request, observe).await?;
+        match due.into_inner().ignore_poison() {
+            Some(answer) => Ok(answer),
+            None => Ok(self.answer(request, question).await?.0),
+        }
+    }
+
+    /// Also returns whether the next change of the answer will end its topic.
+    async fn answer(&self, request: &Request, question: &Question<'_>) -> Result<(Answer, bool), Refusal> {
+        let own = request.caller.readable().await?;
+        // The members decide about every read of another caller.
+        let is_shared = own.is_none() && request.caller.is_unrestricted();
+        if is_shared && let Some(answer) = self.kept(request, question) {
+            return Ok((answer, true));
+        }
+        // The box keeps a waiting query small.
+        Box::pin(self.fetch(request, question, own.as_deref(), is_shared)).await
+    }
+
+    /// Returns a kept answer that is known to be new enough without a call.
+    fn kept(&self, request: &Request, question: &Question) -> Option<Answer> {
+        let topics = self.follower.topics();
+        let needed =
+            (request.applied_revision).or_else(|| request.query.has("stale").then_some(topics.written))?;
+        topics
+            .answer(question)
+            .filter(|_| topics.at.revision >= needed)
+            .cloned()
+    }
+
+    async fn fetch(
+        &self,
+        request: &Request,
+        question: &Question<'_>,
+        own: Option<&KeyRanges>,
+        is_shared: bool,
+    ) -> Result<(Answer, bool), Refusal> {
+        let is_list = question.shape.is_list();
+        let _turn = turn(if is_list { &self.lists } else { &self.lookups }).await?;
+        // One change wakes many queries, and the first of them reads for all.
+        if is_shared && let Some(answer) = self.kept(request, question) {
+            return Ok((answer, true));
+        }
+        let of_host = self.follower.readable();
+        let ranges = self.ranges(question, own.or(of_host.as_deref()));
+        let reading = Reading {
+            is_serializable: request.applied_revision.is_some() || request.query.has("stale"),
+            keys_only: matches!(question.shape, Shape::Names(_)),
+        };
+        let Some((first, _)) = ranges.first() else {
+            return Ok((Answer { body: None, index: 1 }, false));
+        };
+        if is_shared && is_list && self.follower.topics().answer(question).is_some() {
+            // The store's revision costs much less than a list.
+            let (now, _) = calls::read(&*request.caller, &[single(first.clone())], reading).await?;
+            if self.follower.reach(now, WATCH_LAG).await
+                && let Some(answer) = self.follower.topics().answer(question)
+            {
+                return Ok((answer.clone(), true));
+            }
+        }
+        let subscription = Subscription::new(&self.follower, question);
+        let (at, stored) = calls::read(&*request.caller, &ranges, reading).await?;
+        let snapshot = Snapshot::new(&self.layout, at, stored);
+        let entries = match is_list {
+            true => Vec::from_iter(snapshot.entries(question.name)),
+            false => Vec::from_iter(snapshot.entry(question.name)),
+        };
+        check_size(&entries)?;
+        let is_watched = of_host.is_none_or(|of_host| {
+            let read = KeyRanges::from_pairs(ranges);
+            read.intersection(&of_host) == read
+        });
+        let mut index = entries
+            .iter()
+            .fold(0, |index, entry| entry.modify_index.max(index));
+        let mut is_followed = is_watched && subscription.follows(at);
+        if is_list || entries.is_empty() {
+            // A deletion leaves no trace in a read. The read's own revision is a safe substitute for what the watch knows.
+            is_followed = is_followed && self.follower.reach(at, WATCH_LAG).await;
+            index = match is_followed {
+                true => index.max(self.follower.topics().last_deletion(question).min(at.revision)),
+                false => at.revision,
+            };
+        }
+        let body = question.body(&entries);
+        let body = body.map(|body| self.responses.charge(body)).transpose()?;
+        let answer = Answer { body, index };
+        if let Some(receiver) = subscription
+            .receiver
+            .as_ref()
+            .filter(|_| is_shared && is_followed)
+        {
+            self.follower.topics().keep(question, receiver, &answer);
+        }
+        Ok((answer, is_followed))
+    }
+
+    fn ranges(&self, question: &Question, readable: Option<&KeyRanges>) -> Vec<Pair> {
+        let (layout, name) = (&self.layout, question.name);
+        if question.shape.is_list() {
+            return pairs(&layout.listed(name, readable));
+        }
+        if !layout.shows(name) {
+            return Vec::new();
+        }
+        let side = layout.has_records(name, readable).then(|| layout.side(name));
+        side.into_iter().chain([layout.key(name)]).map(single).collect()
+    }
+}
+
+/// Waits for one of the places that limit the reads in progress.
+pub(crate) async fn turn(places: &Semaphore) -> Result<SemaphorePermit<'_>, Refusal> {
+    let place = timeout(PATIENCE, places.acquire())
+        .await
+        .ok()
+        .and_then(Result::ok);
+    place.ok_or_else(|| no_leader("earlier reads still wait for the members"))
+}

@@ -1,0 +1,76 @@
+//! Some keys and their records, at one revision.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_proto::mvccpb::KeyValue;
+
+use super::entry::Entry;
+use super::layout::{Layout, Meaning};
+
+/// A revision of one store. Those of different stores cannot be compared.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Position {
+    pub cluster_id: u64,
+    pub revision: i64,
+}
+
+impl From<Option<ResponseHeader>> for Position {
+    fn from(header: Option<ResponseHeader>) -> Position {
+        let ResponseHeader {
+            cluster_id, revision, ..
+        } = header.unwrap_or_default();
+        Position { cluster_id, revision }
+    }
+}
+
+/// All three tables go by name.
+#[derive(Default)]
+pub(crate) struct Snapshot {
+    pub at: Position,
+    values: Vec<(Bytes, KeyValue)>,
+    pub sides: HashMap<Bytes, KeyValue>,
+    pub delays: HashMap<Bytes, KeyValue>,
+}
+
+impl Snapshot {
+    /// The values must come in key order.
+    pub fn new(layout: &Layout, at: Position, stored: Vec<KeyValue>) -> Snapshot {
+        let mut snapshot = Snapshot {
+            at,
+            ..Snapshot::default()
+        };
+        for kv in stored {
+            match layout.meaning(&kv.key) {
+                Meaning::Value(name) => snapshot.values.push((kv.key.slice_ref(name), kv)),
+                Meaning::Side(name) => drop(snapshot.sides.insert(kv.key.slice_ref(name), kv)),
+                Meaning::Delay(name) => drop(snapshot.delays.insert(kv.key.slice_ref(name), kv)),
+                Meaning::Session(_) | Meaning::Foreign => {}
+            }
+        }
+        snapshot
+    }
+
+    fn from(&self, start: &[u8]) -> &[(Bytes, KeyValue)] {
+        &self.values[self.values.partition_point(|(name, _)| name < start)..]
+    }
+
+    /// Returns the revision of the value alone, or 0 if there is none.
+    pub fn mod_revision(&self, name: &[u8]) -> i64 {
+        let found = self.from(name).first().filter(|(own, _)| own == name);
+        found.map_or(0, |(_, stored)| stored.mod_revision)
+    }
+
+    pub fn entry(&self, name: &[u8]) -> Option<Entry> {
+        self.entries(name).next().filter(|entry| entry.name == name)
+    }
+
+    pub fn entries<'a>(&'a self, start: &'a [u8]) -> impl Iterator<Item = Entry> + 'a {
+        let below = self
+            .from(start)
+            .iter()
+            .take_while(|(name, _)| name.starts_with(start));
+        below.map(|(name, stored)| Entry::of(name.clone(), stored, self.sides.get(name)))
+    }
+}

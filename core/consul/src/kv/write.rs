@@ -1,0 +1,113 @@
+//! `PUT` and `DELETE kv/…`, and `PUT txn`.
+
+use std::fmt::Write;
+
+use cfgstore_discovery::Caller;
+use cfgstore_proto::etcdserverpb::compare::TargetUnion::{Lease, Value};
+use cfgstore_proto::etcdserverpb::{RequestOp, TxnRequest};
+use hyper::{Method, StatusCode};
+
+use super::Kv;
+use super::calls::{self, delete, equals, put, unconditional};
+use super::entry::{render_all, render_text};
+use super::layout::single;
+use super::operation::{Operation, Verb};
+use super::overlay::Failure;
+use super::snapshot::Position;
+use crate::request::Request;
+use crate::response::{JSON, Refusal, Response};
+
+impl Kv {
+    pub(super) async fn write(&self, request: &Request, operation: Operation) -> Result<Response, Refusal> {
+        if self.writes_without_reading(&*request.caller, &operation).await? {
+            return Ok(Response::json(&true));
+        }
+        let outcome = self.transact(request, &[operation]).await?;
+        match outcome.err().and_then(|mut failures| failures.pop()) {
+            None => Ok(Response::json(&true)),
+            Some((_, Failure::Lost(_))) => Ok(Response::json(&false)),
+            Some((_, Failure::Invalid(text))) => Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text)),
+        }
+    }
+
+    /// A plain put or deletion takes one call, which other writers cannot make fail. Returns whether it is done.
+    async fn writes_without_reading(
+        &self,
+        caller: &dyn Caller,
+        operation: &Operation,
+    ) -> Result<bool, Refusal> {
+        if !matches!((operation.verb, operation.flags), (Verb::Set | Verb::Delete, 0)) {
+            return Ok(false);
+        }
+        self.layout.check_writable(&operation.name)?;
+        let name = operation.name.as_bytes();
+        let key = self.layout.key(name);
+        if operation.verb == Verb::Delete {
+            let bare = delete(single(key));
+            let both = unconditional([bare.clone(), delete(single(self.layout.side(name)))]);
+            return self.send(caller, &both, bare).await.map(|_| true);
+        }
+        // An equal value makes no revision, unless there are flags to reset.
+        let bare = put(key.clone(), operation.value.clone());
+        let unless_equal = TxnRequest {
+            compare: vec![
+                equals(key.clone(), Value(operation.value.clone())),
+                equals(key, Lease(0)),
+            ],
+            success: Vec::new(),
+            failure: vec![bare.clone()],
+        };
+        Ok(self.send(caller, &unless_equal, bare).await? != Some(true))
+    }
+
+    /// Sends a transaction and returns whether its comparisons held, or else sends `bare`, which needs only the right
+    /// to write the key.
+    async fn send(
+        &self,
+        caller: &dyn Caller,
+        full: &TxnRequest,
+        bare: RequestOp,
+    ) -> Result<Option<bool>, Refusal> {
+        let (response, is_full) = match calls::txn(caller, full).await {
+            Err(refusal) if refusal.status == StatusCode::FORBIDDEN => {
+                (calls::txn(caller, &unconditional([bare])).await?, false)
+            }
+            response => (response?, true),
+        };
+        self.follower.wrote(Position::from(response.header).revision);
+        Ok(is_full.then_some(response.succeeded))
+    }
+
+    pub(super) async fn txn(&self, request: &Request) -> Result<Response, Refusal> {
+        request.expect(Method::PUT, &[])?;
+        let operations = Operation::of_transaction(&request.body)?;
+        let outcome = self.transact(request, &operations).await?;
+        let mut json = String::from(r#"{"Results":"#);
+        match &outcome {
+            Ok(results) => {
+                render_all(results, &mut json, |entry, json| {
+                    json.push_str(r#"{"KV":"#);
+                    entry.render(json);
+                    json.push('}');
+                });
+                json.push_str(r#","Errors":null"#);
+            }
+            Err(failures) => {
+                json.push_str(r#"null,"Errors":"#);
+                render_all(failures, &mut json, |(position, failure), json| {
+                    let (Failure::Lost(text) | Failure::Invalid(text)) = failure;
+                    let _ = write!(json, r#"{{"OpIndex":{position},"What":"#);
+                    render_text(text.as_bytes(), json);
+                    json.push('}');
+                });
+            }
+        }
+        let writes = operations.iter().any(|operation| operation.verb.writes());
+        json.push_str(match writes {
+            true => "}",
+            false => r#","Index":0,"LastContact":0,"KnownLeader":true,"ConsistencyLevel":""}"#,
+        });
+        let response = Response::bytes(JSON, json.into_bytes().into_boxed_slice());
+        Ok(response.with_status(outcome.map_or(StatusCode::CONFLICT, |_| StatusCode::OK)))
+    }
+}

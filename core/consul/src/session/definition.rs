@@ -1,0 +1,178 @@
+//! What a client asks of a session, which is also the value of its record.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use cfgstore_common::duration;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::fields::{Fields, undecodable};
+use crate::kv::entry::Holder;
+use crate::response::{Refusal, quoted, shortened};
+
+const TTL: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(24 * 3600);
+const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
+const MAX_TEXT_BYTES: usize = 512;
+const HOST_CHECK: &str = "serfHealth";
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Definition {
+    name: String,
+    pub(super) node: String,
+    /// As the client wrote it.
+    ttl: String,
+    lock_delay_ns: u64,
+    deletes: bool,
+    has_host_check: bool,
+}
+
+pub(crate) struct Session {
+    pub(super) id: String,
+    pub(super) definition: Definition,
+    /// 0 if the session ends only when it is destroyed.
+    pub(super) lease: i64,
+    pub(super) index: i64,
+}
+
+impl Definition {
+    pub fn parse(mut fields: Fields, host: &str) -> Result<Definition, Refusal> {
+        let node: String = fields.or_default("Node")?;
+        if !node.is_empty() && !node.eq_ignore_ascii_case(host) {
+            return Err(Refusal::bad(format!(
+                "the node {} is not supported: a session belongs to the host that creates it, which is {}",
+                quoted(&node),
+                quoted(host)
+            )));
+        }
+        let definition = Definition {
+            name: fields.or_default("Name")?,
+            node: host.to_owned(),
+            ttl: fields.or_default("TTL")?,
+            lock_delay_ns: u64::try_from(lock_delay(&mut fields)?.as_nanos()).unwrap_or(u64::MAX),
+            deletes: match &*fields.or_default::<String>("Behavior")? {
+                "" | "release" => false,
+                "delete" => true,
+                other => {
+                    return Err(invalid(format!(
+                        "Invalid Behavior setting '{}'",
+                        shortened(other)
+                    )));
+                }
+            },
+            has_host_check: has_host_check(&mut fields)?,
+        };
+        fields.finish()?;
+        if definition.name.len().max(definition.ttl.len()) > MAX_TEXT_BYTES {
+            return Err(Refusal::bad(format!(
+                "the Name and the TTL of a session have at most {MAX_TEXT_BYTES} bytes"
+            )));
+        }
+        match duration::parse(&definition.ttl) {
+            Err(_) if !definition.ttl.is_empty() => Err(invalid(format!(
+                "Session TTL '{}' invalid: it is not a duration such as 30s",
+                shortened(&definition.ttl)
+            ))),
+            // Patroni recognises the first words.
+            Ok(ttl) if !ttl.is_zero() && !TTL.contains(&ttl) => Err(invalid(format!(
+                "Invalid Session TTL '{}', must be between [10s=24h0m0s]",
+                ttl.as_nanos()
+            ))),
+            _ => Ok(definition),
+        }
+    }
+
+    /// Another client may have written anything to the record. That counts as no content.
+    pub fn decode(value: &[u8]) -> Definition {
+        serde_json::from_slice(value).unwrap_or_default()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub(super) fn ttl(&self) -> Option<Duration> {
+        duration::parse(&self.ttl).ok().filter(|ttl| !ttl.is_zero())
+    }
+
+    pub(super) fn ends_with_host(&self) -> bool {
+        self.has_host_check && self.ttl().is_none()
+    }
+}
+
+impl Session {
+    pub fn holder(&self) -> Holder {
+        Holder {
+            session: self.id.clone(),
+            node: self.definition.node.clone(),
+            deletes: self.definition.deletes,
+            lock_delay_ms: self.definition.lock_delay_ns / 1_000_000,
+        }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let own = &self.definition;
+        json!({
+            "ID": self.id,
+            "Name": own.name,
+            "Node": own.node,
+            "LockDelay": own.lock_delay_ns.min(i64::MAX.unsigned_abs()),
+            "Behavior": if own.deletes { "delete" } else { "release" },
+            "TTL": own.ttl,
+            "NodeChecks": own.has_host_check.then_some(HOST_CHECK).as_slice(),
+            "ServiceChecks": null,
+            "CreateIndex": self.index,
+            "ModifyIndex": self.index,
+        })
+    }
+}
+
+fn lock_delay(fields: &mut Fields) -> Result<Duration, Refusal> {
+    let delay = match fields.value("LockDelay") {
+        None => return Ok(DEFAULT_LOCK_DELAY),
+        Some(Value::String(text)) => duration::parse(&text).ok(),
+        Some(other) => {
+            (other.as_f64().filter(|number| *number >= 0.0)).map(|number| Duration::from_nanos(number as u64))
+        }
+    };
+    let delay = delay.ok_or_else(|| undecodable("LockDelay is not a duration such as \"15s\""))?;
+    // Consul takes a small number for seconds.
+    Ok(match delay < Duration::from_micros(1) {
+        true => Duration::from_secs(delay.subsec_nanos().into()),
+        false => delay,
+    })
+}
+
+fn has_host_check(fields: &mut Fields) -> Result<bool, Refusal> {
+    const REASON: &str = "only its host's serfHealth can end a session; give it a TTL instead";
+    fields.refuse("ServiceChecks", REASON)?;
+    let lists: [Option<Vec<String>>; 2] = [fields.take("Checks")?, fields.take("NodeChecks")?];
+    let checks = Vec::from_iter(lists.iter().flatten().flatten());
+    match checks.iter().find(|check| **check != HOST_CHECK) {
+        Some(other) => Err(Refusal::bad(format!(
+            "the check {} is not supported: {REASON}",
+            quoted(other)
+        ))),
+        None => Ok(!checks.is_empty() || lists == [None, None]),
+    }
+}
+
+/// Consul has status 500 for these.
+fn invalid(text: String) -> Refusal {
+    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, text)
+}
+
+/// Returns a random UUID.
+pub(super) fn new_id() -> String {
+    let mut id = format!("{:032x}", rand::random::<u128>());
+    for position in [8, 13, 18, 23] {
+        id.insert(position, '-');
+    }
+    id
+}
+
+pub(super) fn is_id(text: &str) -> bool {
+    text.len() == 36 && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
+}

@@ -1,0 +1,174 @@
+//! Keeps the sessions alive that end with this host, and frees the keys of all that have ended.
+//!
+//! A lease can only delete keys, so a host releases them. Every host tries, and comparisons let one succeed.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use cfgstore_client::{Error, ErrorKind, Txn};
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use futures_util::{StreamExt, stream};
+use tokio::time::{sleep, timeout};
+
+use super::Sessions;
+use crate::kv::entry::{Holder, Side};
+use crate::kv::snapshot::{Position, Snapshot};
+use crate::response::Refusal;
+
+/// Consul's limit.
+const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
+/// A shorter delay, which is how clients ask for none, is over before its record is written.
+const MIN_LOCK_DELAY: Duration = Duration::from_millis(2);
+/// No lease is shorter.
+const MIN_LEASE: Duration = Duration::from_secs(2);
+/// The time that other hosts leave to the session's own host, so that they do not all write.
+const DEFERENCE_MS: std::ops::Range<u64> = 100..600;
+const RETRY: Duration = Duration::from_secs(1);
+const CONCURRENT_CALLS: usize = 16;
+
+fn unix_ms() -> u128 {
+    (SystemTime::now().duration_since(UNIX_EPOCH)).map_or(0, |time| time.as_millis())
+}
+
+/// Reads the record of a lock-delay. It lasts as long as its lease, unless it states an earlier end.
+pub(crate) fn is_delayed(record: &[u8]) -> bool {
+    let end_ms = std::str::from_utf8(record)
+        .ok()
+        .and_then(|text| text.parse().ok());
+    end_ms.is_none_or(|end_ms| unix_ms() < end_ms)
+}
+
+impl Sessions {
+    pub async fn run(&self) {
+        tokio::join!(self.renew_own(), self.release_abandoned());
+    }
+
+    async fn renew_own(&self) {
+        let (mut holdings, client) = (self.follower.holdings.subscribe(), self.discovery.client());
+        let interval = self.discovery.settings().host_ttl / 4;
+        loop {
+            let leases = holdings.borrow_and_update().renewed_leases();
+            if leases.is_empty() {
+                let _ = holdings.changed().await;
+                continue;
+            }
+            // The next round repeats a renewal that fails, and a new leader gives each lease its full time.
+            let renew = |lease| async move { drop(timeout(interval, client.lease_renew(lease)).await) };
+            let round = stream::iter(leases).for_each_concurrent(CONCURRENT_CALLS, renew);
+            tokio::join!(round, sleep(interval));
+        }
+    }
+
+    async fn release_abandoned(&self) {
+        let (mut holdings, mut has_failed) = (self.follower.holdings.subscribe(), false);
+        loop {
+            let abandoned = holdings.borrow_and_update().abandoned();
+            if abandoned.is_empty() {
+                let _ = holdings.changed().await;
+                continue;
+            }
+            let host = &self.discovery.settings().host;
+            let own = abandoned.iter().filter(|(_, holder)| holder.node == *host);
+            let mut outcome = self.release_all(own.cloned().collect()).await;
+            sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
+            let mut rest = holdings.borrow().abandoned();
+            rest.retain(|(_, holder)| holder.node != *host);
+            outcome = outcome.and(self.release_all(rest).await);
+            if let Err(Refusal { text: error, .. }) = &outcome {
+                if !has_failed {
+                    tracing::warn!(%error, "a key of an ended Consul session cannot be released; retrying");
+                }
+                sleep(RETRY).await;
+            }
+            has_failed = outcome.is_err();
+        }
+    }
+
+    /// Tries all, and returns the first failure.
+    pub(super) async fn release_all(&self, held: Vec<(Bytes, Holder)>) -> Result<(), Refusal> {
+        let release = |(name, holder): (Bytes, Holder)| async move {
+            self.release_if_ended(&name, &holder.session).await.map(drop)
+        };
+        let outcomes = stream::iter(held).map(release).buffer_unordered(CONCURRENT_CALLS);
+        outcomes
+            .fold(Ok(()), |first, next| async { first.and(next) })
+            .await
+    }
+
+    /// Takes a key from a session, and returns true, unless the session still lives.
+    pub async fn release_if_ended(&self, name: &[u8], id: &str) -> Result<bool, Refusal> {
+        if self.find(id).await?.1.is_some() {
+            return Ok(false);
+        }
+        super::asked(async {
+            let mut may_delete = true;
+            loop {
+                match self.release(name, id, may_delete).await {
+                    Err(error) if error.kind == ErrorKind::Conflict => {}
+                    // The key has become protected, but must not stay locked.
+                    Err(error) if error.kind == ErrorKind::Protected && may_delete => may_delete = false,
+                    outcome => return outcome.map(|()| true),
+                }
+            }
+        })
+        .await
+    }
+
+    async fn release(&self, name: &[u8], id: &str, may_delete: bool) -> Result<(), Error> {
+        let client = self.discovery.client();
+        let (key, side_key) = (self.layout.key(name), self.layout.side(name));
+        let (mut stored, mut at) = (Vec::new(), Position::default());
+        for key in [key.clone(), side_key.clone()] {
+            let request = RangeRequest {
+                key,
+                revision: at.revision,
+                ..RangeRequest::default()
+            };
+            let response = client.range_as_is(request).await?;
+            at = response.header.into();
+            stored.extend(response.kvs);
+        }
+        let snapshot = Snapshot::new(&self.layout, at, stored);
+        let Some(record) = snapshot.sides.get(name) else {
+            return Ok(());
+        };
+        let Some(holder) = Side::decode(&record.value)
+            .holder
+            .filter(|holder| holder.session == id)
+        else {
+            return Ok(());
+        };
+        let guarded = Txn::new()
+            .comment("the Consul session that held the key has ended")
+            .if_revision(&key, snapshot.mod_revision(name))
+            .if_revision(&side_key, record.mod_revision);
+        let txn = match snapshot.entry(name).filter(|entry| entry.side.holder.is_some()) {
+            // The key was deleted while it was held.
+            None => guarded.delete(&side_key),
+            Some(_) if holder.deletes && may_delete => self
+                .with_delay(guarded, name, &holder)
+                .await?
+                .delete(&key)
+                .delete(&side_key),
+            Some(mut entry) => {
+                entry.side.holder = None;
+                self.with_delay(guarded, name, &holder)
+                    .await?
+                    .put(&side_key, entry.side.encode())
+            }
+        };
+        self.follower.wrote(client.txn(txn).await?.revision);
+        Ok(())
+    }
+
+    async fn with_delay(&self, txn: Txn, name: &[u8], holder: &Holder) -> Result<Txn, Error> {
+        let delay = Duration::from_millis(holder.lock_delay_ms).min(MAX_LOCK_DELAY);
+        if delay < MIN_LOCK_DELAY {
+            return Ok(txn);
+        }
+        let lease = self.discovery.client().lease_grant(delay.max(MIN_LEASE)).await?;
+        // The hosts' clocks may differ, so they decide only what a lease cannot.
+        let end = (delay < MIN_LEASE).then(|| (unix_ms() + delay.as_millis()).to_string());
+        Ok(txn.put_with_lease(self.layout.delay(name), end.unwrap_or_default(), lease))
+    }
+}

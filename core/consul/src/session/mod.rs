@@ -1,0 +1,246 @@
+//! The calls below `session/`.
+//!
+//! A session is a record with a lease. It belongs to no prefix, so the host writes it with its own rights, and applies
+//! the rule of leases to its callers: whoever uses a session must be able to write all keys that it holds.
+
+pub(crate) mod definition;
+mod ending;
+mod holdings;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use cfgstore_client::{Error, ErrorKind, Txn};
+use cfgstore_discovery::{Caller, Discovery};
+use cfgstore_proto::etcdserverpb::RangeRequest;
+use hyper::{Method, StatusCode};
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tonic::Status;
+
+use crate::blocking::until_due;
+use crate::kv::calls::{PATIENCE, check_writable, no_leader, no_response};
+use crate::kv::follower::Follower;
+use crate::kv::layout::{Layout, Pair, pair_of, single};
+use crate::kv::read::{WATCH_LAG, turn};
+use crate::kv::snapshot::Position;
+use crate::request::Request;
+use crate::response::{Refusal, Response, shortened};
+use definition::{Definition, Session, is_id, new_id};
+pub(crate) use ending::is_delayed;
+pub(crate) use holdings::Holdings;
+
+const MAX_SESSIONS: usize = 10_000;
+/// The host renews a lease for each of these.
+const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
+const MAX_LISTS: usize = 2;
+
+pub(crate) struct Sessions {
+    discovery: Arc<Discovery>,
+    layout: Arc<Layout>,
+    follower: Arc<Follower>,
+    lists: Semaphore,
+}
+
+impl Sessions {
+    pub fn new(discovery: Arc<Discovery>, layout: Arc<Layout>, follower: Arc<Follower>) -> Sessions {
+        Sessions {
+            discovery,
+            layout,
+            follower,
+            lists: Semaphore::new(MAX_LISTS),
+        }
+    }
+
+    pub async fn respond(&self, request: &Request) -> Result<Response, Refusal> {
+        let call = request.path.strip_prefix("session/").unwrap_or_default();
+        let (call, argument) = call.split_once('/').unwrap_or((call, ""));
+        let method = match (call, argument) {
+            ("renew" | "destroy" | "info", "") => return Err(Refusal::bad("Missing session")),
+            ("node", "") => return Err(Refusal::bad("Missing node name")),
+            ("create", "") | ("renew" | "destroy", _) => Method::PUT,
+            ("list", "") | ("info" | "node", _) => Method::GET,
+            _ => return Err(Refusal::unknown_call(&request.path)),
+        };
+        request.expect(method, &[])?;
+        // The boxes keep a waiting query small.
+        match call {
+            "create" => Box::pin(self.create(request)).await,
+            "renew" => Box::pin(self.renew(&*request.caller, argument)).await,
+            "destroy" => Box::pin(self.destroy(&*request.caller, argument)).await,
+            _ => {
+                let observe = || async {
+                    let mut changes = self.follower.sessions_index.subscribe();
+                    let index = *changes.borrow_and_update();
+                    Ok((index, async move { drop(changes.changed().await) }))
+                };
+                until_due(request, observe).await?;
+                Box::pin(self.list(&*request.caller, call, argument)).await
+            }
+        }
+    }
+
+    async fn create(&self, request: &Request) -> Result<Response, Refusal> {
+        let (settings, client) = (self.discovery.settings(), self.discovery.client());
+        let definition = Definition::parse(request.fields()?, &settings.host)?;
+        if request
+            .caller
+            .writable()
+            .await?
+            .is_some_and(|keys| keys.is_empty())
+        {
+            return Err(Status::permission_denied("a session needs the permission to write some key").into());
+        }
+        self.check_room(&definition)?;
+        // Consul ends a session after twice its TTL, and its clients count on that.
+        let ttl = definition.ttl().map(|ttl| 2 * ttl);
+        let lease = match ttl.or(definition.ends_with_host().then_some(settings.host_ttl)) {
+            Some(ttl) => asked(client.lease_grant(ttl)).await?,
+            None => 0,
+        };
+        let id = new_id();
+        let record = Txn::new().put_with_lease(self.layout.session(&id), definition.encode(), lease);
+        asked(client.txn(record)).await?;
+        Ok(Response::json(&json!({ "ID": id })))
+    }
+
+    fn check_room(&self, new: &Definition) -> Result<(), Refusal> {
+        let holdings = self.follower.holdings.borrow();
+        let full = if holdings.session_count() >= MAX_SESSIONS {
+            format!("the cluster has {MAX_SESSIONS} sessions")
+        } else if new.ends_with_host() && holdings.renewed_leases().len() >= MAX_SESSIONS_WITHOUT_TTL {
+            format!("this host has {MAX_SESSIONS_WITHOUT_TTL} sessions without a TTL")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::busy(format!(
+            "{full} already; destroy those that are no longer used"
+        )))
+    }
+
+    async fn renew(&self, caller: &dyn Caller, id: &str) -> Result<Response, Refusal> {
+        let unknown = || Refusal::not_found(format!("Session id '{}' not found", shortened(id)));
+        let session = self.usable(caller, id).await?.ok_or_else(unknown)?;
+        if session.definition.ttl().is_some() {
+            let renewal = self.discovery.client().lease_renew(session.lease);
+            asked(renewal).await?.ok_or_else(unknown)?;
+        }
+        Ok(Response::json(&[session.to_json()]))
+    }
+
+    async fn destroy(&self, caller: &dyn Caller, id: &str) -> Result<Response, Refusal> {
+        if let Some(session) = self.usable(caller, id).await? {
+            let client = self.discovery.client();
+            let revision = asked(client.txn(Txn::new().delete(self.layout.session(id))))
+                .await?
+                .revision;
+            let cluster_id = client.cluster_id();
+            // The session has ended. If the rest fails, its lease expires, and the background task frees its keys.
+            if self
+                .follower
+                .reach(Position { cluster_id, revision }, PATIENCE)
+                .await
+            {
+                let names = self.follower.holdings.borrow().held_by(id);
+                let held = names.into_iter().map(|name| (name, session.holder()));
+                let _ = self.release_all(held.collect()).await;
+            }
+            if session.lease != 0 {
+                let _ = asked(client.lease_revoke(session.lease)).await;
+            }
+        }
+        Ok(Response::json(&true))
+    }
+
+    async fn list(&self, caller: &dyn Caller, call: &str, argument: &str) -> Result<Response, Refusal> {
+        let readable = caller.readable().await?;
+        let (_turn, (at, mut sessions)) = match call {
+            "info" => {
+                let (at, session) = self.find(argument).await?;
+                (None, (at, Vec::from_iter(session)))
+            }
+            _ => (
+                Some(turn(&self.lists).await?),
+                self.read(pair_of(&self.layout.session(""))).await?,
+            ),
+        };
+        sessions.retain(|session| call != "node" || session.definition.node.eq_ignore_ascii_case(argument));
+        if let Some(readable) = readable {
+            self.catch_up(at).await?;
+            let holdings = self.follower.holdings.borrow();
+            let foreign = holdings
+                .holders()
+                .filter(|(name, _)| !readable.contains(&self.layout.key(name)));
+            let hidden: HashSet<&str> = foreign.map(|(_, holder)| &*holder.session).collect();
+            sessions.retain(|session| !readable.is_empty() && !hidden.contains(&*session.id));
+        }
+        let index = match self.follower.reach(at, WATCH_LAG).await {
+            true => at.revision.min(*self.follower.sessions_index.borrow()),
+            false => at.revision,
+        };
+        Ok(Response::json(&Vec::from_iter(sessions.iter().map(Session::to_json))).with_index(index))
+    }
+
+    /// Returns a session unless it has ended. Fails if the caller may not use it.
+    pub async fn usable(&self, caller: &dyn Caller, id: &str) -> Result<Option<Session>, Refusal> {
+        let (at, session) = self.find(id).await?;
+        if session.is_some() && !caller.is_unrestricted() {
+            self.catch_up(at).await?;
+            let names = self.follower.holdings.borrow().held_by(id);
+            let keys = Vec::from_iter(names.iter().map(|name| single(self.layout.key(name))));
+            check_writable(caller, keys, "all keys that the session holds").await?;
+        }
+        Ok(session)
+    }
+
+    async fn catch_up(&self, at: Position) -> Result<(), Refusal> {
+        match self.follower.reach(at, PATIENCE).await {
+            true => Ok(()),
+            false => Err(no_leader(
+                "this host does not know yet which keys the sessions hold",
+            )),
+        }
+    }
+
+    async fn find(&self, id: &str) -> Result<(Position, Option<Session>), Refusal> {
+        // The bare prefix is no session's key.
+        let key = self.layout.session(if is_id(id) { id } else { "" });
+        let (at, mut sessions) = self.read(single(key)).await?;
+        Ok((at, sessions.pop()))
+    }
+
+    async fn read(&self, (key, range_end): Pair) -> Result<(Position, Vec<Session>), Refusal> {
+        let request = RangeRequest {
+            key,
+            range_end,
+            limit: 2 * MAX_SESSIONS as i64,
+            ..RangeRequest::default()
+        };
+        let response = asked(self.discovery.client().range_as_is(request)).await?;
+        let prefix = self.layout.session("");
+        let sessions = response.kvs.iter().filter_map(|record| {
+            let id = std::str::from_utf8(record.key.strip_prefix(&*prefix)?).ok();
+            Some(Session {
+                id: id.filter(|id| is_id(id))?.to_owned(),
+                definition: Definition::decode(&record.value),
+                lease: record.lease,
+                index: record.create_revision,
+            })
+        });
+        Ok((response.header.into(), sessions.collect()))
+    }
+}
+
+/// Awaits a call with the host's own rights.
+async fn asked<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
+    let outcome = timeout(PATIENCE, call).await.map_err(|_| no_response())?;
+    outcome.map_err(|error| match error.kind {
+        ErrorKind::Unavailable | ErrorKind::Timeout => no_leader(&error.message),
+        ErrorKind::Denied => Status::permission_denied(format!(
+            "sessions need an agent whose user may read and write all of --consul-prefix: {error}"
+        ))
+        .into(),
+        _ => Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error.message),
+    })
+}
