@@ -144,6 +144,7 @@ join "extension tests under valgrind"
 join "monitoring"
 join "ZooKeeper clients and Kafka"
 step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
+step "service discovery"           tests/discovery/run.py
 step "conformance of PHP, C and Python" tests/conformance/run.py
 join "simulation"
 join "documentation and its examples"
@@ -151,7 +152,7 @@ join "documentation and its examples"
 step "freshness in php-fpm"        scripts/test-package.py cfgstore-tests fpm -- --test-threads=1 fresh::
 
 echo
-grep -h '^NOT CHECKED' "$logs/dependency-policy.log" "$logs/interfaces-of-earlier-releases.log"
+grep -h '^NOT CHECKED' "$logs"/{dependency-policy,interfaces-of-earlier-releases,build-of-foreign-clients,service-discovery}.log
 if [ -s "$left_out" ]; then
     echo "LEFT OUT, because it needs root:"
     sort -u "$left_out"

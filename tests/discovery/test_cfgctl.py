@@ -104,7 +104,7 @@ class OneHost(harness.SharedCase):
         service(self.host, "deregister", "w1")
         eventually(lambda: self.assertEqual(printed(), [[], ["w1"], []]))
 
-    def test_a_prune_and_a_rollback_keep_instances(self):
+    def test_a_prune_a_rollback_and_an_export_leave_instances_alone(self):
         revision = json.loads(self.host.ctl("--json", "put", "/services/kept/own", "1"))["revision"]
         service(self.host, "register", "kept")
         key = "/services/kept/kept@web1"
@@ -116,6 +116,8 @@ class OneHost(harness.SharedCase):
         self.host.ctl("rollback", "--prefix", "/services/kept/", "--to", revision)
         self.assertEqual(self.host.ctl("get", "/services/kept/own"), "1\n")
         self.assertEqual(self.host.ctl("--json", "get", key), before)
+        self.host.ctl("export", "--prefix", "/services/kept/", "--output", self.world.dir / "exported")
+        self.assertEqual([file.name for file in (self.world.dir / "exported").iterdir()], ["own.json"])
 
 
 class SeveralHosts(harness.Case):

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
+use cfgstore_client::services::Instance;
 use cfgstore_client::{Client, Range};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
@@ -23,7 +24,11 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     check_dir(dir, arguments.force)?;
     let range = Range::prefix(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
     let progress = Progress::spinner(output, "Reading the store");
-    let found = client.range(&range).await?;
+    let mut found = client.range(&range).await?;
+    // Applied again, an instance would have no lease, and would outlive its host.
+    found
+        .kvs
+        .retain(|kv| kv.lease == 0 || Instance::read(&kv.key, &kv.value).is_none());
     drop(progress);
     let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
     let format = arguments.format;

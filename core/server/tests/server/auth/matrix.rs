@@ -42,6 +42,8 @@ const HIDDEN_3: &str = "NotFound: cfgstore: there is no change set 3 whose keys 
 const OWN_CHANGE_SET: &str = "PermissionDenied: cfgstore: the author of a change set cannot review it; ask another user, or discard it";
 const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not enabled; start a member with \
                        --listen-zookeeper-urls";
+const NOT_LOCAL: &str = "FailedPrecondition: cfgstore: services belong to a host, so this call needs the unix socket of \
+                         that host's cfgstored; run an agent there";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -133,6 +135,12 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Schemas/List", "", ANY_USER, OK),
     ("Schemas/Check", "'key':<a/s>", OWNER, OK),
     ("Schemas/Unbind", "'pattern':'a/s'", ROOT, OK),
+    ("Services/Register", "", ANY_USER, NOT_LOCAL),
+    ("Services/Deregister", "", ANY_USER, NOT_LOCAL),
+    ("Services/Heartbeat", "", ANY_USER, NOT_LOCAL),
+    ("Services/Maintain", "", ANY_USER, NOT_LOCAL),
+    ("Services/Local", "", ANY_USER, NOT_LOCAL),
+    ("Services/Find", "", ANY_USER, NOT_LOCAL),
     ("ZooKeeper/Import", "", ROOT, NO_TREE),
     ("ZooKeeper/List", "'path':'/'", ROOT, NO_TREE),
     ("Auth/AuthDisable", "", ROOT, OK),
@@ -219,6 +227,10 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
     grant_lease(anonymous).await;
     let mut wrong = Vec::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
+        // A host's socket serves these itself. tests/discovery/test_registry.py checks their permissions there.
+        if agent.is_some() && admitted == NOT_LOCAL {
+            continue;
+        }
         let rpc = rpc::RPCS.iter().find(|rpc| is_named(rpc.path, name)).expect(name);
         for json_path in rpc.json_paths().iter().map(Some).chain([None]) {
             for (caller, refusal) in [

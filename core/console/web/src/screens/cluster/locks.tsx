@@ -38,7 +38,7 @@ async function loadLocks(signal: AbortSignal) {
   const locks = new Map<string, Lock>();
   for (const entry of parts.flatMap(({ entries }) => entries)) {
     const path = showKey(entry.key).slice(LOCKS.key.length);
-    const recipe = /^(.*)##(rwlock|semaphore|latch|barrier|queue|share)\/(participants\/|state\/workers\/)?/.exec(path);
+    const recipe = /^(.*)##(rwlock|semaphore|latch|barrier|queue|share|consul)\/(participants\/|state\/workers\/)?/.exec(path);
     if (recipe && !recipe[3]) continue;
     const [, name = path.replace(/\/[^/]*$/, ""), kind = "lock"] = recipe ?? [];
     const lock = locks.get(kind + name) ?? { name, kind, callers: 0, oldest: entry };

@@ -1,0 +1,240 @@
+"""A host's registrations: checks, files, restarts, permissions and settings."""
+
+import http.server
+import json
+import os
+import socket
+import threading
+from pathlib import Path
+
+import harness
+from harness import eventually
+
+
+def register(host, **registration):
+    return json.loads(host.ctl("--json", "service", "register", "-", stdin=json.dumps(registration)))
+
+
+def states(host, name):
+    found = host.try_ctl("--json", "service", "find", name, "--all")
+    assert found.returncode in (0, 1), found.stderr
+    return {one["id"]: one["status"] for one in json.loads(found.stdout or "{}").get("instances", [])}
+
+
+def stored(host, key):
+    return json.loads(host.ctl("--json", "get", key))
+
+
+def metric(host, name):
+    page = harness.run("curl", "-s", "--unix-socket", host.dir / "cfgstore.sock", "http://localhost/metrics").stdout
+    return float(next(line for line in page.splitlines() if line.startswith(f"{name} ")).split()[1])
+
+
+class Base(harness.Case):
+    def expect(self, host, name, expected):
+        eventually(lambda: self.assertEqual(states(host, name), expected))
+
+    def refused(self, done, text):
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        self.assertIn(text, done.stderr)
+
+
+class Checks(Base):
+    def test_an_http_check_follows_the_status_and_writes_only_changes(self):
+        answers = {"status": 200, "count": 0}
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                answers["count"] += 1
+                self.send_response(answers["status"])
+                self.send_header("Location", "/elsewhere")
+                self.end_headers()
+                self.wfile.write(b"a secret")
+
+            def log_message(self, *_):
+                pass
+
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        host = self.world.store("--service-host", "web1")
+        register(host, name="pay", port=server.server_port, check={"http": "/health", "interval": 1, "timeout": 60})
+        self.expect(host, "pay", {"pay": "passing"})
+        before, count = stored(host, "/services/pay/pay@web1"), answers["count"]
+        eventually(lambda: answers["count"] >= count + 2)
+        self.assertEqual(stored(host, "/services/pay/pay@web1"), before)
+        for answers["status"], expected in (429, "warning"), (302, "critical"):
+            self.expect(host, "pay", {"pay": expected})
+        local = host.ctl("service", "local")
+        self.assertIn("follows no redirect", local)
+        self.assertNotIn("secret", local)
+
+    def test_a_ttl_ends_and_the_instance_is_removed_later(self):
+        host = self.world.store()
+        register(host, name="job", id="stays", check={"ttl": 1, "status": "passing"})
+        register(host, name="job", id="goes", check={"ttl": 1, "status": "passing", "remove_after": 1})
+        self.expect(host, "job", {"stays": "critical"})
+        self.assertIn("no heartbeat", host.ctl("service", "local"))
+        self.assertIn("a check has changed its state", host.log())
+
+    def test_a_check_reaches_only_what_the_settings_allow(self):
+        host = self.world.store("--service-check-networks", "127.0.0.2")
+        for text, registration in [
+            ("--service-check-networks", {"port": 1, "check": {"tcp": True}}),
+            ("only to loopback", {"address": "127.0.0.2", "check": {"http": "http://other.test/"}}),
+            ("--services-dir", {"check": {"command": ["true"]}}),
+        ]:
+            self.refused(host.try_ctl("service", "register", "-", stdin=json.dumps({"name": "a"} | registration)), text)
+        listener = self.enterContext(socket.create_server(("127.0.0.2", 0)))
+        register(host, name="a", address="127.0.0.2", port=listener.getsockname()[1], check={"tcp": True})
+        self.expect(host, "a", {"a": "passing"})
+
+
+class Files(Base):
+    def setUp(self):
+        self.folder = self.world.dir / "services.d"
+        self.folder.mkdir(0o755)
+
+    def test_the_instances_follow_the_files_and_survive_a_mistake(self):
+        (self.folder / "a.json").write_bytes(b'\xef\xbb\xbf{"name": "db", "id": "a", "port": 1}\r\n')
+        (self.folder / "b.yaml").write_bytes("- {name: db, id: b}\r\n- {name: db, id: c}\r\n".encode("utf-16"))
+        (self.folder / "d.toml").write_text('name = "db"\nid = "d"\n[check]\ncommand = ["sh", "-c", "exit 1"]\n')
+        (self.folder / ".a.json.swp").write_text("{")
+        host = self.world.store("--services-dir", self.folder)
+        self.expect(host, "db", {"a": "passing", "b": "passing", "c": "passing", "d": "warning"})
+        self.refused(host.try_ctl("service", "deregister", "a"), "a.json")
+        (self.folder / "a.json").write_text('{"name": "db", "id": "a", "prot": 1}')
+        (self.folder / "b.yaml").unlink()
+        self.expect(host, "db", {"a": "passing", "d": "warning"})
+        eventually(lambda: self.assertRegex(host.log(), "a.json.*prot"))
+        eventually(lambda: metric(host, "cfgstore_services_bad_files") == 1)
+        host.flags = []
+        self.expect(host.restart(), "db", {})
+
+    def test_a_command_that_hangs_is_killed_and_one_that_anybody_can_change_is_not_run(self):
+        pids = self.world.dir / "pids"
+        check = {"command": ["sh", "-c", f"sleep 600 & echo $! >>{pids}; wait"], "interval": 1, "status": "passing"}
+        (self.folder / "slow.json").write_text(json.dumps({"name": "slow", "check": check}))
+        (self.folder / "open.json").write_text(json.dumps({"name": "open", "check": {"command": ["true"]}}))
+        (self.folder / "open.json").chmod(0o666)
+        host = self.world.store("--services-dir", self.folder)
+        self.expect(host, "slow", {"slow": "critical"})
+        status = Path("/proc", eventually(lambda: pids.read_text().split())[0], "stat")
+        eventually(lambda: not status.exists() or ") Z " in status.read_text())
+        self.assertEqual(states(host, "open"), {})
+        self.assertIn("chmod o-w", host.log())
+        self.assertEqual(host.stop(), 0)
+
+
+class Restarts(Base):
+    def test_an_agent_resumes_its_lease_without_a_write(self):
+        cluster = self.world.cluster(1)
+        agent = self.world.agent(cluster, "--service-host", "web1", "--service-host-ttl", "10m")
+        register(agent, name="pay", check={"ttl": "1h"})
+        register(agent, name="pay", id="off")
+        agent.ctl("service", "heartbeat", "pay")
+        agent.ctl("service", "maintain", "off", "--reason", "disk")
+        eventually(lambda: states(cluster[0], "pay") == {"pay": "passing", "off": "critical"})
+        before = stored(cluster[0], "/services/pay/pay@web1")
+        for number, end in enumerate((agent.stop, agent.kill)):
+            end()
+            register(agent.start(), name="new", id=f"new{number}")
+            self.expect(agent, "new", {f"new{one}": "passing" for one in range(number + 1)})
+            self.assertEqual(stored(cluster[0], "/services/pay/pay@web1"), before)
+            self.assertEqual(metric(agent, "cfgstore_services_writes_total"), 1)
+
+    def test_a_host_that_was_away_for_long_trusts_no_old_result(self):
+        cluster = self.world.cluster(1)
+        agent = self.world.agent(cluster, "--service-host-ttl", "2s")
+        register(agent, name="pay", check={"ttl": "1h"})
+        register(agent, name="pay", id="plain")
+        agent.ctl("service", "heartbeat", "pay")
+        self.expect(cluster[0], "pay", {"pay": "passing", "plain": "passing"})
+        agent.kill()
+        self.expect(cluster[0], "pay", {})
+        self.expect(agent.start(), "pay", {"pay": "critical", "plain": "passing"})
+
+    def test_the_first_format_of_saved_registrations_opens(self):
+        host = self.world.host("old", "--service-host", "web1")
+        saved = host.dir / "registrations-1"
+        host.dir.mkdir(0o700)
+        saved.mkdir()
+        for file in (Path(__file__).parent / "registrations-1").iterdir():
+            (saved / file.name).write_bytes(file.read_bytes())
+        (saved / "damaged.json").write_text("{")
+        self.expect(host.start(), "pay", {"pay-1": "critical"})
+        (found,) = json.loads(host.ctl("--json", "service", "find", "pay", "--all"))["instances"]
+        self.assertEqual(
+            [found[field] for field in ("port", "tags", "meta", "weights")],
+            [8080, ["v2"], {"zone": "a"}, {"passing": 3, "warning": 2}],
+        )
+        self.assertEqual([check["kind"] for check in found["checks"]], ["ttl", "tcp", "maintenance"])
+        self.assertIn("damaged.json", host.log())
+        host.ctl("service", "deregister", "pay-1")
+        self.assertEqual(os.listdir(saved), ["damaged.json"])
+
+
+class Permissions(Base):
+    def setUp(self):
+        self.cluster = self.world.cluster(1, "--bcrypt-cost", "4")
+        users = {"host": {"/services/": "readwrite"}, "pay": {"/services/pay/": "readwrite"}}
+        self.cluster[0].enable_auth(users)
+        self.cluster[0].ctl("user", "grant-role", "host", "pay")
+
+    def test_a_user_changes_only_its_services_also_during_an_outage(self):
+        agent, pay = self.world.agent(self.cluster, *self.world.login("host")), self.world.login("pay")
+        register(agent, name="mail")
+        agent.ctl(*pay, "service", "register", "pay", "--ttl", "1h")
+        for arguments in "register other", "register pay --id mail", "deregister mail", "maintain mail":
+            self.refused(agent.try_ctl(*pay, "service", *arguments.split()), "permission to write /services/")
+        self.assertNotIn("mail", agent.ctl(*pay, "service", "local"))
+        token = harness.request(
+            "POST", f"{self.cluster[0].url}/v3/auth/authenticate", {"name": "pay", "password": "pay-password"}
+        ).json()["token"]
+
+        def heartbeat(token):
+            socket_file = agent.dir / "cfgstore.sock"
+            call = ["-d", '{"id":"pay"}', "-H", f"Authorization: {token}", "http://localhost/v3/services/heartbeat"]
+            return json.loads(harness.run("curl", "-s", "--unix-socket", socket_file, *call).stdout)
+
+        self.assertIn("invalid auth token", heartbeat("wrong")["message"])
+        self.assertEqual(heartbeat(token)["id"], "pay")
+        self.cluster.kill()
+        eventually(lambda: metric(agent, "cfgstore_services_unpublished") == 1)
+        self.assertEqual(heartbeat(token), {"id": "pay"})
+
+    def test_a_write_that_the_store_refuses_is_an_error_and_leaves_nothing(self):
+        agent = self.world.agent(self.cluster, *self.world.login("pay"))
+        self.refused(agent.try_ctl("service", "register", "mail"), "refuses the agent's write")
+        self.assertEqual(json.loads(agent.ctl("--json", "service", "local"))["instances"], [])
+
+    def test_dns_keeps_to_its_role_after_a_restart_during_an_outage(self):
+        agent = self.world.agent(self.cluster, *self.world.login("host"), *harness.DNS, "--service-role", "pay")
+        register(agent, name="pay")
+        register(agent, name="mail")
+        agent.stop()
+        self.cluster.kill()
+        agent.start()
+        eventually(lambda: agent.dig("pay.service.consul", "+short") == "127.0.0.1\n")
+        self.assertIn("NXDOMAIN", agent.dig("mail.service.consul"))
+
+
+class Settings(Base):
+    def test_wrong_flags_are_named(self):
+        busy = self.enterContext(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
+        for flag, value in [
+            ("--service-host-ttl", "1s"),
+            ("--service-address", "a:80"),
+            ("--service-host", "a\tb"),
+            ("--service-check-networks", "10.0.0.0/40"),
+            ("--datacenter", "a.b"),
+            ("--other-datacenter", "dc2"),
+            ("--other-datacenter", "DC1=http://127.0.0.1:1"),
+            ("--listen-dns-urls", "127.0.0.1:8600"),
+            ("--listen-dns-urls", f"udp://127.0.0.1:{busy}"),
+            ("--listen-consul-urls", f"http://127.0.0.1:{busy}"),
+            ("--listen-consul-urls", "https://127.0.0.1:0"),
+        ]:
+            with self.subTest(f"{flag} {value}"):
+                done = harness.run(harness.BUILD / "cfgstored", "--data-dir", self.world.dir / "a", flag, value, check=False)
+                self.refused(done, f"cfgstored: {flag}: ")
