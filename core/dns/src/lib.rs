@@ -1,1 +1,111 @@
 //! Answers to DNS questions about services.
+//!
+//! The server is authoritative for its domains, and forwards nothing. It answers from the catalogue's table, which the
+//! host keeps while no member responds.
+
+mod name;
+mod reply;
+mod request;
+mod transport;
+mod zone;
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use cfgstore_common::IgnorePoison;
+use cfgstore_discovery::{Discovery, Visitors};
+use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::RecordType;
+use tonic::{Code, Status};
+
+pub use name::parse_domain;
+use reply::{Reply, Transport};
+use request::Request;
+use zone::Zone;
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The settings of the listener.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Results of [`parse_domain`]. Reverse look-ups give names in the first.
+    pub domains: Vec<String>,
+}
+
+/// A DNS server for the services that a host knows.
+pub struct Dns {
+    domains: Vec<String>,
+    discovery: Arc<Discovery>,
+    visitors: Arc<dyn Visitors>,
+    warned: Mutex<Option<Instant>>,
+}
+
+impl Dns {
+    /// Its clients see what `visitors` lets a caller without a token read.
+    pub fn new(settings: Settings, discovery: Arc<Discovery>, visitors: Arc<dyn Visitors>) -> Arc<Dns> {
+        Arc::new(Dns {
+            domains: settings.domains,
+            discovery,
+            visitors,
+            warned: Mutex::default(),
+        })
+    }
+
+    async fn answer(&self, request: &Request, transport: Transport) -> Vec<u8> {
+        let mut reply = Reply::to(request, transport);
+        let code = match request.question() {
+            Ok(query) => self
+                .look_up(query, &mut reply)
+                .await
+                .unwrap_or_else(|status| self.failed(&status)),
+            Err(code) => code,
+        };
+        reply.finish(code)
+    }
+
+    async fn look_up(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
+        let name = query.name.to_lowercase();
+        // No service or host has a control character in its name, so this stand-in matches none.
+        let labels = Vec::from_iter(name.iter().map(|label| str::from_utf8(label).unwrap_or("\0")));
+        let reversed = name::reversed(&labels).filter(|_| query.query_type == RecordType::PTR);
+        let found = name::below_domain(&labels, &self.domains);
+        let Some((domain, below)) = found.or_else(|| {
+            reversed
+                .and(self.domains.first())
+                .map(|first| (&**first, &[][..]))
+        }) else {
+            return Ok(ResponseCode::ServFail);
+        };
+        let (subject, datacenter) = name::subject(below, |name| self.discovery.catalogue(name).is_ok());
+        let Ok(catalogue) = self.discovery.catalogue(datacenter) else {
+            return Ok(ResponseCode::ServFail);
+        };
+        let readable = self.visitors.admit(None).await?.readable().await?;
+        let (table, settings) = (catalogue.table().await?, self.discovery.settings());
+        let zone = Zone {
+            domain,
+            datacenter: catalogue.name(),
+            table: &table,
+            readable: readable.as_deref(),
+            own_host: (catalogue.name() == settings.datacenter).then_some(&settings.host),
+            own_address: &settings.address,
+        };
+        Ok(match reversed {
+            Some(address) => zone.answer_reverse(address, reply),
+            None => zone.answer(&subject, query.query_type, reply),
+        })
+    }
+
+    /// A reply has no room for the reason, so the log has it.
+    fn failed(&self, status: &Status) -> ResponseCode {
+        let mut warned = self.warned.lock().ignore_poison();
+        if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            *warned = Some(Instant::now());
+            tracing::warn!(reason = status.message(), "a DNS question cannot be answered");
+        }
+        match status.code() {
+            Code::PermissionDenied | Code::Unauthenticated => ResponseCode::Refused,
+            _ => ResponseCode::ServFail,
+        }
+    }
+}

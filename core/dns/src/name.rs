@@ -1,0 +1,136 @@
+//! What the names mean, and how they are written.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+const MAX_LABEL_BYTES: usize = 63;
+const MAX_NAME_BYTES: usize = 255;
+/// Leaves room for the longest name that the server makes up: an IPv6 address in a data centre with a long name.
+const MAX_DOMAIN_BYTES: usize = 128;
+
+/// What the labels below a domain ask for.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Subject<'a> {
+    /// The domain itself.
+    Domain,
+    /// This server, as the records of the domain name it.
+    Server,
+    Service {
+        name: &'a str,
+        tag: Option<String>,
+    },
+    Node(String),
+    Address(IpAddr),
+    /// A name that exists only because there are names below it.
+    Branch,
+    Nothing,
+}
+
+/// Returns a domain in lower case and without its last dot, or what is wrong with it.
+pub fn parse_domain(text: &str) -> Result<String, String> {
+    let domain = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    match domain.len() <= MAX_DOMAIN_BYTES && domain.split('.').all(is_label) {
+        true => Ok(domain),
+        false => Err(format!(
+            "a domain has at most {MAX_DOMAIN_BYTES} characters, and labels of 1 to {MAX_LABEL_BYTES} letters, digits, \
+             hyphens and underscores, such as cfgstore or internal.example.com"
+        )),
+    }
+}
+
+fn is_label(label: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    (1..=MAX_LABEL_BYTES).contains(&label.len()) && label.bytes().all(is_plain)
+}
+
+/// Returns the uncompressed form of the name that consists of `parts`, or `None` if it is no host name.
+pub(crate) fn encode(parts: &[&str]) -> Option<Vec<u8>> {
+    let mut name = Vec::with_capacity(parts.iter().map(|part| part.len() + 1).sum::<usize>() + 1);
+    for label in parts.iter().flat_map(|part| part.split('.')) {
+        name.push(is_label(label).then_some(label.len() as u8)?);
+        name.extend_from_slice(label.as_bytes());
+    }
+    name.push(0);
+    (name.len() <= MAX_NAME_BYTES).then_some(name)
+}
+
+/// Returns the longest of the domains that a name is in, and the labels below it.
+pub(crate) fn below_domain<'a>(
+    labels: &'a [&'a str],
+    domains: &'a [String],
+) -> Option<(&'a str, &'a [&'a str])> {
+    let below = |domain: &'a String| {
+        let (below, end) = labels.split_at(labels.len().checked_sub(domain.split('.').count())?);
+        domain
+            .split('.')
+            .eq(end.iter().copied())
+            .then_some((&**domain, below))
+    };
+    domains
+        .iter()
+        .filter_map(below)
+        .min_by_key(|(_, below)| below.len())
+}
+
+/// Reads the labels below a domain, in lower case. The second result is the data centre, or empty for this one.
+pub(crate) fn subject<'a>(
+    labels: &'a [&'a str],
+    is_datacenter: impl Fn(&str) -> bool,
+) -> (Subject<'a>, &'a str) {
+    let is_kind = |label: &str| matches!(label, "service" | "node" | "addr");
+    let is_protocol = |label: &str| label.starts_with('_');
+    let (parts, kind, datacenter) = match *labels {
+        [] => return (Subject::Domain, ""),
+        ["ns"] => return (Subject::Server, ""),
+        [ref parts @ .., kind] if is_kind(kind) => (parts, kind, ""),
+        [ref parts @ .., kind, datacenter] if is_kind(kind) => (parts, kind, datacenter),
+        [datacenter] if is_datacenter(datacenter) => return (Subject::Branch, datacenter),
+        // The form of RFC 2782 needs no label "service".
+        [.., last] if is_protocol(last) => (labels, "service", ""),
+        [.., last, datacenter] if is_protocol(last) => (&labels[..labels.len() - 1], "service", datacenter),
+        _ => return (Subject::Nothing, ""),
+    };
+    let subject = match (kind, parts) {
+        (_, []) => Subject::Branch,
+        ("service", [name, tag]) if is_protocol(name) && is_protocol(tag) => Subject::Service {
+            name: &name[1..],
+            tag: (*tag != "_tcp").then(|| tag[1..].to_owned()),
+        },
+        ("service", [tag @ .., name]) => Subject::Service {
+            name,
+            tag: (!tag.is_empty()).then(|| tag.join(".")),
+        },
+        ("node", _) => Subject::Node(parts.join(".")),
+        (_, [digits]) => from_hex(digits).map_or(Subject::Nothing, Subject::Address),
+        _ => Subject::Nothing,
+    };
+    (subject, datacenter)
+}
+
+/// Returns the first label of an address's name below `addr`.
+pub(crate) fn to_hex(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => format!("{:08x}", address.to_bits()),
+        IpAddr::V6(address) => format!("{:032x}", address.to_bits()),
+    }
+}
+
+fn from_hex(digits: &str) -> Option<IpAddr> {
+    // The parser of numbers would also accept a sign.
+    let digits = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+    match digits.len() {
+        8 => Some(Ipv4Addr::from_bits(u32::from_str_radix(digits, 16).ok()?).into()),
+        32 => Some(Ipv6Addr::from_bits(u128::from_str_radix(digits, 16).ok()?).into()),
+        _ => None,
+    }
+}
+
+/// Returns the address that a name of a reverse look-up stands for.
+pub(crate) fn reversed(labels: &[&str]) -> Option<IpAddr> {
+    match labels {
+        [d, c, b, a, "in-addr", "arpa"] => format!("{a}.{b}.{c}.{d}").parse().ok().map(IpAddr::V4),
+        [digits @ .., "ip6", "arpa"] if digits.len() == 32 => {
+            from_hex(&String::from_iter(digits.iter().rev().copied()))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,151 @@
+//! Writes a reply within a limit of size.
+//!
+//! The records are written directly. Every owner is a name that the packet already holds, so there is nothing to search
+//! for compression, and a record that does not fit is known before it is written.
+
+use std::net::IpAddr;
+
+use hickory_proto::op::{HeaderCounts, Metadata, ResponseCode};
+use hickory_proto::rr::RecordType;
+use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
+
+use crate::request::Request;
+
+/// Every client accepts this much.
+const PLAIN_UDP_BYTES: u16 = 512;
+/// The size of a question that the server announces with EDNS.
+const ANNOUNCED_BYTES: u16 = 1_232;
+const HEADER_BYTES: usize = 12;
+const OPT_BYTES: usize = 11;
+/// The type, the class, the TTL and the length of the data.
+const FIXED_RECORD_BYTES: usize = 10;
+const POINTER: u16 = 0xC000;
+/// The name of the question, as the owner of a record.
+pub(crate) const ASKED: &[u8] = &(POINTER | HEADER_BYTES as u16).to_be_bytes();
+
+/// The way that a reply takes.
+#[derive(Clone, Copy)]
+pub(crate) enum Transport {
+    /// The client's size for EDNS counts up to `max_bytes`.
+    Udp {
+        max_bytes: u16,
+    },
+    Tcp,
+}
+
+/// The parts of a reply, which must be written in this order.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Section {
+    Answer,
+    Authority,
+    Additional,
+}
+
+pub(crate) struct Reply {
+    metadata: Metadata,
+    counts: HeaderCounts,
+    has_edns: bool,
+    packet: Vec<u8>,
+    /// Without the record of EDNS.
+    limit_bytes: usize,
+}
+
+impl Reply {
+    /// Begins the reply with the question, in the client's spelling.
+    pub fn to(request: &Request, transport: Transport) -> Reply {
+        let limit_bytes = match (transport, &request.edns) {
+            (Transport::Tcp, _) => u16::MAX,
+            (Transport::Udp { max_bytes }, Some(edns)) => {
+                edns.max_payload().min(max_bytes).max(PLAIN_UDP_BYTES)
+            }
+            (Transport::Udp { .. }, None) => PLAIN_UDP_BYTES,
+        };
+        let (mut packet, mut counts) = (
+            Vec::with_capacity(PLAIN_UDP_BYTES.into()),
+            HeaderCounts::default(),
+        );
+        packet.resize(HEADER_BYTES, 0);
+        if let Some(query) = &request.query {
+            for label in query.name.iter() {
+                packet.push(label.len() as u8);
+                packet.extend_from_slice(label);
+            }
+            packet.push(0);
+            packet.extend(u16::from(query.query_type).to_be_bytes());
+            packet.extend(u16::from(query.query_class).to_be_bytes());
+            counts.queries = 1;
+        }
+        let has_edns = request.edns.is_some();
+        Reply {
+            metadata: Metadata::response_from_request(&request.metadata),
+            counts,
+            has_edns,
+            packet,
+            limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
+        }
+    }
+
+    /// Returns whether an answer has been written, or did not fit.
+    pub fn has_answers(&self) -> bool {
+        self.counts.answers > 0 || self.metadata.truncation
+    }
+
+    /// Adds a record with a TTL of 0, and returns whether it fits. The reply is marked as cut if an answer does not.
+    pub fn add(&mut self, section: Section, owner: &[u8], kind: RecordType, data: &[&[u8]]) -> bool {
+        let data_bytes: usize = data.iter().map(|part| part.len()).sum();
+        if self.packet.len() + owner.len() + FIXED_RECORD_BYTES + data_bytes > self.limit_bytes {
+            self.metadata.truncation |= section != Section::Additional;
+            return false;
+        }
+        let ([kind_0, kind_1], [len_0, len_1]) =
+            (u16::from(kind).to_be_bytes(), (data_bytes as u16).to_be_bytes());
+        self.packet.extend_from_slice(owner);
+        self.packet
+            .extend_from_slice(&[kind_0, kind_1, 0, 1, 0, 0, 0, 0, len_0, len_1]);
+        data.iter().for_each(|part| self.packet.extend_from_slice(part));
+        match section {
+            Section::Answer => self.counts.answers += 1,
+            Section::Authority => self.counts.authorities += 1,
+            Section::Additional => self.counts.additionals += 1,
+        }
+        true
+    }
+
+    /// Adds an A or AAAA record, as [`Reply::add`] does.
+    pub fn add_address(&mut self, section: Section, owner: &[u8], address: IpAddr) -> bool {
+        match address {
+            IpAddr::V4(address) => self.add(section, owner, RecordType::A, &[&address.octets()]),
+            IpAddr::V6(address) => self.add(section, owner, RecordType::AAAA, &[&address.octets()]),
+        }
+    }
+
+    /// Returns a short form of the name with which the last record ends, unless it is too far into the packet.
+    pub fn shortened(&self, name: Vec<u8>) -> Vec<u8> {
+        match u16::try_from(self.packet.len() - name.len()) {
+            Ok(offset) if offset & POINTER == 0 => (POINTER | offset).to_be_bytes().to_vec(),
+            _ => name,
+        }
+    }
+
+    /// Returns the packet.
+    pub fn finish(mut self, code: ResponseCode) -> Vec<u8> {
+        self.metadata.response_code = code;
+        self.metadata.authoritative = matches!(code, ResponseCode::NoError | ResponseCode::NXDomain);
+        if self.has_edns {
+            let [size_0, size_1] = ANNOUNCED_BYTES.to_be_bytes();
+            let opt: [u8; OPT_BYTES] = [0, 0, 41, size_0, size_1, code.high(), 0, 0, 0, 0, 0];
+            self.packet.extend_from_slice(&opt);
+            self.counts.additionals += 1;
+        }
+        let header = hickory_proto::op::Header {
+            metadata: self.metadata,
+            counts: self.counts,
+        };
+        let mut bytes = Vec::with_capacity(HEADER_BYTES);
+        header
+            .emit(&mut BinEncoder::new(&mut bytes))
+            .expect("a header fits into an empty buffer");
+        self.packet[..HEADER_BYTES].copy_from_slice(&bytes);
+        self.packet
+    }
+}

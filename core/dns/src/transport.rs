@@ -1,0 +1,94 @@
+//! Receives questions and sends replies, over UDP and TCP.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use hickory_proto::op::ResponseCode;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::UdpSocket;
+use tokio::time::{sleep, timeout};
+
+use crate::Dns;
+use crate::reply::{Reply, Transport};
+use crate::request::Request;
+
+/// A question has one name of 255 bytes, and a few options.
+const MAX_QUESTION_BYTES: usize = 4_096;
+/// A small question with a forged sender must not cause a huge packet.
+const MAX_UDP_BYTES: u16 = 8_192;
+const MAX_LOOPBACK_UDP_BYTES: u16 = 65_000;
+/// So many questions over UDP may wait for a table or for the rights. Further ones that would wait get SERVFAIL.
+const MAX_WAITING: usize = 256;
+/// Shorter than the 5 s after which resolvers give up.
+const LOOK_UP: Duration = Duration::from_secs(3);
+/// How long a client over TCP may take to send its next question, and to read a reply.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+impl Dns {
+    /// Answers the questions that reach a socket, until the future is dropped.
+    pub async fn serve_udp(&self, socket: UdpSocket) {
+        let (mut buffer, mut waiting) = (vec![0; MAX_QUESTION_BYTES], FuturesUnordered::new());
+        loop {
+            let (packet, peer) = tokio::select! {
+                biased;
+                Some(answered) = waiting.next() => answered,
+                received = socket.recv_from(&mut buffer) => {
+                    let Ok((length, peer)) = received else {
+                        // The kernel lacks memory. Asking again at once would spin.
+                        sleep(Duration::from_millis(10)).await;
+                        continue;
+                    };
+                    let Some(request) = Request::read(&buffer[..length]) else { continue };
+                    let is_local = peer.ip().to_canonical().is_loopback();
+                    let max_bytes = if is_local { MAX_LOOPBACK_UDP_BYTES } else { MAX_UDP_BYTES };
+                    let transport = Transport::Udp { max_bytes };
+                    // Nearly every answer is ready at once, and then needs neither a timer nor a place in the queue.
+                    match self.answer(&request, transport).now_or_never() {
+                        Some(packet) => (packet, peer),
+                        None if waiting.len() >= MAX_WAITING => (failure(&request, transport), peer),
+                        None => {
+                            waiting.push(async move { (self.answer_in_time(&request, transport).await, peer) });
+                            continue;
+                        }
+                    }
+                }
+            };
+            // A client asks again if a packet is lost.
+            let _ = socket.send_to(&packet, peer).await;
+        }
+    }
+
+    /// Answers the questions of one connection in their order, until the client leaves, stalls or sends no DNS.
+    pub async fn serve_tcp(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) {
+        let mut stream = BufReader::with_capacity(512, stream);
+        while let Ok(Ok(request)) = timeout(PATIENCE, read_request(&mut stream)).await {
+            let packet = self.answer_in_time(&request, Transport::Tcp).await;
+            let framed = [&(packet.len() as u16).to_be_bytes()[..], &packet].concat();
+            drop(packet);
+            if !matches!(timeout(PATIENCE, stream.write_all(&framed)).await, Ok(Ok(()))) {
+                return;
+            }
+        }
+    }
+
+    async fn answer_in_time(&self, request: &Request, transport: Transport) -> Vec<u8> {
+        let answered = timeout(LOOK_UP, self.answer(request, transport)).await;
+        answered.unwrap_or_else(|_| failure(request, transport))
+    }
+}
+
+fn failure(request: &Request, transport: Transport) -> Vec<u8> {
+    Reply::to(request, transport).finish(ResponseCode::ServFail)
+}
+
+async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Request> {
+    let length = usize::from(stream.read_u16().await?);
+    if length > MAX_QUESTION_BYTES {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut packet = vec![0; length];
+    stream.read_exact(&mut packet).await?;
+    Request::read(&packet).ok_or_else(|| io::ErrorKind::InvalidData.into())
+}

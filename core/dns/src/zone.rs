@@ -1,0 +1,269 @@
+//! The records of one domain, made from the table of one data centre.
+
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use cfgstore_client::services::Instance;
+use cfgstore_discovery::{Listed, Table};
+use cfgstore_mirror::KeyRanges;
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use rand::RngExt;
+
+use crate::name::{Subject, encode, to_hex};
+use crate::reply::{ASKED, Reply, Section};
+
+/// The refresh, retry and expiry times of Consul's SOA, and a minimum of 0, so that nobody caches a missing name.
+const SOA_TIMES_SECS: [u32; 4] = [3_600, 600, 86_400, 0];
+const SRV_PRIORITY: u16 = 1;
+
+/// What one client sees.
+pub(crate) struct Zone<'a> {
+    pub domain: &'a str,
+    pub datacenter: &'a str,
+    pub table: &'a Table,
+    /// `None` stands for all keys.
+    pub readable: Option<&'a KeyRanges>,
+    /// The name of this host, if it belongs to the data centre. It is a node even without instances.
+    pub own_host: Option<&'a str>,
+    pub own_address: &'a str,
+}
+
+impl<'a> Zone<'a> {
+    /// Writes the records of a subject that have the type `asked`.
+    pub fn answer(&self, subject: &Subject<'_>, asked: RecordType, reply: &mut Reply) -> ResponseCode {
+        let exists = match subject {
+            Subject::Domain => {
+                self.write_domain(asked, reply);
+                true
+            }
+            Subject::Server => {
+                write_addresses(vec![self.own_address], asked, reply);
+                true
+            }
+            Subject::Service { name, tag } => self.write_service(name, tag.as_deref(), asked, reply),
+            Subject::Node(host) => self.write_node(host, asked, reply),
+            Subject::Address(address) => {
+                if is_wanted(*address, asked) {
+                    reply.add_address(Section::Answer, ASKED, *address);
+                }
+                true
+            }
+            Subject::Branch => true,
+            Subject::Nothing => false,
+        };
+        if !reply.has_answers() {
+            self.write_soa(Section::Authority, reply);
+        }
+        match exists {
+            true => ResponseCode::NoError,
+            false => ResponseCode::NXDomain,
+        }
+    }
+
+    /// Writes the name of the node or else of the service that has an address. Other addresses belong to other servers.
+    pub fn answer_reverse(&self, address: IpAddr, reply: &mut Reply) -> ResponseCode {
+        let is_meant = |text: &str| text.parse() == Ok(address);
+        let node = || {
+            let mut hosts = self.hosts().filter(|(_, address)| is_meant(address));
+            hosts.find_map(|(host, _)| encode(&[host, "node", self.datacenter, self.domain]))
+        };
+        let service = || {
+            let mut instances = self.all().filter(|instance| is_meant(&instance.address));
+            instances.find_map(|instance| encode(&[&instance.service, "service", self.domain]))
+        };
+        let Some(name) = node().or_else(service) else {
+            return ResponseCode::ServFail;
+        };
+        reply.add(Section::Answer, ASKED, RecordType::PTR, &[&name]);
+        ResponseCode::NoError
+    }
+
+    fn visible(&self, listed: &'a [Listed]) -> impl Iterator<Item = &'a Instance> {
+        let is_readable = |listed: &&Listed| self.readable.is_none_or(|ranges| ranges.contains(&listed.key));
+        listed.iter().filter(is_readable).map(|listed| &*listed.instance)
+    }
+
+    fn all(&self) -> impl Iterator<Item = &'a Instance> {
+        self.table
+            .services()
+            .flat_map(|service| self.visible(&service.instances))
+    }
+
+    /// Returns the names and addresses of the hosts, with repetitions.
+    fn hosts(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let others = self
+            .all()
+            .map(|instance| (&*instance.host, &*instance.host_address));
+        self.own_host
+            .map(|host| (host, self.own_address))
+            .into_iter()
+            .chain(others)
+    }
+
+    fn host_address(&self, host: &str) -> Option<&'a str> {
+        match self.own_host.is_some_and(|own| own.eq_ignore_ascii_case(host)) {
+            true => Some(self.own_address),
+            false => self.table.host_address(host),
+        }
+    }
+
+    fn write_domain(&self, asked: RecordType, reply: &mut Reply) {
+        if matches!(asked, RecordType::SOA | RecordType::ANY) {
+            self.write_soa(Section::Answer, reply);
+        }
+        if let (RecordType::NS | RecordType::ANY, Some(server)) = (asked, encode(&["ns", self.domain])) {
+            reply.add(Section::Answer, ASKED, RecordType::NS, &[&server]);
+            if let Ok(address) = self.own_address.parse() {
+                reply.add_address(Section::Additional, &server, address);
+            }
+        }
+    }
+
+    fn write_soa(&self, section: Section, reply: &mut Reply) {
+        let names = [
+            &[self.domain][..],
+            &["ns", self.domain],
+            &["hostmaster", self.domain],
+        ]
+        .map(encode);
+        if let [Some(owner), Some(server), Some(mailbox)] = names {
+            // Serial numbers wrap around.
+            let (serial, times) = (self.table.index as u32, SOA_TIMES_SECS.map(u32::to_be_bytes));
+            let data = [&server, &mailbox, &serial.to_be_bytes()[..], times.as_flattened()];
+            reply.add(section, &owner, RecordType::SOA, &data);
+        }
+    }
+
+    /// Returns whether the name exists.
+    fn write_node(&self, host: &str, asked: RecordType, reply: &mut Reply) -> bool {
+        let is_visible = |_: &&str| {
+            self.readable.is_none() || self.hosts().any(|(name, _)| name.eq_ignore_ascii_case(host))
+        };
+        let Some(address) = self.host_address(host).filter(is_visible) else {
+            return self.hosts().any(|(name, _)| is_below(name, host));
+        };
+        write_addresses(vec![address], asked, reply);
+        true
+    }
+
+    /// Returns whether the name exists.
+    fn write_service(&self, name: &str, tag: Option<&str>, asked: RecordType, reply: &mut Reply) -> bool {
+        let listed = self
+            .table
+            .service(name)
+            .map_or(&[][..], |service| &service.instances);
+        let healthy = || self.visible(listed).filter(|instance| instance.is_healthy());
+        let mut found = Vec::with_capacity(listed.len());
+        found.extend(healthy().filter(|instance| tag.is_none_or(|tag| instance.has_tag(tag))));
+        if found.is_empty() {
+            // Names may exist below `_tcp.service`, and below the last label of a tag with dots.
+            return match tag {
+                None => name.starts_with('_'),
+                Some(tag) => healthy()
+                    .flat_map(|instance| &instance.tags)
+                    .any(|own| is_below(own, tag)),
+            };
+        }
+        match asked {
+            RecordType::SRV => self.write_targets(found, reply),
+            _ => write_addresses(
+                Vec::from_iter(found.iter().map(|found| &*found.address)),
+                asked,
+                reply,
+            ),
+        }
+        true
+    }
+
+    fn write_targets(&self, instances: Vec<&Instance>, reply: &mut Reply) {
+        let (mut seen, mut addresses) = (HashSet::with_capacity(instances.len()), Vec::new());
+        for instance in shuffled(instances).filter(|instance| seen.insert((&instance.address, instance.port)))
+        {
+            let address = instance.address.parse().ok();
+            let Some(target) = self.target(instance, address) else {
+                continue;
+            };
+            let numbers = [SRV_PRIORITY, instance.weight(), instance.port].map(u16::to_be_bytes);
+            // RFC 2782 forbids compression of the target.
+            if !reply.add(
+                Section::Answer,
+                ASKED,
+                RecordType::SRV,
+                &[numbers.as_flattened(), &target],
+            ) {
+                return;
+            }
+            addresses.extend(address.map(|address| (address, target.clone(), reply.shortened(target))));
+        }
+        addresses.sort_unstable();
+        addresses.dedup_by(|a, b| a.1 == b.1);
+        for (address, _, owner) in addresses {
+            reply.add_address(Section::Additional, &owner, address);
+        }
+    }
+
+    fn target(&self, instance: &Instance, address: Option<IpAddr>) -> Option<Vec<u8>> {
+        let Some(address) = address else {
+            return encode_host(&instance.address);
+        };
+        // An instance of another service may claim another address for the host, and must not divert this one's clients.
+        let is_node =
+            !instance.has_own_address && self.host_address(&instance.host) == Some(&instance.address);
+        let node = is_node.then(|| encode(&[&instance.host, "node", self.datacenter, self.domain]));
+        node.flatten()
+            .or_else(|| encode(&[&to_hex(address), "addr", self.datacenter, self.domain]))
+    }
+}
+
+/// Writes each IP address once. A name can have one CNAME and nothing beside it, so host names count only if all are.
+fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
+    if !matches!(
+        asked,
+        RecordType::A | RecordType::AAAA | RecordType::CNAME | RecordType::ANY
+    ) {
+        return;
+    }
+    let (mut seen, mut alias) = (HashSet::with_capacity(addresses.len()), None);
+    for text in shuffled(addresses) {
+        let Ok(address) = text.parse::<IpAddr>() else {
+            alias = Some(text);
+            continue;
+        };
+        if seen.insert(address)
+            && is_wanted(address, asked)
+            && !reply.add_address(Section::Answer, ASKED, address)
+        {
+            return;
+        }
+    }
+    if let Some(alias) = alias.filter(|_| seen.is_empty()).and_then(encode_host) {
+        reply.add(Section::Answer, ASKED, RecordType::CNAME, &[&alias]);
+    }
+}
+
+fn encode_host(name: &str) -> Option<Vec<u8>> {
+    encode(&[name.strip_suffix('.').unwrap_or(name)])
+}
+
+fn is_wanted(address: IpAddr, asked: RecordType) -> bool {
+    matches!(
+        (address, asked),
+        (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
+    )
+}
+
+/// Returns whether `name` has further labels in front of `branch`.
+fn is_below(name: &str, branch: &str) -> bool {
+    let (name, branch) = (name.as_bytes(), branch.as_bytes());
+    let dot = name.len().checked_sub(branch.len() + 1);
+    dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(branch))
+}
+
+/// Draws only as many items as the packet takes.
+fn shuffled<T>(mut items: Vec<T>) -> impl Iterator<Item = T> {
+    let mut random = rand::rng();
+    std::iter::from_fn(move || {
+        (!items.is_empty()).then(|| items.swap_remove(random.random_range(0..items.len())))
+    })
+}
