@@ -61,7 +61,7 @@ impl Kv {
     }
 
     pub async fn run(&self) {
-        tokio::join!(self.follower.run(), self.sessions.run());
+        tokio::join!(self.follower.run().boxed(), self.sessions.run().boxed());
     }
 
     /// A read has its own allocation, so that a waiting query does not take the room of a transaction.

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use cfgstore_client::{Error, ErrorKind, Txn};
 use cfgstore_proto::etcdserverpb::RangeRequest;
-use futures_util::{StreamExt, stream};
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::Sessions;
@@ -53,8 +53,15 @@ impl Sessions {
                 continue;
             }
             // The next round repeats a renewal that fails, and a new leader gives each lease its full time.
-            let renew = |lease| async move { drop(timeout(interval, client.lease_renew(lease)).await) };
-            let round = stream::iter(leases).for_each_concurrent(CONCURRENT_CALLS, renew);
+            let round = async {
+                for chunk in leases.chunks(CONCURRENT_CALLS) {
+                    let mut renewals = Vec::new();
+                    for lease in chunk {
+                        renewals.push(timeout(interval, client.lease_renew(*lease)));
+                    }
+                    join_all(renewals).await;
+                }
+            };
             tokio::join!(round, sleep(interval));
         }
     }
@@ -62,14 +69,14 @@ impl Sessions {
     async fn release_abandoned(&self) {
         let (mut holdings, mut has_failed) = (self.follower.holdings.subscribe(), false);
         loop {
-            let abandoned = holdings.borrow_and_update().abandoned();
+            let mut abandoned = holdings.borrow_and_update().abandoned();
             if abandoned.is_empty() {
                 let _ = holdings.changed().await;
                 continue;
             }
             let host = &self.discovery.settings().host;
-            let own = abandoned.iter().filter(|(_, holder)| holder.node == *host);
-            let mut outcome = self.release_all(own.cloned().collect()).await;
+            abandoned.retain(|(_, holder)| holder.node == *host);
+            let mut outcome = self.release_all(abandoned).await;
             sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
             let mut rest = holdings.borrow().abandoned();
             rest.retain(|(_, holder)| holder.node != *host);
@@ -86,13 +93,20 @@ impl Sessions {
 
     /// Tries all, and returns the first failure.
     pub(super) async fn release_all(&self, held: Vec<(Bytes, Holder)>) -> Result<(), Refusal> {
-        let release = |(name, holder): (Bytes, Holder)| async move {
-            self.release_if_ended(&name, &holder.session).await.map(drop)
-        };
-        let outcomes = stream::iter(held).map(release).buffer_unordered(CONCURRENT_CALLS);
-        outcomes
-            .fold(Ok(()), |first, next| async { first.and(next) })
-            .await
+        let mut outcome = Ok(());
+        for chunk in held.chunks(CONCURRENT_CALLS) {
+            let mut releases = Vec::new();
+            for (name, holder) in chunk {
+                releases.push(self.release_if_ended(name, &holder.session));
+            }
+            outcome = outcome.and(
+                join_all(releases)
+                    .await
+                    .into_iter()
+                    .try_for_each(|one| one.map(drop)),
+            );
+        }
+        outcome
     }
 
     /// Takes a key from a session, and returns true, unless the session still lives.
