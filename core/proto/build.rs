@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 17] = [
+const FILES: [&str; 18] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -19,6 +19,7 @@ const FILES: [&str; 17] = [
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
     "cfgstore/v1/keys.proto",
+    "cfgstore/v1/releases.proto",
     "cfgstore/v1/schemas.proto",
     "cfgstore/v1/services.proto",
     "cfgstore/v1/notifications.proto",

@@ -17,6 +17,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             role,
         } => {
             let rule = ProtectionRule {
+                require_release: false,
                 prefix: prefix.clone().into(),
                 approvals,
                 role,

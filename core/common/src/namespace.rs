@@ -12,6 +12,12 @@ use Writers::{Clients, Server};
 pub const RESERVED_PREFIX: &[u8] = b"/_cfgstore/";
 /// Followed by the name of a lock or of another recipe.
 pub const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
+/// Followed by a key that a release has frozen. It holds the candidate.
+pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
+/// Followed by the id of a change set.
+pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
+/// Followed by the id of a running release.
+pub const RELEASE_PREFIX: &[u8] = b"/_cfgstore/release/";
 /// Follows the name of a work queue in the keys of its jobs.
 pub const JOBS: &[u8] = b"##queue/jobs/";
 /// The key that is put to create a revision for a change of the tree that writes no other key.
@@ -19,11 +25,11 @@ pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
 /// All namespaces, in key order.
 pub const NAMESPACES: [Namespace; 6] = [
-    row(b"/_cfgstore/canary/", Server, OfKey, NotKept),
-    row(b"/_cfgstore/change/", Server, OfKey, Except(b"/entries")),
+    row(CANARY_PREFIX, Server, OfKey, NotKept),
+    row(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
     row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
     row(b"/_cfgstore/protect/", Server, OfKey, Kept),
-    row(b"/_cfgstore/release/", Server, OfKey, NotKept),
+    row(RELEASE_PREFIX, Server, OfKey, NotKept),
     row(TREE_KEY, Clients, OfKey, NotKept),
 ];
 
@@ -50,7 +56,7 @@ pub enum Writers {
 /// Which permissions cover the keys of a namespace.
 #[derive(PartialEq, Eq)]
 pub enum Rights {
-    /// Those on the key itself.
+    /// Those on the key itself. Once a store has releases, who may read a key may also read its candidate and all steps.
     OfKey,
     /// Also those on a range that contains the name after the prefix.
     OfName,

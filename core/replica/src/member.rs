@@ -148,8 +148,18 @@ impl Member {
         mandate: Mandate,
         command: Command,
     ) -> Result<Applied, ProposeError> {
-        self.propose_one(Origin::Leader(mandate.0), Caller::internal(), command)
+        self.propose_as_leader_for(mandate, Caller::internal(), command)
             .await
+    }
+
+    /// Like [`Member::propose_as_leader`], with a caller that the history names.
+    pub async fn propose_as_leader_for(
+        &self,
+        mandate: Mandate,
+        caller: Caller,
+        command: Command,
+    ) -> Result<Applied, ProposeError> {
+        self.propose_one(Origin::Leader(mandate.0), caller, command).await
     }
 
     /// Returns whether a space alarm forbids a command. The store would refuse it too, but only after it had

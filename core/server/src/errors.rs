@@ -43,7 +43,12 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
-        E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } | E::Protected(_) | E::CannotProtect { .. } => {
+        E::Tree(_)
+        | E::Import { .. }
+        | E::ServerKeys { .. }
+        | E::Protected(_)
+        | E::CannotProtect { .. }
+        | E::CannotFreeze { .. } => {
             return cfgstore_error(Code::FailedPrecondition, &error);
         }
         E::Auth(error) => return of_auth(error),

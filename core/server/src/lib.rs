@@ -83,8 +83,8 @@ use cfgstore_proto::rpc;
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
 pub use config::{
-    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, ServicesConfig, TlsConfig,
-    ZooKeeperConfig,
+    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, ServicesConfig,
+    TlsConfig, ZooKeeperConfig,
 };
 pub use embedded::thread::ServerThread;
 pub use flags::{Flags, Logging};

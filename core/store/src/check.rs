@@ -42,15 +42,17 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
     match command {
         Command::Put(put) => check_put(put),
         Command::DeleteRange(delete) => check_delete_range(delete),
-        Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
-            check_txn(txn, limits)
-        }
+        Command::Txn(txn)
+        | Command::ServerTxn(txn)
+        | Command::Publish(Publication { txn, .. })
+        | Command::Release(Publication { txn, .. }) => check_txn(txn, limits),
         Command::LeaseGrant(grant) => check_lease_grant(grant),
         Command::Validated(validated) => match &*validated.command {
             command @ (Command::Put(_)
             | Command::Txn(_)
             | Command::ServerTxn(_)
             | Command::Publish(_)
+            | Command::Release(_)
             | Command::Rollback(_))
                 if command.has_puts() =>
             {

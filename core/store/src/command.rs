@@ -5,6 +5,7 @@
 //! can be freed with the command.
 
 use bytes::Bytes;
+use cfgstore_common::namespace::{CHANGE_PREFIX, RELEASE_PREFIX};
 
 use crate::alarm::Alarm;
 use crate::auth::AuthCommand;
@@ -50,8 +51,10 @@ pub enum Command {
     /// [namespaces](cfgstore_common::namespace). The caller needs permissions only for the other keys. The first
     /// one deletes what clients wrote to these namespaces, in a revision of its own and even if it fails.
     ServerTxn(Txn),
-    /// Publishes a change set. No other command writes [protected](crate::Protection) keys.
+    /// Publishes a change set. Only this command and the next write [protected](crate::Protection) keys.
     Publish(Publication),
+    /// A step of a release. Unlike [`Command::Publish`], it may write the keys that the release has frozen.
+    Release(Publication),
 }
 
 /// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
@@ -147,6 +150,20 @@ pub struct NotificationProgress {
     pub forget: Vec<u64>,
 }
 
+impl Txn {
+    /// A withdrawal deletes a running step and puts only the state of a change set. It must work in a full store.
+    fn is_withdrawal(&self) -> bool {
+        let ends_step =
+            |op: &TxnOp| matches!(op, TxnOp::DeleteRange(delete) if delete.key.starts_with(RELEASE_PREFIX));
+        let adds_no_data = |op: &TxnOp| match op {
+            TxnOp::Put(put) => put.key.starts_with(CHANGE_PREFIX),
+            TxnOp::Range(_) | TxnOp::DeleteRange(_) => true,
+            TxnOp::Txn(_) => false,
+        };
+        self.failure.is_empty() && self.success.iter().any(ends_step) && self.success.iter().all(adds_no_data)
+    }
+}
+
 impl Command {
     /// Returns whether the command may add data. Such commands are rejected during an out-of-space alarm.
     pub fn grows(&self) -> bool {
@@ -156,6 +173,7 @@ impl Command {
             Command::SetNotification(set) => set.rule.is_some(),
             Command::Tree(command) => command.grows(),
             Command::Validated(validated) => validated.command.grows(),
+            Command::Release(Publication { txn, .. }) => self.has_puts() && !txn.is_withdrawal(),
             Command::Put(_)
             | Command::Txn(_)
             | Command::ServerTxn(_)
@@ -175,9 +193,10 @@ impl Command {
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) | Command::Rollback(_) => true,
-            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
-                txn.has_puts()
-            }
+            Command::Txn(txn)
+            | Command::ServerTxn(txn)
+            | Command::Publish(Publication { txn, .. })
+            | Command::Release(Publication { txn, .. }) => txn.has_puts(),
             Command::Validated(validated) => validated.command.has_puts(),
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)

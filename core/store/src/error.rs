@@ -179,6 +179,15 @@ pub enum CommandError {
         /// The first such key.
         key: Bytes,
     },
+    /// A key of a release could disappear while it is frozen.
+    #[error(
+        "{} cannot be released, because it has a lease or is a container or TTL node; publish the change set instead",
+        key[..key.len().min(200)].escape_ascii()
+    )]
+    CannotFreeze {
+        /// The key.
+        key: Bytes,
+    },
     /// The caller lacks a right, or a change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] AuthError),

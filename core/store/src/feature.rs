@@ -30,16 +30,19 @@ pub enum FeatureLevel {
     Drafts = 3,
     /// The server's transactions, the namespaces that only they write, publications and protection.
     ServerKeys = 4,
+    /// Releases: their command, frozen keys, the right to read candidates, and rules that demand a release.
+    Releases = 5,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 5] = [
+    pub(crate) const ALL: [FeatureLevel; 6] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
         FeatureLevel::Drafts,
         FeatureLevel::ServerKeys,
+        FeatureLevel::Releases,
     ];
 
     /// The highest level that this program supports.
@@ -118,6 +121,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
             of_txn(txn).max(FeatureLevel::ServerKeys)
         }
+        Command::Release(Publication { txn, .. }) => of_txn(txn).max(FeatureLevel::Releases),
         Command::Alarm(change) => FeatureLevel::of_alarm(change.alarm.kind),
         Command::Validated(validated) => of_command(&validated.command),
         Command::Auth(command) => of_auth(command),

@@ -37,6 +37,7 @@ mod compact;
 mod error;
 mod events;
 mod feature;
+mod frozen;
 mod history;
 mod jobs;
 mod key;

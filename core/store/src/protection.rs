@@ -33,6 +33,8 @@ pub struct Protection {
     pub approvals: u32,
     /// The role that those users must have.
     pub role: String,
+    /// Whether a change must be released in steps. Such a rule needs [`FeatureLevel::Releases`].
+    pub requires_release: bool,
 }
 
 /// The reason why protection refuses a write.
@@ -52,6 +54,17 @@ pub enum ProtectionError {
         /// The number of approvals that count.
         given: usize,
     },
+    /// A publication is not the end of a release. The field is the prefix.
+    #[error("the keys below {} change only through a release; start one instead of publishing", .0.escape_ascii())]
+    NotReleased(Bytes),
+    /// The key belongs to a running release.
+    #[error("{} is frozen while release {release} runs; wait for its end, or withdraw it", key.escape_ascii())]
+    Frozen {
+        /// The first frozen key of the write.
+        key: Bytes,
+        /// The id of the release.
+        release: i64,
+    },
 }
 
 impl Protection {
@@ -62,16 +75,19 @@ impl Protection {
 
     /// Returns the value of that key. It is text, because people read it in the history.
     pub fn value(&self) -> Bytes {
-        format!("approvals={} role={}", self.approvals, self.role).into()
+        let release = if self.requires_release { " release" } else { "" };
+        format!("approvals={}{release} role={}", self.approvals, self.role).into()
     }
 
     fn decode(key: &[u8], value: &[u8]) -> Option<Protection> {
         let prefix = key.strip_prefix(PROTECT_PREFIX)?;
         let text = str::from_utf8(value).ok()?;
         let (approvals, role) = text.strip_prefix("approvals=")?.split_once(" role=")?;
+        let with_release = approvals.strip_suffix(" release");
         Some(Protection {
             prefix: Bytes::copy_from_slice(prefix),
-            approvals: approvals.parse().ok()?,
+            approvals: with_release.unwrap_or(approvals).parse().ok()?,
+            requires_release: with_release.is_some(),
             role: role.to_owned(),
         })
     }
@@ -158,20 +174,37 @@ impl State {
         all.flat_map(|all| all.covering(all.after(key), key).map(|index| &all.rules[index]))
     }
 
-    /// Checks that a range overlaps no protected prefix. It does not matter which keys exist, so that the work does
-    /// not grow with them.
+    /// Checks that a range has no frozen key, and overlaps no protected prefix. It does not matter which keys exist, so
+    /// that the work does not grow with them.
     ///
     /// # Errors
-    /// [`ProtectionError::NotPublished`].
+    /// [`ProtectionError::Frozen`] and [`ProtectionError::NotPublished`].
     #[inline]
     pub fn check_unprotected(&self, keys: KeyRange<'_>) -> Result<(), ProtectionError> {
+        self.check_not_frozen(keys)?;
         match self.protections.as_ref().and_then(|all| all.overlapping(keys)) {
             Some(rule) => Err(ProtectionError::NotPublished(rule.prefix.clone())),
             None => Ok(()),
         }
     }
 
-    /// Checks that a publication may write `key`.
+    /// Checks that a publication may write `key` without a release.
+    ///
+    /// # Errors
+    /// Every [`ProtectionError`] except [`ProtectionError::NotPublished`].
+    pub fn check_publishable(&self, key: &[u8], consent: &Consent) -> Result<(), ProtectionError> {
+        self.check_not_frozen(KeyRange::Single(key))?;
+        self.check_approved(key, consent)?;
+        match self
+            .protections_of(key)
+            .find(|rule| rule.requires_release && !consent.emergency)
+        {
+            Some(rule) => Err(ProtectionError::NotReleased(rule.prefix.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that a change of `key` has its approvals.
     ///
     /// # Errors
     /// [`ProtectionError::NotApproved`].

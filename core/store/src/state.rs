@@ -45,6 +45,8 @@ pub struct State {
     pub(crate) rules: Rules,
     /// Derived from the keys that hold the rules.
     pub(crate) protections: Option<Arc<Protections>>,
+    /// Whether a release runs.
+    pub(crate) has_frozen_keys: bool,
     pub(crate) auth: Arc<Auth>,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) lineage: Lineage,
@@ -73,6 +75,7 @@ impl State {
             change_log: ChangeLog::new(0),
             rules: Rules::default(),
             protections: None,
+            has_frozen_keys: false,
             auth: Arc::default(),
             feature_level: FeatureLevel::default(),
             lineage: Lineage::default(),

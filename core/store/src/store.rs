@@ -73,6 +73,9 @@ impl Store {
             self.state.clear_server_keys(time_unix_ms);
         }
         self.state.feature_level = self.state.feature_level.max(level);
+        if level >= FeatureLevel::Releases {
+            self.state.load_releases();
+        }
         check(command, &CheckLimits::NONE)?;
         self.state.authorize(caller, command)?;
         self.check_alarms(command)?;
@@ -86,6 +89,7 @@ impl Store {
             | Command::Txn(_)
             | Command::ServerTxn(_)
             | Command::Publish(_)
+            | Command::Release(_)
             | Command::DeleteRange(_)
             | Command::Rollback(_)
             | Command::Tree(_) => {
@@ -148,7 +152,10 @@ impl Store {
                 Authority::Client.check_write(state, KeyRange::new(&delete.key, &delete.range_end))?;
                 Ok(Outcome::DeleteRange(Writer::new(state, by).delete_range(delete)))
             }
-            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
+            Command::Txn(txn)
+            | Command::ServerTxn(txn)
+            | Command::Publish(Publication { txn, .. })
+            | Command::Release(Publication { txn, .. }) => {
                 let authority = Authority::of(command);
                 let path = txn::plan(&self.state, txn, authority)?;
                 if !violations.is_empty()
@@ -158,8 +165,11 @@ impl Store {
                     return Err(CommandError::SchemaViolation { report });
                 }
                 let outcome = txn::execute(&mut Writer::new(&mut self.state, by), txn, &path);
-                if !matches!(authority, Authority::Client) && txn.writes_protection() {
-                    self.state.load_protections();
+                if !matches!(authority, Authority::Client) {
+                    self.state.load_releases();
+                    if txn.writes_protection() {
+                        self.state.load_protections();
+                    }
                 }
                 Ok(Outcome::Txn(outcome))
             }

@@ -6,6 +6,8 @@
 
 use std::ops::ControlFlow;
 
+use cfgstore_common::namespace::CANARY_PREFIX;
+
 use crate::auth::AuthError;
 use crate::command::{
     Command, Compare, CompareResult, CompareTarget, Consent, Put, PutViolation, Txn, TxnOp,
@@ -26,6 +28,7 @@ pub(crate) enum Authority<'a> {
     Client,
     Server,
     Publication(&'a Consent),
+    Release(&'a Consent),
 }
 
 impl Authority<'_> {
@@ -33,6 +36,7 @@ impl Authority<'_> {
         match command {
             Command::ServerTxn(_) => Authority::Server,
             Command::Publish(publication) => Authority::Publication(&publication.consent),
+            Command::Release(publication) => Authority::Release(&publication.consent),
             _ => Authority::Client,
         }
     }
@@ -42,9 +46,15 @@ impl Authority<'_> {
         match (self, keys) {
             (Authority::Client, _) => state.check_client_write(keys)?,
             (Authority::Publication(consent), KeyRange::Single(key)) => {
-                return Ok(state.check_approved(key, consent)?);
+                return Ok(state.check_publishable(key, consent)?);
             }
-            (Authority::Server | Authority::Publication(_), _) => {}
+            (Authority::Release(consent), KeyRange::Single(key)) => {
+                return Ok(match state.check_not_frozen(keys) {
+                    Ok(()) => state.check_publishable(key, consent),
+                    Err(_) => state.check_approved(key, consent),
+                }?);
+            }
+            (Authority::Server | Authority::Publication(_) | Authority::Release(_), _) => {}
         }
         Ok(state.check_unprotected(keys)?)
     }
@@ -86,6 +96,9 @@ pub(crate) fn check_put_can_run(state: &State, put: &Put, by: Authority<'_>) -> 
     by.check_write(state, KeyRange::Single(&put.key))?;
     if !matches!(by, Authority::Client) {
         state.check_new_protection(&put.key, &put.value)?;
+    }
+    if let (Authority::Release(consent), Some(key)) = (by, put.key.strip_prefix(CANARY_PREFIX)) {
+        state.check_freezable(key, consent)?;
     }
     if put.lease != 0 {
         let id = put.lease;

@@ -18,6 +18,7 @@ data_class! {
 
 pub fn set(session: &Session, prefix: &[u8], approvals: i64, role: &[u8]) -> Result {
     let rule = ProtectionRule {
+        require_release: false,
         prefix: session.scope.prefixed(prefix).into(),
         approvals: u32::try_from(approvals)
             .map_err(|_| invalid(format!("approvals is {approvals}; expected 0 to 5")))?,

@@ -129,6 +129,7 @@ fn each_step_happens_once_and_is_notified() {
         sink
     });
     let rule = Some(pb::ProtectionRule {
+        require_release: false,
         prefix: "shop/".into(),
         approvals: 1,
         role: "leads".into(),

@@ -7,7 +7,7 @@ use std::slice;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use cfgstore_replica::{Applied, ProposeError};
+use cfgstore_replica::{Applied, Mandate, ProposeError};
 use cfgstore_store::tree::TreeError;
 use cfgstore_store::{Caller, CheckLimits, Command, CommandError, Outcome};
 use tonic::Status;
@@ -77,6 +77,21 @@ impl Context {
             outcome,
             header: self.header_of_term(applied.revision, applied.term),
         }))
+    }
+
+    /// Checks a decision of the leader against the schemas, and proposes it in the term of `mandate`.
+    pub async fn propose_as_leader(
+        &self,
+        mandate: Mandate,
+        caller: Caller,
+        command: Command,
+    ) -> Result<Outcome, Status> {
+        let command = self.validator.validated(&self.member.state(), command).await?;
+        let applied = self.member.propose_as_leader_for(mandate, caller, command).await;
+        applied
+            .map_err(|error| self.refusal(error))?
+            .result
+            .map_err(errors::of_command)
     }
 
     /// Checks authorized commands against limits and schemas, and proposes them in one log entry. If there are

@@ -147,9 +147,10 @@ impl Puts {
         let mut next = 0;
         match command {
             Command::Put(put) => puts.add(put, &mut next),
-            Command::Txn(txn) | Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
-                puts.add_all(txn, &mut next)
-            }
+            Command::Txn(txn)
+            | Command::ServerTxn(txn)
+            | Command::Publish(Publication { txn, .. })
+            | Command::Release(Publication { txn, .. }) => puts.add_all(txn, &mut next),
             Command::Tree(command) => puts
                 .0
                 .extend(state.tree().into_iter().flat_map(|tree| tree.values(command))),

@@ -10,6 +10,7 @@ mod keys;
 mod monitoring;
 mod notifications;
 mod protection;
+mod releases;
 mod schemas;
 
 use std::sync::Arc;
@@ -20,21 +21,24 @@ use crate::tasks::Tasks;
 
 /// The services of the features.
 pub(crate) struct Features {
-    pub change_sets: change_sets::ChangeSets,
+    pub change_sets: Arc<change_sets::ChangeSets>,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
     pub keys: keys::KeysService,
     pub notifications: Arc<notifications::Notifier>,
     pub protection: protection::ProtectionService,
+    pub releases: Arc<releases::Releases>,
     pub schemas: schemas::SchemaService,
 }
 
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
     monitoring::start(ctx, tasks);
+    let (change_sets, hosts) = (change_sets::start(ctx, mirror), hosts::start(ctx, mirror, tasks));
     Arc::new(Features {
-        change_sets: change_sets::start(ctx, mirror),
+        releases: releases::start(ctx, mirror, (&change_sets, &hosts), tasks),
+        change_sets,
         history: history::start(ctx, mirror),
-        hosts: hosts::start(ctx, mirror, tasks),
+        hosts,
         keys: keys::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),

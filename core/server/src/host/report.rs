@@ -54,6 +54,9 @@ impl HostIdentity {
             revision,
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
+            identity: 0,
+            labels: Vec::new(),
+            releases: Vec::new(),
             traffic: mirror.traffic(),
             pools: pools
                 .map(|pool| PoolReport {

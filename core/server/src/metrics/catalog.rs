@@ -68,6 +68,11 @@ catalog! {
     LOCK_WAIT: Histogram<Seconds> "lock.wait.duration" []
         "Time until a lock was acquired or the wait for it timed out.";
 
+    // Releases
+    RELEASES_RUNNING: Gauge<Number> "releases.running" [] "Number of releases that run.";
+    RELEASE_DECISIONS: Counter<Number> "releases.decisions" [decision]
+        "Number of releases that the judge of this member has advanced, published or withdrawn.";
+
     // Services
     SERVICE_INSTANCES: Gauge<Number> "services.instances" [status] "Number of instances that are registered on this host.";
     SERVICE_WRITES: Counter<Number> "services.writes" [] "Number of writes and deletions of this host's instances.";

@@ -117,6 +117,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
     Ok(pb::WatchAccessResponse {
         auth_enabled: auth.is_enabled(),
         auth_revision: auth.revision(),
+        has_releases: auth.has_releases(),
         readable: readable(auth, caller)?,
         roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
     })

@@ -104,14 +104,22 @@ impl<'a> Access<'a> {
         self.roles.iter().any(|own| own == role)
     }
 
+    /// Members of all versions must agree on permissions, so those on releases begin with their feature level.
+    fn read_right(&self) -> Right {
+        match self.auth.has_releases {
+            true => Role::readable_with_releases,
+            false => Role::readable,
+        }
+    }
+
     /// Returns whether the caller may read every key of a range.
     pub fn may_read(&self, keys: KeyRange<'_>) -> bool {
-        self.covers(Role::readable, keys)
+        self.covers(self.read_right(), keys)
     }
 
     /// Returns all keys that the caller may read. The call copies and sorts the ranges of all its roles.
     pub fn readable(&self) -> KeySet {
-        self.keys(Role::readable)
+        self.keys(self.read_right())
     }
 
     /// Like [`Access::readable`], for the keys that the caller may write.

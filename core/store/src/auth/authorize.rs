@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{Access, AuthError};
+use cfgstore_common::namespace::CANARY_PREFIX;
+
 use crate::caller::Caller;
 use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
 use crate::key::KeyRange;
@@ -37,6 +39,8 @@ struct Checker<'a> {
     leases: BTreeSet<i64>,
     /// Whether the server has built the command. It then decides alone what happens to its own keys.
     by_server: bool,
+    /// The command is a step of a release, so a candidate needs the permission for its key.
+    by_release: bool,
 }
 
 impl<'a> Checker<'a> {
@@ -48,6 +52,7 @@ impl<'a> Checker<'a> {
             access,
             leases: BTreeSet::new(),
             by_server: false,
+            by_release: false,
         }))
     }
 
@@ -59,9 +64,13 @@ impl<'a> Checker<'a> {
                 self.by_server = matches!(command, Command::ServerTxn(_));
                 self.txn(txn)
             }
-            Command::Publish(publication) if publication.consent.emergency => self.access.check_root(),
-            Command::Publish(publication) => {
-                self.by_server = true;
+            Command::Publish(publication) | Command::Release(publication)
+                if publication.consent.emergency =>
+            {
+                self.access.check_root()
+            }
+            Command::Publish(publication) | Command::Release(publication) => {
+                (self.by_server, self.by_release) = (true, matches!(command, Command::Release(_)));
                 self.txn(&publication.txn)
             }
             Command::Validated(validated) => self.command(&validated.command),
@@ -119,6 +128,11 @@ impl<'a> Checker<'a> {
     }
 
     fn write(&self, keys: KeyRange<'_>, also_reads: bool) -> Result<(), AuthError> {
+        if let (true, KeyRange::Single(candidate)) = (self.by_release, keys)
+            && let Some(key) = candidate.strip_prefix(CANARY_PREFIX)
+        {
+            return self.access.check_write(KeyRange::Single(key));
+        }
         if self.by_server
             && let Some(prefix) = server_keys::prefix_of(keys)
         {

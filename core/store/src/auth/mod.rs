@@ -51,6 +51,8 @@ pub struct Auth {
     users: Map<Arc<str>, Arc<User>>,
     roles: Map<Arc<str>, Arc<Role>>,
     size_bytes: usize,
+    /// A copy of whether the store has reached the level of releases.
+    has_releases: bool,
 }
 
 /// A part of [`Auth`] in a snapshot, a checkpoint or a backup.
@@ -80,11 +82,24 @@ impl Default for Auth {
             users: Map::default(),
             roles: Map::default(),
             size_bytes: 0,
+            has_releases: false,
         }
     }
 }
 
 impl Auth {
+    /// Returns whether the store has reached [`FeatureLevel::Releases`](crate::FeatureLevel::Releases).
+    pub fn has_releases(&self) -> bool {
+        self.has_releases
+    }
+
+    pub(crate) fn with_releases(&self) -> Arc<Auth> {
+        Arc::new(Auth {
+            has_releases: true,
+            ..self.clone()
+        })
+    }
+
     /// Returns whether clients must authenticate.
     pub fn is_enabled(&self) -> bool {
         self.enabled

@@ -1,7 +1,7 @@
 //! Roles and their permissions.
 
 use bytes::Bytes;
-use cfgstore_common::namespace::{NAMESPACES, Rights};
+use cfgstore_common::namespace::{CANARY_PREFIX, NAMESPACES, RELEASE_PREFIX, Rights};
 
 use super::{ENTRY_COST_BYTES, KeySet};
 use crate::key::{KeyRange, prefix_range_end};
@@ -44,6 +44,14 @@ impl Permission {
         KeyRange::new(&self.key, &self.range_end)
     }
 
+    fn on_candidates(&self) -> Permission {
+        self.below(CANARY_PREFIX).unwrap_or_else(|| Permission {
+            kind: self.kind,
+            key: [CANARY_PREFIX, &self.key].concat().into(),
+            range_end: Bytes::new(),
+        })
+    }
+
     /// Returns the implied permission on the names below `prefix`. A single key implies none, because the range
     /// of its lock's queue also contains the queues of longer names.
     fn below(&self, prefix: &[u8]) -> Option<Permission> {
@@ -69,6 +77,8 @@ impl Permission {
 pub struct Role {
     permissions: Vec<Permission>,
     readable: KeySet,
+    /// Also has the candidates of the readable keys, and the steps of all releases.
+    readable_with_releases: KeySet,
     writable: KeySet,
 }
 
@@ -86,8 +96,24 @@ impl Role {
                 .filter(|permission| permission.kind != kind);
             others.map(Permission::keys).collect::<KeySet>()
         };
+        let readable = all_except(PermissionKind::Write);
+        let reads = permissions
+            .iter()
+            .filter(|granted| granted.kind != PermissionKind::Write);
+        let mut of_releases = Vec::from_iter(reads.map(Permission::on_candidates));
+        if !of_releases.is_empty() {
+            of_releases.push(Permission {
+                kind: PermissionKind::Read,
+                key: RELEASE_PREFIX.into(),
+                range_end: prefix_range_end(RELEASE_PREFIX),
+            });
+        }
         Role {
-            readable: all_except(PermissionKind::Write),
+            readable_with_releases: readable
+                .ranges()
+                .chain(of_releases.iter().map(Permission::keys))
+                .collect(),
+            readable,
             writable: all_except(PermissionKind::Read),
             permissions,
         }
@@ -109,6 +135,10 @@ impl Role {
 
     pub(crate) fn readable(&self) -> &KeySet {
         &self.readable
+    }
+
+    pub(crate) fn readable_with_releases(&self) -> &KeySet {
+        &self.readable_with_releases
     }
 
     pub(crate) fn writable(&self) -> &KeySet {

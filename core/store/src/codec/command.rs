@@ -36,6 +36,7 @@ const KIND_AUTH: u8 = 16;
 const KIND_TREE: u8 = 17;
 const KIND_SERVER_TXN: u8 = 18;
 const KIND_PUBLISH: u8 = 19;
+const KIND_RELEASE: u8 = 20;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -72,8 +73,9 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         Command::DeleteRange(delete) => encode_delete_range(delete, out),
         Command::Txn(txn) => encode_txn(KIND_TXN, txn, out),
         Command::ServerTxn(txn) => encode_txn(KIND_SERVER_TXN, txn, out),
-        Command::Publish(Publication { txn, consent }) => {
-            encode_txn(KIND_PUBLISH, txn, out);
+        Command::Publish(Publication { txn, consent }) | Command::Release(Publication { txn, consent }) => {
+            let is_release = matches!(command, Command::Release(_));
+            encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
             put_bytes(out, consent.author.as_bytes());
             put_count(out, consent.approvers.len());
             for approver in &consent.approvers {
@@ -298,20 +300,25 @@ pub(super) struct Decoder<'a> {
 }
 
 impl Decoder<'_> {
+    fn publication(&mut self) -> Result<Publication, DecodeError> {
+        Ok(Publication {
+            txn: self.txn(1)?,
+            consent: Box::new(Consent {
+                author: self.input.string()?,
+                approvers: self.list(|decoder| decoder.input.string())?,
+                emergency: self.input.flags::<1>()?[0],
+            }),
+        })
+    }
+
     fn body(&mut self, validated: bool) -> Result<Command, DecodeError> {
         Ok(match self.input.u8()? {
             KIND_PUT => Command::Put(self.put()?),
             KIND_DELETE_RANGE => Command::DeleteRange(self.delete_range()?),
             KIND_TXN => Command::Txn(self.txn(1)?),
             KIND_SERVER_TXN => Command::ServerTxn(self.txn(1)?),
-            KIND_PUBLISH => Command::Publish(Publication {
-                txn: self.txn(1)?,
-                consent: Box::new(Consent {
-                    author: self.input.string()?,
-                    approvers: self.list(|decoder| decoder.input.string())?,
-                    emergency: self.input.flags::<1>()?[0],
-                }),
-            }),
+            KIND_PUBLISH => Command::Publish(self.publication()?),
+            KIND_RELEASE => Command::Release(self.publication()?),
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),

@@ -12,7 +12,8 @@
 //! Bits 4 to 7 of a caller, command kinds 15 and 16, alarm kind 3 and rule kinds 5 to 11 need
 //! [`FeatureLevel::Users`](crate::FeatureLevel::Users). Command kind 17, rule kinds 12 to 14 and nodes need
 //! [`FeatureLevel::Tree`](crate::FeatureLevel::Tree). Command kinds 18 and 19 need
-//! [`FeatureLevel::ServerKeys`](crate::FeatureLevel::ServerKeys).
+//! [`FeatureLevel::ServerKeys`](crate::FeatureLevel::ServerKeys), and kind 20 needs
+//! [`FeatureLevel::Releases`](crate::FeatureLevel::Releases).
 //!
 //! # Command
 //!
@@ -36,7 +37,7 @@
 //! Transaction, also the server's: three lists, each a `u32` count, then its elements: comparisons, success
 //! operations, failure operations.
 //!
-//! Publish: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency).
+//! Publish and Release: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

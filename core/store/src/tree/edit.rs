@@ -70,7 +70,7 @@ impl Edit<'_> {
             self.state
                 .check_unprotected(KeyRange::Single(&self.tree.prefix.key_of(path)))
         };
-        self.state.protections.is_some() && check().is_err()
+        (self.state.protections.is_some() || self.state.has_frozen_keys) && check().is_err()
     }
 
     /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an

@@ -4,7 +4,9 @@
 //! permission may create such a case.
 
 use bytes::Bytes;
+use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_releases::canary_key;
 use cfgstore_store::{Caller, KeyRange, Permission, PermissionKind, State};
 use tonic::Status;
 
@@ -28,14 +30,29 @@ pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) ->
     Ok(())
 }
 
+/// A candidate is a key below `/_cfgstore/canary/`, which a permission can cover too.
+pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result<(), Status> {
+    for (role, _) in state.auth().roles() {
+        let narrowed = with_only(role);
+        let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
+        let may_read = |key: &[u8]| access.may_read(KeyRange::Single(key));
+        if let Some(hidden) = first_hidden(differences, |key| may_read(key) || !may_read(&canary_key(key))) {
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: the role {role:?} may read the candidates below /_cfgstore/canary/, but not {hidden}; ask an administrator to narrow the role, or to let it read that key"
+            )));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) async fn check_grant(
     ctx: &Context,
     caller: &Caller,
     role: &str,
     permission: &Permission,
 ) -> Result<(), Status> {
-    let prefix = records::PREFIX.as_bytes();
-    let reaches_records = permission.keys().contains(prefix) || permission.key.starts_with(prefix);
+    let reaches = |prefix| permission.keys().contains(prefix) || permission.key.starts_with(prefix);
+    let reaches_records = reaches(CHANGE_PREFIX) || reaches(CANARY_PREFIX);
     if permission.kind == PermissionKind::Write || !reaches_records {
         return Ok(());
     }
@@ -52,6 +69,15 @@ fn check_stored(state: &State, role: &str, granted: KeyRange<'_>) -> Result<(), 
         return Ok(());
     };
     let may_read = |key: &Bytes| granted.contains(key) || access.may_read(KeyRange::Single(key));
+    for candidate in state.candidates(KeyRange::From(b"")) {
+        let key = candidate.key_bytes().slice(CANARY_PREFIX.len()..);
+        if granted.contains(candidate.key()) && !may_read(&key) {
+            return Err(Status::failed_precondition(format!(
+                "cfgstore: this permission covers the candidates below /_cfgstore/canary/, but the role may not read {}; grant a narrower prefix, or that key first",
+                auth::keys_text(KeyRange::Single(&key))
+            )));
+        }
+    }
     for pb::ChangeSet { id, .. } in records::newest_first(state) {
         if records::keys(id).iter().any(|key| granted.contains(key))
             && let Some(hidden) = records::differences(state, id).and_then(|all| first_hidden(&all, may_read))

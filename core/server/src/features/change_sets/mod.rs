@@ -2,12 +2,12 @@
 //!
 //! Each step is one command, so a member can fail at any moment without leaving a step half done.
 
-mod confidential;
+pub(super) mod confidential;
 mod proposal;
 pub(super) mod records;
 mod room;
-mod steps;
-mod view;
+pub(super) mod steps;
+pub(super) mod view;
 
 use std::sync::Arc;
 
@@ -35,23 +35,23 @@ pub(crate) struct ChangeSets {
     proposing: Mutex<()>,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> ChangeSets {
-    ChangeSets {
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> Arc<ChangeSets> {
+    Arc::new(ChangeSets {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
         proposing: Mutex::default(),
-    }
+    })
 }
 
 /// One step of a change set.
-struct Plan {
+pub(super) struct Plan {
     /// The change set after the step, without its differences.
-    set: pb::ChangeSet,
+    pub set: pb::ChangeSet,
     /// `None` if the step has been taken already.
-    command: Option<Command>,
-    cost_bytes: usize,
+    pub command: Option<Command>,
+    pub cost_bytes: usize,
     /// Replaces the caller's comment in the history.
-    comment: Option<String>,
+    pub comment: Option<String>,
 }
 
 /// The gRPC methods.
@@ -128,9 +128,14 @@ impl ChangeSets {
         request.describe(|_| format!("change set {id}"));
         let state = self.ctx.read_as_root(&caller).await?;
         let set = records::get(&state, id).ok_or_else(|| view::not_found(id))?;
-        if set.state() == pb::change_set::State::Open {
+        if !records::is_closed(&set) {
+            let remedy = if set.release.is_some() {
+                "withdraw its release"
+            } else {
+                "discard it"
+            };
             return Err(Status::failed_precondition(format!(
-                "cfgstore: change set {id} is open; discard it first"
+                "cfgstore: change set {id} is open; {remedy} first"
             )));
         }
         let txn = Txn {
@@ -154,7 +159,7 @@ impl ChangeSets {
     }
 
     /// Plans and proposes a step until no other write comes between the two. Returns the change set as stored.
-    async fn run(
+    pub(super) async fn run(
         &self,
         caller: &Caller,
         plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
@@ -167,7 +172,10 @@ impl ChangeSets {
             let Some(command) = &plan.command else {
                 return Ok(plan.set);
             };
-            self.ctx.check_quota(plan.cost_bytes).await?;
+            // A withdrawal must work in a full store.
+            if command.grows() {
+                self.ctx.check_quota(plan.cost_bytes).await?;
+            }
             let caller = Caller {
                 comment: plan.comment.or_else(|| caller.comment.clone()),
                 ..caller.clone()

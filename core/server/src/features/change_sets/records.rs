@@ -41,6 +41,11 @@ pub fn decode(state: &State, record: &Record) -> Option<pb::ChangeSet> {
     (!set.steps.is_empty()).then_some(set)
 }
 
+pub fn is_closed(set: &pb::ChangeSet) -> bool {
+    use pb::change_set::State::{Open, Releasing};
+    !matches!(set.state(), Open | Releasing)
+}
+
 pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
     decode(state, state.get(&state_key(id))?)
 }

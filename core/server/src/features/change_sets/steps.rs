@@ -3,7 +3,7 @@
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Caller, Command, Consent, KeyRange, Publication, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, Compare, Consent, KeyRange, Publication, Txn, TxnOp};
 use pb::change_set::State;
 use pb::change_set_step::Kind;
 use prost::Message;
@@ -49,13 +49,58 @@ pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {
     differences.iter().map(write).collect()
 }
 
-pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
-    let next = check_caller(view, kind)?;
+pub fn cost_of_values(view: &View<'_>) -> usize {
+    let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
+    view.differences.iter().map(cost).sum()
+}
+
+pub fn history_comment(set: &pb::ChangeSet) -> String {
+    format!(
+        "change set {}: {}",
+        set.id,
+        one_line(&set.description, EXCERPT_CHARS)
+    )
+}
+
+pub fn check_comment(comment: &str) -> Result<(), Status> {
     if comment.len() > MAX_COMMENT_BYTES {
         return Err(Status::invalid_argument(format!(
             "cfgstore: a comment or reason has at most {MAX_COMMENT_BYTES} bytes"
         )));
     }
+    Ok(())
+}
+
+pub fn check_open(set: &pb::ChangeSet) -> Result<(), Status> {
+    let (id, state) = (set.id, set.state().as_str_name().to_lowercase());
+    Err(Status::failed_precondition(match set.state() {
+        State::Open => return Ok(()),
+        State::Releasing => {
+            format!("cfgstore: change set {id} is being released; advance or withdraw its release")
+        }
+        _ => format!("cfgstore: change set {id} was {state}; for a further change, propose a new one"),
+    }))
+}
+
+/// Returns the comparisons which require that no key has changed since the proposal.
+pub fn bases(view: &View<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, Status> {
+    let base = |difference: &pb::Difference| match View::has_changed(view.state, difference) {
+        true => Err(conflict(
+            &difference.key,
+            difference.base_revision,
+            effect_of_conflict,
+        )),
+        false => Ok(records::unchanged(
+            difference.key.clone(),
+            difference.base_revision,
+        )),
+    };
+    view.differences.iter().map(base).collect()
+}
+
+pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
+    let next = check_caller(view, kind)?;
+    check_comment(comment)?;
     if kind == Kind::Emergency && comment.trim().is_empty() {
         return Err(Status::invalid_argument("cfgstore: an emergency needs a reason"));
     }
@@ -73,12 +118,7 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
     if is_repeated {
         return Ok(plan);
     }
-    if set.state() != State::Open {
-        let state = set.state().as_str_name().to_lowercase();
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: change set {id} was {state}; for a further change, propose a new one"
-        )));
-    }
+    check_open(set)?;
     if kind == Kind::Approved && set.steps.len() > MAX_APPROVERS {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: a change set takes at most {MAX_APPROVERS} approvals; publish it, or propose a new one"
@@ -92,11 +132,10 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
         failure: Vec::new(),
     };
     plan.command = Some(if next == State::Published {
-        let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
-        plan.cost_bytes += view.differences.iter().map(cost).sum::<usize>();
+        plan.cost_bytes += cost_of_values(view);
         plan.comment = Some(match kind {
             Kind::Emergency => format!("change set {id}, emergency: {}", one_line(comment, EXCERPT_CHARS)),
-            _ => format!("change set {id}: {}", one_line(&set.description, EXCERPT_CHARS)),
+            _ => history_comment(set),
         });
         publication(view, txn, kind == Kind::Emergency)?
     } else {
@@ -113,7 +152,7 @@ fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
         Kind::Discarded => (view.check_discarder(), State::Discarded),
         Kind::Published => (view.check_writer(), State::Published),
         Kind::Emergency => (view.check_emergency(), State::Published),
-        Kind::Unspecified | Kind::Proposed => {
+        _ => {
             return Err(Status::invalid_argument(
                 "cfgstore: a review needs the verdict APPROVE or REJECT",
             ));
@@ -124,26 +163,14 @@ fn check_caller(view: &View<'_>, kind: Kind) -> Result<State, Status> {
 
 /// The store checks the bases and approvals again when it applies the command.
 fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command, Status> {
-    for difference in &view.differences {
-        if View::has_changed(view.state, difference) {
-            return Err(conflict(
-                &difference.key,
-                difference.base_revision,
-                "nothing was published",
-            ));
-        }
-        txn.compare.push(records::unchanged(
-            difference.key.clone(),
-            difference.base_revision,
-        ));
-    }
+    txn.compare.extend(bases(view, "nothing was published")?);
     let consent = Consent {
         emergency,
         ..view.consent()
     };
     let approved = view
         .keys()
-        .try_for_each(|key| view.state.check_approved(key, &consent));
+        .try_for_each(|key| view.state.check_publishable(key, &consent));
     approved.map_err(|error| errors::of_command(error.into()))?;
     txn.success.extend(writes(&view.differences));
     Ok(Command::Publish(Publication {

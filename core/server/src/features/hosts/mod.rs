@@ -30,7 +30,8 @@ use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
 use crate::tasks::Tasks;
 use availability::Availability;
-use table::{Entry, Table};
+pub(super) use table::Entry;
+use table::Table;
 use traffic::Traffic;
 
 /// Bounds the decoding of a message. It allows for two keys of the maximum length.
@@ -141,6 +142,21 @@ impl Hosts {
 }
 
 impl Hosts {
+    /// Returns the last report of each host, including this member's own.
+    pub(super) fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
+        let mut entries = self.table.lock().ignore_poison().entries(now);
+        entries.extend(self.own_entry(now).map(Arc::new));
+        entries
+    }
+
+    /// Returns whether all agents have had the time to report.
+    pub(super) fn is_settled(&self, now: Instant) -> bool {
+        // Clients with a password start private agents, even for a store that serves only its own socket.
+        let expects_agents =
+            !self.ctx.config.listen.is_empty() || self.ctx.member.state().auth().is_enabled();
+        !expects_agents || self.availability.lock().ignore_poison().is_settled(now)
+    }
+
     fn own_entry(&self, now: Instant) -> Option<Entry> {
         let is_kept = self.mirror.is_kept();
         is_kept.then(|| Entry::new(None, self.own.report(&self.mirror), now))
@@ -171,14 +187,8 @@ impl Hosts {
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
     ) -> Result<Response<pb::HostsResponse>, Status> {
         let (ctx, now) = (&self.ctx, Instant::now());
-        let (mut entries, missing) = {
-            let table = self.table.lock().ignore_poison();
-            (table.entries(now), table.missing(now))
-        };
-        entries.extend(self.own_entry(now).map(Arc::new));
-        // Clients with a password start private agents, even for a store that serves only its own socket.
-        let expects_agents = !ctx.config.listen.is_empty() || ctx.member.state().auth().is_enabled();
-        let is_settled = !expects_agents || self.availability.lock().ignore_poison().is_settled(now);
+        let (entries, is_settled) = (self.entries(now), self.is_settled(now));
+        let missing = self.table.lock().ignore_poison().missing(now);
         let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
         let build = move || {
             let has_overflowed = missing.iter().any(|entry| select(entry).is_some());

@@ -24,7 +24,7 @@ const OVERFLOW_PERIOD: Duration = Duration::from_secs(30);
 /// Limits how often new agents cause a pass over the table.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct Entry {
+pub(crate) struct Entry {
     pub user: Option<String>,
     pub report: HostReport,
     pub received: Instant,
@@ -60,6 +60,8 @@ impl Entry {
             version: self.report.version.clone(),
             pools: Vec::new(),
             traffic: None,
+            labels: self.report.labels.clone(),
+            releases: self.report.releases.clone(),
             ..self.report
         }
     }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Put, ROOT, Txn, TxnOp, prefix_range_end,
+    Auth, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, Txn, TxnOp,
+    prefix_range_end,
 };
 use tonic::{Response, Status};
 
@@ -28,11 +29,13 @@ pub(super) fn to_wire(rule: &Protection) -> pb::ProtectionRule {
         prefix,
         approvals,
         role,
+        requires_release,
     } = rule.clone();
     pb::ProtectionRule {
         prefix,
         approvals,
         role,
+        require_release: requires_release,
     }
 }
 
@@ -74,6 +77,7 @@ impl ProtectionService {
             prefix,
             approvals,
             role,
+            require_release,
         } = request.get_ref().rule.clone().unwrap_or_default();
         let shown = auth::keys_text(KeyRange::Single(&prefix));
         request.describe(|_| format!("prefix {shown}, {approvals} approvals"));
@@ -81,6 +85,7 @@ impl ProtectionService {
             prefix,
             approvals,
             role,
+            requires_release: require_release,
         };
         let state = self.0.read_as_root(&request.caller()).await?;
         check(&rule, state.auth())?;
@@ -101,7 +106,8 @@ impl ProtectionService {
             self.0
                 .check_quota(PUT_COST_BYTES + put.key.len() + put.value.len())
                 .await?;
-            self.write(request.caller(), TxnOp::Put(put)).await?;
+            self.write(request.caller(), TxnOp::Put(put), require_release)
+                .await?;
         }
         Ok(Response::new(pb::SetProtectionResponse {}))
     }
@@ -123,7 +129,8 @@ impl ProtectionService {
             key: Protection::key(prefix),
             ..DeleteRange::default()
         };
-        self.write(request.caller(), TxnOp::DeleteRange(delete)).await?;
+        self.write(request.caller(), TxnOp::DeleteRange(delete), false)
+            .await?;
         Ok(Response::new(pb::RemoveProtectionResponse {}))
     }
 
@@ -150,11 +157,19 @@ impl ProtectionService {
         self.0.short_work.run(list).await?
     }
 
-    async fn write(&self, caller: Caller, op: TxnOp) -> Result<(), Status> {
+    async fn write(&self, caller: Caller, op: TxnOp, needs_releases: bool) -> Result<(), Status> {
         let txn = Txn {
             success: vec![op],
             ..Txn::default()
         };
-        self.0.propose(caller, Command::ServerTxn(txn)).await.map(drop)
+        // Older members would ignore such a rule, so its command has the feature level of releases.
+        let command = match needs_releases {
+            true => Command::Release(Publication {
+                txn,
+                consent: Box::default(),
+            }),
+            false => Command::ServerTxn(txn),
+        };
+        self.0.propose(caller, command).await.map(drop)
     }
 }

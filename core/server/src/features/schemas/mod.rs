@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_common::namespace::is_reserved;
+use cfgstore_common::namespace::{CANARY_PREFIX, is_reserved};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
@@ -197,6 +197,14 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
         sealed: checked.sealed,
     };
     let schemas = Schemas::new(std::iter::once(rule), &Schemas::default());
+    // A candidate was checked at the start of its release, and readers have it already.
+    for candidate in state.candidates(KeyRange::new(&range.key, &range.range_end)) {
+        let key = &candidate.key()[CANARY_PREFIX.len()..];
+        if schemas.apply_to(key) {
+            let frozen = state.check_not_frozen(KeyRange::Single(key));
+            frozen.map_err(|error| errors::of_command(error.into()))?;
+        }
+    }
     let mut left = Steps::PER_BIND;
     let mut all = pb::Violations::default();
     let validated = found.records.iter().filter(|record| !is_reserved(record.key()));

@@ -12,6 +12,7 @@ use crate::{config, generate};
 
 fn protect(prefix: &str, approvals: u32) -> Command {
     let rule = Protection {
+        requires_release: false,
         prefix: bytes(prefix),
         approvals,
         role: "leads".into(),

@@ -28,6 +28,7 @@ pub fn run(bench: &Bench, report: &mut Report) {
             let letters = [number / 32, number % 32].map(|digit| b'A' + digit as u8);
             let prefix = [&key[..9 + number as usize % 6], &letters].concat().into();
             let rule = Some(ProtectionRule {
+                require_release: false,
                 prefix,
                 ..ProtectionRule::default()
             });

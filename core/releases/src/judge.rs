@@ -1,0 +1,203 @@
+//! Decides from counted requests whether a release is withdrawn, waits or may go on.
+//!
+//! **The test.** Chance decides the group of a request. If the candidates make requests bad `r` times as often, a bad
+//! request is therefore a canary request with the probability `q(r) = rp / (rp + 1 - p)`, where `p` is the share. The
+//! evidence is the mean likelihood ratio of some larger `r` to the tolerated one. By Ville's inequality, a tolerated change
+//! reaches [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
+//!
+//! **The ceiling** covers the steps without a lot, and damage that reaches both groups.
+
+use std::ops::Add;
+use std::time::Duration;
+
+use crate::steps::{Share, Target};
+
+/// The evidence at which a release is withdrawn.
+pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
+/// The time over which the ceiling counts.
+pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
+const CEILING_FAILURES: u64 = 20;
+const TOLERATED_RATIO: f64 = 1.25;
+const RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
+
+/// The requests of one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Those that have ended, or whose worker has died.
+    pub requests: u64,
+    /// Those of `requests` that failed.
+    pub failed: u64,
+    /// Those that took too long, including the ones that still run.
+    pub slow: u64,
+}
+
+/// The requests of both groups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    /// The requests with the stored values.
+    pub stable: Counts,
+    /// The requests with the candidates.
+    pub canary: Counts,
+}
+
+impl Tally {
+    fn combine(self, other: Tally, combine: fn(u64, u64) -> u64) -> Tally {
+        let both = |a: Counts, b: Counts| Counts {
+            requests: combine(a.requests, b.requests),
+            failed: combine(a.failed, b.failed),
+            slow: combine(a.slow, b.slow),
+        };
+        Tally {
+            stable: both(self.stable, other.stable),
+            canary: both(self.canary, other.canary),
+        }
+    }
+
+    /// Returns what has been added to `earlier`.
+    pub fn since(self, earlier: Tally) -> Tally {
+        self.combine(earlier, u64::saturating_sub)
+    }
+}
+
+impl Add for Tally {
+    type Output = Tally;
+
+    fn add(self, other: Tally) -> Tally {
+        self.combine(other, u64::saturating_add)
+    }
+}
+
+/// The limits that the author of a release chooses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The least time of each step.
+    pub wait: Duration,
+    /// The least number of canary requests in each step.
+    pub min_requests: u64,
+    /// The share of failures above which the ceiling withdraws.
+    pub max_errors: Share,
+    /// A request that takes longer is slow.
+    pub slow: Duration,
+}
+
+/// What the judge knows.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The steps so far. The last one is running.
+    pub steps: Vec<(Target, Tally)>,
+    /// The requests of the running step in the last [`CEILING_PERIOD`].
+    pub recent: Tally,
+    /// The age of the running step.
+    pub elapsed: Duration,
+    /// Who may have counted requests that have not arrived, such as `host web1`.
+    pub missing: Option<String>,
+}
+
+/// What the judge concludes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The step has had too few canary requests.
+    WaitingForTraffic,
+    /// The step's time has not passed.
+    WaitingForTime,
+    /// Counts may be missing.
+    WaitingForHosts,
+    /// The release may go on. That is no proof that it is harmless.
+    Passed,
+    /// The release must be withdrawn.
+    Failed,
+}
+
+/// Returns the evidence that the candidates cause the requests that `bad` selects.
+pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
+    let likelihood_ratio = |ratio: f64| {
+        let logarithms = steps.iter().filter_map(|(target, tally)| {
+            let p = target.lot()?.fraction();
+            let q = |ratio: f64| ratio * p / (ratio * p + 1.0 - p);
+            let (q, tolerated) = (q(ratio), q(TOLERATED_RATIO));
+            let of_canary = bad(&tally.canary) as f64 * (q / tolerated).ln();
+            Some(of_canary + bad(&tally.stable) as f64 * ((1.0 - q) / (1.0 - tolerated)).ln())
+        });
+        // JSON has no infinity.
+        logarithms.sum::<f64>().min(100.0).exp()
+    };
+    RATIOS.map(likelihood_ratio).iter().sum::<f64>() / RATIOS.len() as f64
+}
+
+/// Returns the verdict, and its reason as a sentence with the counts.
+pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
+    if let Some(reason) = by_test(facts, limits).or_else(|| by_ceiling(facts.recent, limits.max_errors)) {
+        return (Verdict::Failed, reason);
+    }
+    let tally = facts.steps.last().map(|(_, tally)| *tally).unwrap_or_default();
+    let (canary, so_far) = (tally.canary, compared(tally, |counts| counts.failed, "failed"));
+    if canary.requests < limits.min_requests {
+        let (requests, needed) = (canary.requests, limits.min_requests);
+        let reason = format!(
+            "Waiting for traffic: {requests} of the {needed} requests that this step needs have used the change."
+        );
+        return (Verdict::WaitingForTraffic, reason);
+    }
+    if let Some(left) = limits
+        .wait
+        .checked_sub(facts.elapsed)
+        .filter(|left| !left.is_zero())
+    {
+        let secs = left.as_millis().div_ceil(1_000);
+        return (
+            Verdict::WaitingForTime,
+            format!("The step lasts {secs} s more; so far, {so_far}."),
+        );
+    }
+    if let Some(missing) = &facts.missing {
+        return (
+            Verdict::WaitingForHosts,
+            format!("Waiting for the counts of {missing}; so far, {so_far}."),
+        );
+    }
+    let bound = upper_bound(canary);
+    let reason =
+        format!("The step has passed: {so_far}, so the rate with the change is probably below {bound}.");
+    (Verdict::Passed, reason)
+}
+
+fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
+    let with_lot = facts.steps.iter().filter(|(target, _)| target.lot().is_some());
+    let sum = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
+    let test = |bad: fn(&Counts) -> u64, what: &str| {
+        let is_enough = evidence(&facts.steps, bad) >= ENOUGH_EVIDENCE;
+        is_enough.then(|| format!("{}, which chance hardly explains.", compared(sum, bad, what)))
+    };
+    let slow = format!("took longer than {:?}", limits.slow);
+    test(|counts| counts.failed, "failed").or_else(|| test(|counts| counts.slow, &slow))
+}
+
+fn by_ceiling(recent: Tally, max_errors: Share) -> Option<String> {
+    let is_above = |(counts, _): &(Counts, &str)| {
+        counts.failed >= CEILING_FAILURES
+            && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
+    };
+    let groups = [(recent.canary, "with"), (recent.stable, "without")];
+    let (Counts { requests, failed, .. }, group) = groups.into_iter().find(is_above)?;
+    Some(format!(
+        "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
+    ))
+}
+
+/// A slow request may not have ended yet.
+fn compared(tally: Tally, bad: fn(&Counts) -> u64, what: &str) -> String {
+    let [canary, stable] = [tally.canary, tally.stable].map(|counts| {
+        let bad = bad(&counts);
+        format!("{bad} of {}", counts.requests.max(bad))
+    });
+    format!("{canary} requests with the change {what}, and {stable} without it")
+}
+
+/// Approximates the 95 % limit for the rate of failures, which is 3 in `n` if none of `n` requests has failed.
+fn upper_bound(counts: Counts) -> Share {
+    let next = counts.failed as f64 + 1.0;
+    let rate = (next + 1.645 * next.sqrt() + 0.35) / counts.requests.max(1) as f64;
+    let millionths = (rate.min(1.0) * 1e6).ceil() as u32;
+    let two_digits = 10_u32.pow(millionths.max(10).ilog10() - 1);
+    Share(millionths.next_multiple_of(two_digits))
+}

@@ -1,0 +1,19 @@
+//! The rules of gradual releases that members, hosts and readers share. This crate performs no I/O.
+//!
+//! A release is a change set whose values are tried in [steps](Target) before it is published. The store holds a
+//! [`Candidate`] for each key, and the [`Running`] step. A host turns that step into what applies [to it](OnHost), and
+//! each request draws a lot. The [`judge`] compares the requests of both groups.
+
+pub mod judge;
+mod records;
+mod steps;
+
+pub use records::{Candidate, Group, Host, OnHost, Running, canary_key, cutoff, release_key};
+pub use steps::{MAX_STEPS, Share, StepError, Target, parse_label, parse_steps};
+
+/// Maximum number of releases that run at the same time.
+pub const MAX_RELEASES: usize = 8;
+
+/// Readers of a mirror that has not been confirmed for this time use the stable values, because a withdrawal could not
+/// reach them.
+pub const MAX_MIRROR_AGE_MS: u64 = 30_000;

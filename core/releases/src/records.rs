@@ -1,0 +1,274 @@
+//! The keys of a running release, in the store and in a host's mirror. Their formats belong to feature level 5.
+
+use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
+use serde::{Deserialize, Serialize};
+
+use crate::steps::{Share, Target};
+
+/// Returns the key of the [`Candidate`] for a key.
+pub fn canary_key(key: &[u8]) -> Vec<u8> {
+    [CANARY_PREFIX, key].concat()
+}
+
+/// Returns the key that holds a release's [`Running`] step in the store, and its [`OnHost`] in a mirror.
+pub fn release_key(id: i64) -> Vec<u8> {
+    [RELEASE_PREFIX, format!("{id:019}").as_bytes()].concat()
+}
+
+/// The requests that get the same values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Group {
+    /// They get the stored values.
+    Stable = 0,
+    /// They get the candidates.
+    Canary = 1,
+}
+
+/// The proposed state of one key. It is stored as `ID put VALUE` or `ID delete`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Candidate<'a> {
+    /// The id of the release, which is that of its change set.
+    pub release: i64,
+    /// `None` if the release deletes the key. A sealed value belongs to the real key.
+    pub value: Option<&'a [u8]>,
+}
+
+impl<'a> Candidate<'a> {
+    /// Returns the stored form.
+    pub fn encode(&self) -> Vec<u8> {
+        match self.value {
+            Some(value) => [format!("{} put ", self.release).as_bytes(), value].concat(),
+            None => format!("{} delete", self.release).into(),
+        }
+    }
+
+    /// Reads the stored form.
+    pub fn decode(stored: &'a [u8]) -> Option<Candidate<'a>> {
+        let (id, rest) = stored.split_at(stored.iter().position(|byte| *byte == b' ')?);
+        let value = match rest {
+            b" delete" => None,
+            _ => Some(rest.strip_prefix(b" put ")?),
+        };
+        let release = str::from_utf8(id).ok()?.parse().ok()?;
+        Some(Candidate { release, value })
+    }
+}
+
+/// What distinguishes a host in a release.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Host {
+    /// Stays the same when the host's server restarts. It is never 0.
+    pub identity: u64,
+    /// Each is `NAME=VALUE`.
+    pub labels: Vec<String>,
+}
+
+impl Host {
+    /// Two servers on one machine differ in their data directories.
+    pub fn new(name: &str, data_dir: &str, labels: Vec<String>) -> Host {
+        let bytes = name.bytes().chain([0]).chain(data_dir.bytes());
+        let identity = bytes.fold(0, |hash, byte| mix(hash ^ u64::from(byte))).max(1);
+        Host { identity, labels }
+    }
+}
+
+/// One step of SplitMix64. Hosts and members of all versions must agree on it.
+fn mix(value: u64) -> u64 {
+    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
+}
+
+/// Each release orders the hosts differently, so that not always the same one goes first.
+fn rank(release: i64, identity: u64) -> u64 {
+    mix(mix(release as u64) ^ identity)
+}
+
+/// Returns the highest rank that gets the candidates, so that `share` of the hosts with these identities do, and at
+/// least one. A host that appears later compares its own rank with it.
+pub fn cutoff(release: i64, share: Share, identities: impl IntoIterator<Item = u64>) -> u64 {
+    let mut ranks = Vec::from_iter(identities.into_iter().map(|identity| rank(release, identity)));
+    ranks.sort_unstable();
+    ranks.dedup();
+    let chosen = (ranks.len() as u64 * u64::from(share.0)).div_ceil(u64::from(Share::ALL.0));
+    match ranks.get((chosen as usize).wrapping_sub(1)) {
+        Some(last) if share < Share::ALL => *last,
+        _ => (u128::from(u64::MAX) * u128::from(share.0) / u128::from(Share::ALL.0)) as u64,
+    }
+}
+
+/// The running step of a release, as the store holds it. It names no key, so every user may read it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Running {
+    /// The id of the change set.
+    pub id: i64,
+    /// The store in which the release began. In a restored one, it is void.
+    pub cluster_id: u64,
+    /// Counts from 1.
+    pub step: u32,
+    /// Who gets the candidates.
+    pub target: Target,
+    /// The result of [`cutoff`] for the step's share.
+    pub cutoff: u64,
+    /// A request that takes longer counts as slow.
+    pub slow_ms: u64,
+}
+
+impl Running {
+    /// Returns the stored form, which is JSON.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the record has no map")
+    }
+
+    /// Reads the stored form.
+    pub fn decode(stored: &[u8]) -> Option<Running> {
+        serde_json::from_slice(stored).ok()
+    }
+
+    /// Returns what the step means for a host whose mirror shows the store `cluster_id`, or `None` if it is void there.
+    pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<OnHost> {
+        let is_host_chosen = match &self.target {
+            Target::Label(label) => host.labels.contains(label),
+            Target::Requests(_) | Target::Hosts(_) => rank(self.id, host.identity) <= self.cutoff,
+        };
+        let share = match self.target {
+            Target::Requests(share) => share,
+            _ if is_host_chosen => Share::ALL,
+            _ => Share::NONE,
+        };
+        (self.cluster_id == cluster_id).then_some(OnHost {
+            id: self.id,
+            step: self.step,
+            share,
+            is_host_chosen,
+            slow_ms: self.slow_ms,
+        })
+    }
+}
+
+/// The running step of a release, as a host's mirror holds it. A candidate without such a record has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnHost {
+    /// The id of the change set.
+    pub id: i64,
+    /// Counts from 1.
+    pub step: u32,
+    /// The share of this host's requests that get the candidates.
+    pub share: Share,
+    /// Whether programs that follow their host, instead of drawing lots, get the candidates.
+    pub is_host_chosen: bool,
+    /// A request that takes longer counts as slow.
+    pub slow_ms: u64,
+}
+
+impl OnHost {
+    /// Returns the form in a mirror, which is JSON.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("the record has no map")
+    }
+
+    /// Reads the form in a mirror.
+    pub fn decode(stored: &[u8]) -> Option<OnHost> {
+        serde_json::from_slice(stored).ok()
+    }
+
+    /// Returns the group of a request. `random` must be independent of the request, and of its other lots.
+    pub fn draw(&self, random: u64) -> Group {
+        match self.share.contains(random) {
+            true => Group::Canary,
+            false => Group::Stable,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hosts(count: usize) -> Vec<Host> {
+        Vec::from_iter(
+            (0..count).map(|number| Host::new(&format!("web{number}"), "/var/lib/cfgstore", Vec::new())),
+        )
+    }
+
+    fn running(id: i64, target: Target, hosts: &[Host]) -> Running {
+        let identities = hosts.iter().map(|host| host.identity);
+        Running {
+            id,
+            cluster_id: 7,
+            step: 1,
+            cutoff: target.share().map_or(0, |share| cutoff(id, share, identities)),
+            target,
+            slow_ms: 1_000,
+        }
+    }
+
+    #[test]
+    fn the_stored_forms_do_not_change() {
+        for (value, stored) in [
+            (Some(&b"1 2"[..]), &b"9 put 1 2"[..]),
+            (Some(b""), b"9 put "),
+            (None, b"9 delete"),
+        ] {
+            let candidate = Candidate { release: 9, value };
+            assert_eq!(
+                (&candidate.encode()[..], Candidate::decode(stored)),
+                (stored, Some(candidate))
+            );
+        }
+        assert_eq!(
+            [&b""[..], b"9", b"9 put", b"x delete", b"9 deleted"].map(Candidate::decode),
+            [None; 5]
+        );
+        let stored = br#"{"id":9,"cluster_id":7,"step":2,"target":{"hosts":500000},"cutoff":18446744073709551615,"slow_ms":5}"#;
+        let running = Running::decode(stored).unwrap();
+        assert_eq!(running.encode(), stored);
+        let on_host = br#"{"id":9,"step":2,"share":1000000,"is_host_chosen":true,"slow_ms":5}"#;
+        assert_eq!(running.on_host(&hosts(1)[0], 7).unwrap().encode(), on_host);
+        assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf);
+    }
+
+    #[test]
+    fn a_share_of_hosts_is_exact_grows_and_begins_with_different_hosts() {
+        let (hosts, mut firsts) = (hosts(10), Vec::new());
+        for id in 1..200 {
+            let chosen = |percent: u32| {
+                let step = running(id, Target::Hosts(Share(percent * 10_000)), &hosts);
+                Vec::from_iter(
+                    (0..10).filter(|index| step.on_host(&hosts[*index], 7).unwrap().share == Share::ALL),
+                )
+            };
+            assert_eq!(
+                [1, 10, 11, 50, 100].map(|percent| chosen(percent).len()),
+                [1, 1, 2, 5, 10]
+            );
+            assert!(chosen(50).contains(&chosen(10)[0]));
+            firsts.extend(chosen(10));
+        }
+        assert!((0..10).all(|host| firsts.contains(&host)));
+    }
+
+    #[test]
+    fn hosts_that_the_leader_did_not_know_get_their_share() {
+        let step = running(1, Target::Hosts(Share(100_000)), &[]);
+        let chosen = hosts(10_000)
+            .into_iter()
+            .filter(|host| step.on_host(host, 7).unwrap().is_host_chosen);
+        assert!((900..1_100).contains(&chosen.count()));
+        assert_eq!(running(1, Target::Hosts(Share::ALL), &hosts(1)).cutoff, u64::MAX);
+    }
+
+    #[test]
+    fn a_label_selects_its_hosts_and_a_restored_store_none() {
+        let step = running(1, Target::Label("ring=0".into()), &[]);
+        let share = |label: &str, cluster_id| {
+            let host = Host::new("a", "/d", vec![label.into()]);
+            step.on_host(&host, cluster_id).map(|step| step.share)
+        };
+        assert_eq!(
+            [share("ring=0", 7), share("ring=1", 7), share("ring=0", 8)],
+            [Some(Share::ALL), Some(Share::NONE), None]
+        );
+    }
+}

@@ -1,0 +1,138 @@
+//! The judge on simulated traffic.
+
+use std::time::Duration;
+
+use cfgstore_releases::judge::{Counts, ENOUGH_EVIDENCE, Facts, Limits, Tally, Verdict, evidence, judge};
+use cfgstore_releases::{Group, OnHost, Share, Target};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+const TENTH: Share = Share(100_000);
+const LIMITS: Limits = Limits {
+    wait: Duration::from_secs(300),
+    min_requests: 100,
+    max_errors: Share(50_000),
+    slow: Duration::from_secs(1),
+};
+
+/// Sends 30,000 requests to ten hosts, and looks after each failure. Returns the counts, and whether the test withdrew.
+fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
+    let (mut random, mut tally) = (SmallRng::seed_from_u64(seed), Tally::default());
+    let step = OnHost {
+        id: 1,
+        step: 1,
+        share: TENTH,
+        is_host_chosen: false,
+        slow_ms: 1_000,
+    };
+    for request in 0..30_000 {
+        let group = step.draw(random.random());
+        let has_failed = random.random_bool(rate(request % 10, group));
+        let counts = match group {
+            Group::Canary => &mut tally.canary,
+            Group::Stable => &mut tally.stable,
+        };
+        counts.requests += 1;
+        counts.failed += u64::from(has_failed);
+        if has_failed
+            && evidence(&[(Target::Requests(TENTH), tally)], |counts| counts.failed) >= ENOUGH_EVIDENCE
+        {
+            return (tally, true);
+        }
+    }
+    (tally, false)
+}
+
+#[test]
+fn of_a_thousand_harmless_releases_at_most_two_are_withdrawn_although_one_host_fails_more() {
+    let runs =
+        Vec::from_iter((0..1_000).map(|seed| release(seed, |host, _| if host == 0 { 0.025 } else { 0.005 })));
+    let withdrawn = runs.iter().filter(|(_, is_withdrawn)| *is_withdrawn).count();
+    let sum = runs.iter().fold(Tally::default(), |sum, (tally, _)| sum + *tally);
+    let share = sum.canary.requests as f64 / (sum.canary.requests + sum.stable.requests) as f64;
+    println!("{withdrawn} of 1,000 were withdrawn; the observed share was {share:.5}");
+    assert!(withdrawn <= 2 && (share - 0.1).abs() < 0.0005);
+}
+
+#[test]
+fn a_harmful_change_is_found_after_few_requests() {
+    for (rate, most) in [(1.0, 4), (0.2, 30), (0.05, 200)] {
+        let found_after = |seed| {
+            let (tally, is_withdrawn) =
+                release(seed, |_, group| if group == Group::Canary { rate } else { 0.005 });
+            assert!(is_withdrawn);
+            tally.canary.requests
+        };
+        let mut needed = Vec::from_iter((0..201).map(found_after));
+        needed.sort_unstable();
+        println!(
+            "a change that fails at the rate {rate} was found after {} requests (median)",
+            needed[100]
+        );
+        assert!(needed[100] <= most);
+    }
+}
+
+fn tally([canary, stable]: [[u64; 3]; 2]) -> Tally {
+    let counts = |[requests, failed, slow]: [u64; 3]| Counts {
+        requests,
+        failed,
+        slow,
+    };
+    Tally {
+        canary: counts(canary),
+        stable: counts(stable),
+    }
+}
+
+#[test]
+fn each_verdict_has_a_sentence_with_its_counts() {
+    use Verdict::*;
+    let label = Target::Label("ring=0".into());
+    let tenth = Target::Requests(TENTH);
+    #[rustfmt::skip]
+    let cases = [
+        (&tenth, [[0, 0, 0], [0, 0, 0]], 9_999, None, WaitingForTraffic, "0 of the 100 requests"),
+        (&tenth, [[3, 3, 0], [30, 0, 0]], 1, None, WaitingForTraffic, "3 of the 100 requests"),
+        (&tenth, [[4, 4, 0], [37, 0, 0]], 1, None, Failed, "4 of 4 requests with the change failed, and 0 of 37 without it"),
+        (&tenth, [[0, 0, 4], [37, 0, 0]], 1, None, Failed, "4 of 4 requests with the change took longer than 1s, and 0 of 37"),
+        (&tenth, [[100, 0, 0], [900, 1, 0]], 290, None, WaitingForTime, "10 s more; so far, 0 of 100"),
+        (&tenth, [[100, 0, 0], [900, 1, 0]], 300, Some("host a"), WaitingForHosts, "the counts of host a"),
+        (&tenth, [[100, 0, 0], [900, 1, 0]], 300, None, Passed, "1 of 900 without it, so the rate with the change is probably below 3%"),
+        (&tenth, [[100, 10, 0], [900, 90, 0]], 300, None, Failed, "90 of 900 requests without the change failed, which is more than 5%"),
+        (&label, [[19, 19, 0], [900, 0, 0]], 300, None, WaitingForTraffic, "19 of the 100"),
+        (&label, [[20, 20, 0], [900, 0, 0]], 1, None, Failed, "20 of 20 requests with the change failed"),
+        (&label, [[400, 20, 0], [0, 0, 0]], 300, None, Passed, "20 of 400"),
+        (&tenth, [[u64::MAX; 3], [u64::MAX, 0, 0]], 1, None, Failed, "with the change failed"),
+    ];
+    for (target, counts, secs, missing, verdict, text) in cases {
+        let facts = Facts {
+            steps: vec![(target.clone(), tally(counts))],
+            recent: tally(counts),
+            elapsed: Duration::from_secs(secs),
+            missing: missing.map(str::to_owned),
+        };
+        let (found, reason) = judge(&facts, &LIMITS);
+        assert!(
+            found == verdict && reason.contains(text),
+            "{counts:?}: {found:?}: {reason}"
+        );
+    }
+}
+
+#[test]
+fn evidence_carries_over_to_the_next_step() {
+    let step = |share| (Target::Requests(Share(share)), tally([[100, 2, 0], [900, 0, 0]]));
+    let verdict = |steps| {
+        judge(
+            &Facts {
+                steps,
+                ..Facts::default()
+            },
+            &LIMITS,
+        )
+        .0
+    };
+    assert_ne!(verdict(vec![step(50_000)]), Verdict::Failed);
+    assert_eq!(verdict(vec![step(50_000), step(100_000)]), Verdict::Failed);
+}

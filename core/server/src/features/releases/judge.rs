@@ -1,0 +1,202 @@
+//! The leader's task, which withdraws and advances releases. Only its decisions enter the log.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cfgstore_releases::judge::{CEILING_PERIOD, Tally, Verdict};
+use cfgstore_replica::Mandate;
+use cfgstore_store::{Caller, State};
+use tonic::{Code, Status};
+
+use super::Releases;
+use super::fleet::Fleet;
+use super::plan::ReleasePlan;
+use super::steps::{Steps, running};
+use crate::features::change_sets::Plan;
+use crate::features::change_sets::view::View;
+use crate::features::history::edit;
+use crate::workers::Workers;
+
+/// The time between two looks while a release runs. It adds to the time until a withdrawal.
+const BUSY_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+const RESTORED: &str = "The store was restored from a backup.";
+
+/// The sums of one step over the period of the ceiling.
+struct Window {
+    step: usize,
+    /// The oldest is the last one from before the period. A new leader begins with zeros, so it counts the whole step.
+    samples: VecDeque<(Instant, Tally)>,
+}
+
+impl Window {
+    fn new(step: usize, now: Instant) -> Window {
+        let samples = VecDeque::from([(now, Tally::default())]);
+        Window { step, samples }
+    }
+
+    /// Returns what has been added in the period.
+    fn add(&mut self, step: usize, sum: Tally, now: Instant) -> Tally {
+        if step != self.step {
+            *self = Window::new(step, now);
+        }
+        self.samples.push_back((now, sum));
+        while self
+            .samples
+            .get(1)
+            .is_some_and(|(at, _)| now - *at >= CEILING_PERIOD)
+        {
+            self.samples.pop_front();
+        }
+        sum.since(self.samples[0].1)
+    }
+}
+
+pub(super) async fn run(releases: Arc<Releases>) {
+    // Clients must not be able to delay a withdrawal by keeping the usual workers busy.
+    let (ctx, worker, mut windows) = (&releases.ctx, Workers::new(1), HashMap::new());
+    loop {
+        // The mandate precedes the state, so that a decision never rests on a state from before its term.
+        let mandate = ctx.member.mandate();
+        let ids = mandate.map_or_else(Vec::new, |_| running(&ctx.member.state()));
+        windows.retain(|id, _| ids.contains(id));
+        for (id, mandate) in ids.iter().copied().zip(mandate.into_iter().cycle()) {
+            let (own, mut window) = (
+                releases.clone(),
+                windows
+                    .remove(&id)
+                    .unwrap_or_else(|| Window::new(0, Instant::now())),
+            );
+            let look = move || (decide(&own, &own.ctx.member.state(), id, &mut window), window);
+            let Ok((decision, window)) = worker.run_when_free(look).await else {
+                return;
+            };
+            windows.insert(id, window);
+            if let Err(status) = async { enact(&releases, mandate, decision?).await }.await {
+                tracing::debug!(
+                    release = id,
+                    reason = status.message(),
+                    "a decision did not take effect"
+                );
+            }
+        }
+        tokio::time::sleep(if ids.is_empty() {
+            IDLE_INTERVAL
+        } else {
+            BUSY_INTERVAL
+        })
+        .await;
+    }
+}
+
+fn caller(comment: Option<String>) -> Caller {
+    Caller {
+        client: Some("judge".to_owned()),
+        comment,
+        ..Caller::internal()
+    }
+}
+
+fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> Result<Option<Plan>, Status> {
+    let caller = caller(None);
+    let view = View::find(state, &caller, id)?;
+    let fleet = Fleet::of(&releases.hosts, &view);
+    let steps = Steps {
+        view: &view,
+        fleet: &fleet,
+        cluster_id: releases.ctx.cluster_id(),
+    };
+    if !steps.is_of_this_store() {
+        return steps.withdraw(RESTORED).map(Some);
+    }
+    let mut release = view.set.release.clone().unwrap_or_default();
+    let plan = ReleasePlan::read(&release.plan)?;
+    let mut facts = fleet.observe(id, &mut release, &plan);
+    let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
+    facts.recent = window.add(facts.steps.len(), sum, Instant::now());
+    match fleet.judge(&mut release, &facts, &plan) {
+        Verdict::Failed => steps.withdraw(&release.reason).map(Some),
+        Verdict::Passed if !plan.is_manual && !release.paused => {
+            let is_last = facts.steps.len() == plan.steps.len();
+            let checked = if is_last {
+                releases.check_schemas(&view)
+            } else {
+                Ok(())
+            };
+            match checked.and_then(|()| steps.advance(0, &release.reason)) {
+                // An approval was lost, or a schema was bound at the moment of the start. Neither mends itself.
+                Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
+                    let cause = status.message().trim_start_matches("cfgstore: ");
+                    let cause = cfgstore_notify::one_line(cause, 200);
+                    steps
+                        .withdraw(&format!("It passed, but cannot be published: {cause}."))
+                        .map(Some)
+                }
+                planned => planned.map(Some),
+            }
+        }
+        _ => Ok(None),
+    }
+}
+
+async fn enact(releases: &Releases, mandate: Mandate, decision: Option<Plan>) -> Result<(), Status> {
+    let Some(Plan {
+        set,
+        command: Some(command),
+        cost_bytes,
+        comment,
+    }) = decision
+    else {
+        return Ok(());
+    };
+    if command.grows() {
+        releases.ctx.check_quota(cost_bytes).await?;
+    }
+    let outcome = releases
+        .ctx
+        .propose_as_leader(mandate, caller(comment), command)
+        .await?;
+    if edit::was_applied(&outcome)? {
+        let step = set.steps.last().cloned().unwrap_or_default();
+        let decision = step.kind().as_str_name().to_lowercase();
+        tracing::info!(
+            release = set.id,
+            decision,
+            reason = step.comment,
+            "the judge has decided"
+        );
+        releases.count_decision(step.kind());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use cfgstore_releases::judge::Counts;
+
+    use super::*;
+
+    #[test]
+    fn the_ceiling_sees_one_minute_of_one_step() {
+        let start = Instant::now();
+        let mut window = Window::new(0, start);
+        let mut add = |step, secs, failed| {
+            let canary = Counts {
+                failed,
+                ..Counts::default()
+            };
+            let sum = Tally {
+                canary,
+                ..Tally::default()
+            };
+            window
+                .add(step, sum, start + Duration::from_secs(secs))
+                .canary
+                .failed
+        };
+        assert_eq!([add(1, 0, 5), add(1, 30, 8), add(1, 59, 9)], [5, 8, 9]);
+        assert_eq!([add(1, 60, 10), add(1, 90, 10), add(1, 200, 3)], [5, 2, 0]);
+        assert_eq!(add(2, 201, 4), 4);
+    }
+}

@@ -1,0 +1,207 @@
+//! The `cfgstore.v1.Releases` service, which tries a change set on a part of the requests.
+//!
+//! A release keeps its plan and its results in the record of its change set. Its [`steps`] write the candidates and the
+//! running step, which hosts publish to their readers. The hosts' counts stay in memory ([`fleet`]), and the leader's
+//! [`judge`] decides on them.
+
+mod fleet;
+mod judge;
+mod plan;
+mod steps;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, Command, State, Txn};
+use pb::change_set_step::Kind;
+use tonic::{Response, Status};
+
+use super::change_sets::view::View;
+use super::change_sets::{ChangeSets, Plan, steps::writes};
+use super::hosts::Hosts;
+use crate::context::Context;
+use crate::grpc::Request;
+use crate::host::mirror::Mirror;
+use crate::metrics::{Collector, Samples, catalog};
+use crate::tasks::Tasks;
+use crate::violations;
+use fleet::Fleet;
+use plan::ReleasePlan;
+use steps::Steps;
+
+type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
+
+const DECISIONS: [(Kind, &str); 3] = [
+    (Kind::Advanced, "advanced"),
+    (Kind::Published, "published"),
+    (Kind::Withdrawn, "withdrawn"),
+];
+
+pub(crate) struct Releases {
+    ctx: Arc<Context>,
+    mirror: Mirror,
+    change_sets: Arc<ChangeSets>,
+    hosts: Arc<Hosts>,
+    /// How often this member's judge has made each of the [`DECISIONS`].
+    decisions: [AtomicU64; 3],
+}
+
+pub(super) fn start(
+    ctx: &Arc<Context>,
+    mirror: &Mirror,
+    (change_sets, hosts): (&Arc<ChangeSets>, &Arc<Hosts>),
+    tasks: &mut Tasks,
+) -> Arc<Releases> {
+    let releases = Arc::new(Releases {
+        ctx: ctx.clone(),
+        mirror: mirror.clone(),
+        change_sets: change_sets.clone(),
+        hosts: hosts.clone(),
+        decisions: Default::default(),
+    });
+    ctx.metrics.registry.register(&releases);
+    tasks.spawn(judge::run(releases.clone()));
+    releases
+}
+
+/// The gRPC methods.
+impl Releases {
+    pub async fn start(self: &Arc<Self>, request: Request<pb::StartReleaseRequest>) -> Reply {
+        let (plan, own) = (ReleasePlan::read(&request.get_ref().plan)?, self.clone());
+        let start = move |steps: &Steps<'_>| {
+            let planned = steps.start(&plan)?;
+            own.check_schemas(steps.view).map(|()| planned)
+        };
+        self.step(&request, request.get_ref().id, "start", start).await
+    }
+
+    pub async fn status(self: &Arc<Self>, request: Request<pb::ReleaseStatusRequest>) -> Reply {
+        self.ctx.linearizable().await?;
+        let (own, caller, id) = (self.clone(), request.caller(), request.get_ref().id);
+        self.ctx.short_work.run(move || own.describe(&caller, id)).await?
+    }
+
+    pub async fn advance(self: &Arc<Self>, request: Request<pb::AdvanceReleaseRequest>) -> Reply {
+        let pb::AdvanceReleaseRequest { id, step } = *request.get_ref();
+        // If the judge comes first, the second attempt must not end a further step.
+        let step = std::sync::atomic::AtomicU32::new(step);
+        let advance = move |steps: &Steps<'_>| {
+            let begun = steps
+                .view
+                .set
+                .release
+                .as_ref()
+                .map_or(0, |release| release.steps.len() as u32);
+            let _ = step.compare_exchange(0, begun, Relaxed, Relaxed);
+            steps.advance(step.load(Relaxed), "")
+        };
+        self.step(&request, id, "advance", advance).await
+    }
+
+    pub async fn pause(self: &Arc<Self>, request: Request<pb::PauseReleaseRequest>) -> Reply {
+        let pb::PauseReleaseRequest { id, resume } = *request.get_ref();
+        let name = if resume { "resume" } else { "pause" };
+        self.step(&request, id, name, move |steps| steps.pause(!resume))
+            .await
+    }
+
+    pub async fn withdraw(self: &Arc<Self>, request: Request<pb::WithdrawReleaseRequest>) -> Reply {
+        let pb::WithdrawReleaseRequest { id, reason } = request.get_ref().clone();
+        self.step(&request, id, "withdraw", move |steps| steps.withdraw(&reason))
+            .await
+    }
+}
+
+impl Releases {
+    async fn step<T>(
+        self: &Arc<Self>,
+        request: &Request<T>,
+        id: i64,
+        name: &str,
+        plan: impl Fn(&Steps<'_>) -> Result<Plan, Status> + Send + Sync + 'static,
+    ) -> Reply {
+        request.describe(|_| format!("release {id}, {name}"));
+        let (own, caller) = (self.clone(), request.caller());
+        let plan = move |state: &State, caller: &Caller| {
+            let view = View::find(state, caller, id)?;
+            view.check_writer()?;
+            plan(&Steps {
+                fleet: &Fleet::of(&own.hosts, &view),
+                view: &view,
+                cluster_id: own.ctx.cluster_id(),
+            })
+        };
+        let stored = self.change_sets.run(&caller, plan).await?;
+        let header = self.ctx.current_header();
+        // A host reads its own writes.
+        if request.peer.is_unix {
+            self.mirror.wait_for_write(&header).await;
+        }
+        // The step has been taken, and an error would make the caller repeat it.
+        let own = self.clone();
+        let described = self
+            .ctx
+            .short_work
+            .run_when_free(move || own.describe(&caller, id))
+            .await;
+        Ok(described.and_then(|reply| reply).unwrap_or_else(|_| {
+            Response::new(pb::ChangeSetResponse {
+                header: Some(header),
+                change_set: Some(stored),
+            })
+        }))
+    }
+
+    /// Returns a change set with the live counts of its release. The caller must be on a worker.
+    fn describe(&self, caller: &Caller, id: i64) -> Reply {
+        let state = self.ctx.member.state();
+        let view = View::find(&state, caller, id)?;
+        let fleet = Fleet::of(&self.hosts, &view);
+        let mut set = view.into_message();
+        set.differences.clear();
+        let is_running = set.state() == pb::change_set::State::Releasing;
+        let release = set.release.as_mut().ok_or_else(|| steps::not_started(id))?;
+        if is_running {
+            let plan = ReleasePlan::read(&release.plan)?;
+            let facts = fleet.observe(id, release, &plan);
+            fleet.judge(release, &facts, &plan);
+        }
+        Ok(Response::new(pb::ChangeSetResponse {
+            header: Some(self.ctx.header(state.revision())),
+            change_set: Some(set),
+        }))
+    }
+
+    /// Candidates lie outside every schema, so this checks them under their real keys. The caller must be on a worker.
+    fn check_schemas(&self, view: &View<'_>) -> Result<(), Status> {
+        let txn = Txn {
+            success: writes(&view.differences),
+            ..Txn::default()
+        };
+        match self.ctx.validator.violations(view.state, &Command::Txn(txn)) {
+            found if found.count > 0 => Err(violations::refusal(found)),
+            _ => Ok(()),
+        }
+    }
+
+    fn count_decision(&self, kind: Kind) {
+        if let Some(index) = DECISIONS.iter().position(|(own, _)| *own == kind) {
+            self.decisions[index].fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Collector for Releases {
+    fn collect(&self, samples: &mut Samples) {
+        samples.add(
+            &catalog::RELEASES_RUNNING,
+            &[],
+            steps::running(&self.ctx.member.state()).len(),
+        );
+        for ((_, name), count) in DECISIONS.iter().zip(&self.decisions) {
+            samples.add(&catalog::RELEASE_DECISIONS, &[name], count.load(Relaxed));
+        }
+    }
+}

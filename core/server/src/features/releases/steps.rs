@@ -1,0 +1,283 @@
+//! Plans each step of a release as one command, which requires the state that the plan has seen.
+
+use bytes::Bytes;
+use cfgstore_common::namespace::RELEASE_PREFIX;
+use cfgstore_os::now_unix_ms;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_releases::{Candidate, MAX_RELEASES, Running, Share, canary_key, release_key};
+use cfgstore_store::{
+    Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
+    prefix_range_end,
+};
+use pb::change_set::State;
+use pb::change_set_step::Kind;
+use prost::Message;
+use tonic::Status;
+
+use super::fleet::Fleet;
+use super::plan::ReleasePlan;
+use crate::context::PUT_COST_BYTES;
+use crate::errors;
+use crate::features::change_sets::view::View;
+use crate::features::change_sets::{Plan, confidential, records, steps};
+
+/// Bounds the record of a change set. It can still advance and end.
+const MAX_RECORDED_STEPS: usize = 100;
+
+/// Returns the ids of the running releases.
+pub fn running(state: &Store) -> Vec<i64> {
+    let (end, mut found) = (prefix_range_end(RELEASE_PREFIX), Vec::new());
+    if state.auth().has_releases() {
+        state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |record| {
+            found.extend(Running::decode(record.value()).map(|step| step.id));
+            std::ops::ControlFlow::Continue(())
+        });
+    }
+    found
+}
+
+/// One change set, and what its next step depends on.
+pub struct Steps<'a> {
+    pub view: &'a View<'a>,
+    pub fleet: &'a Fleet,
+    pub cluster_id: u64,
+}
+
+impl Steps<'_> {
+    pub fn start(&self, plan: &ReleasePlan) -> Result<Plan, Status> {
+        let (view, id) = (self.view, self.view.set.id);
+        let is_same_plan = |release: &pb::ReleaseProgress| release.plan == Some(plan.to_wire());
+        if view.set.state() == State::Releasing && view.set.release.as_ref().is_some_and(is_same_plan) {
+            return Ok(self.unchanged());
+        }
+        steps::check_open(&view.set)?;
+        let is_demanded = view
+            .keys()
+            .any(|key| view.state.protections_of(key).any(|rule| rule.requires_release));
+        if is_demanded && plan.steps[0].share() == Some(Share::ALL) {
+            return Err(Status::invalid_argument(
+                "cfgstore: a rule demands a release of these keys, so its first step must be less than 100%",
+            ));
+        }
+        let consent = view.consent();
+        let freezable = view
+            .keys()
+            .try_for_each(|key| view.state.check_freezable(key, &consent));
+        freezable.map_err(errors::of_command)?;
+        let mut compare = steps::bases(view, "nothing was released")?;
+        if running(view.state).len() >= MAX_RELEASES {
+            return Err(Status::resource_exhausted(format!(
+                "cfgstore: at most {MAX_RELEASES} releases run at once; wait for one to end, or withdraw one"
+            )));
+        }
+        confidential::check_candidates(view.state, &view.differences)?;
+        compare.push(Compare {
+            key: RELEASE_PREFIX.into(),
+            range_end: prefix_range_end(RELEASE_PREFIX),
+            result: CompareResult::Less,
+            target: CompareTarget::Mod(view.state.revision() + 1),
+        });
+        let mut release = pb::ReleaseProgress {
+            plan: Some(plan.to_wire()),
+            ..pb::ReleaseProgress::default()
+        };
+        let candidate = |difference: &pb::Difference| {
+            let value = difference.proposed.as_deref();
+            let stored = Candidate { release: id, value }.encode();
+            records::write(canary_key(&difference.key).into(), Some(stored.into()))
+        };
+        let mut writes = Vec::from_iter(view.differences.iter().map(candidate));
+        writes.push(self.begin_step(&mut release, plan));
+        let comment = plan.to_wire().steps.join(", ");
+        let mut planned = self.command(Kind::Released, &comment, release, compare, writes);
+        planned.cost_bytes += steps::cost_of_values(view);
+        Ok(planned)
+    }
+
+    /// Ends the step `step`, or the running one for 0. `reason` is that of the judge.
+    pub fn advance(&self, step: u32, reason: &str) -> Result<Plan, Status> {
+        let (view, begun) = (
+            self.view,
+            self.view
+                .set
+                .release
+                .as_ref()
+                .map_or(0, |release| release.steps.len()),
+        );
+        let has_ended = (1..begun).contains(&(step as usize)) && view.set.state() == State::Releasing;
+        if has_ended || view.set.state() == State::Published && begun > 0 {
+            return Ok(self.unchanged());
+        }
+        let (mut release, plan) = self.observed()?;
+        if step as usize > begun {
+            let text = format!(
+                "cfgstore: release {} is at step {begun}, and has not reached step {step}",
+                view.set.id
+            );
+            return Err(Status::failed_precondition(text));
+        }
+        // A restore must not bring the candidates back.
+        if !self.is_of_this_store() {
+            return Err(Status::failed_precondition(
+                "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
+            ));
+        }
+        release.paused = false;
+        if begun < plan.steps.len() {
+            let next = self.begin_step(&mut release, &plan);
+            return Ok(self.command(Kind::Advanced, reason, release, Vec::new(), vec![next]));
+        }
+        let compare = steps::bases(view, "nothing was published")?;
+        let approved = view
+            .keys()
+            .try_for_each(|key| view.state.check_approved(key, &view.consent()));
+        approved.map_err(|error| errors::of_command(error.into()))?;
+        release.reason = if reason.is_empty() {
+            "It was published by hand."
+        } else {
+            reason
+        }
+        .to_owned();
+        let writes = self.removals().chain(steps::writes(&view.differences)).collect();
+        let mut planned = self.command(Kind::Published, reason, release, compare, writes);
+        planned.cost_bytes += steps::cost_of_values(view);
+        planned.comment = Some(steps::history_comment(&view.set));
+        Ok(planned)
+    }
+
+    pub fn pause(&self, is_paused: bool) -> Result<Plan, Status> {
+        self.observed()?;
+        let mut release = self.view.set.release.clone().unwrap_or_default();
+        if std::mem::replace(&mut release.paused, is_paused) == is_paused {
+            return Ok(self.unchanged());
+        }
+        if is_paused && self.view.set.steps.len() >= MAX_RECORDED_STEPS {
+            return Err(Status::resource_exhausted(
+                "cfgstore: this release was paused too often; advance it, or withdraw it",
+            ));
+        }
+        let kind = if is_paused { Kind::Paused } else { Kind::Resumed };
+        Ok(self.command(kind, "", release, Vec::new(), Vec::new()))
+    }
+
+    pub fn withdraw(&self, reason: &str) -> Result<Plan, Status> {
+        steps::check_comment(reason)?;
+        if self.view.set.state() == State::Withdrawn {
+            return Ok(self.unchanged());
+        }
+        let (mut release, _) = self.observed()?;
+        release.reason = if reason.is_empty() {
+            "It was withdrawn by hand."
+        } else {
+            reason
+        }
+        .to_owned();
+        release.paused = false;
+        Ok(self.command(
+            Kind::Withdrawn,
+            reason,
+            release,
+            Vec::new(),
+            self.removals().collect(),
+        ))
+    }
+
+    pub fn is_of_this_store(&self) -> bool {
+        let stored = self.view.state.get(&release_key(self.view.set.id));
+        let step = stored.and_then(|record| Running::decode(record.value()));
+        step.is_some_and(|step| step.cluster_id == self.cluster_id)
+    }
+
+    /// Returns the running release with its present counts.
+    fn observed(&self) -> Result<(pb::ReleaseProgress, ReleasePlan), Status> {
+        let set = &self.view.set;
+        let Some(mut release) = set.release.clone().filter(|_| set.state() == State::Releasing) else {
+            steps::check_open(set)?;
+            return Err(not_started(set.id));
+        };
+        let plan = ReleasePlan::read(&release.plan)?;
+        let facts = self.fleet.observe(set.id, &mut release, &plan);
+        self.fleet.judge(&mut release, &facts, &plan);
+        (release.verdict, release.reason) = Default::default();
+        Ok((release, plan))
+    }
+
+    fn begin_step(&self, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> TxnOp {
+        let (id, target) = (self.view.set.id, plan.steps[release.steps.len()].clone());
+        release.hosts = 0;
+        release.steps.push(pb::ReleaseStep {
+            target: target.to_string(),
+            began_unix_ms: now_unix_ms() as i64,
+            stable: Some(pb::RequestCounts::default()),
+            canary: Some(pb::RequestCounts::default()),
+        });
+        let running = Running {
+            id,
+            cluster_id: self.cluster_id,
+            step: release.steps.len() as u32,
+            cutoff: self.fleet.cutoff(id, &target),
+            target,
+            slow_ms: plan.limits.slow.as_millis() as u64,
+        };
+        records::write(release_key(id).into(), Some(running.encode().into()))
+    }
+
+    fn removals(&self) -> impl Iterator<Item = TxnOp> {
+        let keys = self
+            .view
+            .keys()
+            .map(canary_key)
+            .chain([release_key(self.view.set.id)]);
+        keys.map(|key| records::write(Bytes::from(key), None))
+    }
+
+    fn unchanged(&self) -> Plan {
+        Plan {
+            set: self.view.set.clone(),
+            command: None,
+            cost_bytes: 0,
+            comment: None,
+        }
+    }
+
+    fn command(
+        &self,
+        kind: Kind,
+        comment: &str,
+        release: pb::ReleaseProgress,
+        mut compare: Vec<Compare>,
+        mut success: Vec<TxnOp>,
+    ) -> Plan {
+        let mut set = self.view.set.clone();
+        compare.push(records::unchanged(records::state_key(set.id), set.revision));
+        set.release = Some(release);
+        set.steps.push(steps::step(kind, self.view.caller, comment));
+        set.set_state(match kind {
+            Kind::Published => State::Published,
+            Kind::Withdrawn => State::Withdrawn,
+            _ => State::Releasing,
+        });
+        success.push(records::put_state(set.clone()));
+        let consent = self.view.consent();
+        let txn = Txn {
+            compare,
+            success,
+            failure: Vec::new(),
+        };
+        Plan {
+            cost_bytes: PUT_COST_BYTES + set.encoded_len(),
+            set,
+            command: Some(Command::Release(Publication {
+                txn,
+                consent: Box::new(consent),
+            })),
+            comment: None,
+        }
+    }
+}
+
+pub fn not_started(id: i64) -> Status {
+    Status::failed_precondition(format!(
+        "cfgstore: change set {id} has no release; start one first"
+    ))
+}

@@ -1,0 +1,90 @@
+//! The keys of running releases, which only [`Command::Release`](crate::Command::Release) writes.
+//!
+//! A key is frozen while its candidate exists below [`CANARY_PREFIX`]. The store reads nothing else of a release.
+
+use cfgstore_common::namespace::CANARY_PREFIX;
+
+use crate::command::Consent;
+use crate::error::CommandError;
+use crate::feature::FeatureLevel;
+use crate::key::{KeyRange, prefix_range_end};
+use crate::protection::ProtectionError;
+use crate::record::Record;
+use crate::state::State;
+
+impl State {
+    /// Returns the candidates of the frozen keys in a range.
+    pub fn candidates(&self, keys: KeyRange<'_>) -> Vec<&Record> {
+        self.first_candidates(keys, usize::MAX)
+    }
+
+    fn first_candidates(&self, keys: KeyRange<'_>, limit: usize) -> Vec<&Record> {
+        if self.feature_level < FeatureLevel::Releases {
+            return Vec::new();
+        }
+        let start = [CANARY_PREFIX, keys.start()].concat();
+        let end = match keys {
+            KeyRange::Single(_) => return Vec::from_iter(self.get(&start)),
+            KeyRange::From(_) => prefix_range_end(CANARY_PREFIX).into(),
+            KeyRange::Between(_, end) => [CANARY_PREFIX, end].concat(),
+        };
+        self.live
+            .records(KeyRange::new(&start, &end))
+            .take(limit)
+            .collect()
+    }
+
+    /// Checks that no key of a range is frozen.
+    ///
+    /// # Errors
+    /// [`ProtectionError::Frozen`].
+    #[inline]
+    pub fn check_not_frozen(&self, keys: KeyRange<'_>) -> Result<(), ProtectionError> {
+        if !self.has_frozen_keys {
+            return Ok(());
+        }
+        let Some(candidate) = self.first_candidates(keys, 1).pop() else {
+            return Ok(());
+        };
+        // A candidate begins with the id of its release.
+        let digits = candidate
+            .value()
+            .iter()
+            .take(18)
+            .take_while(|byte| byte.is_ascii_digit());
+        Err(ProtectionError::Frozen {
+            key: candidate.key_bytes().slice(CANARY_PREFIX.len()..),
+            release: digits.fold(0, |id, digit| 10 * id + i64::from(digit - b'0')),
+        })
+    }
+
+    /// Checks that a release may freeze `key`.
+    ///
+    /// # Errors
+    /// [`CommandError::Protected`] and [`CommandError::CannotFreeze`].
+    pub fn check_freezable(&self, key: &[u8], consent: &Consent) -> Result<(), CommandError> {
+        self.check_not_frozen(KeyRange::Single(key))?;
+        self.check_approved(key, consent)?;
+        let is_leased = self.get(key).is_some_and(|record| record.lease() != 0);
+        let is_reapable = || {
+            self.tree
+                .as_ref()
+                .and_then(|tree| tree.reapable_key(key))
+                .is_some_and(|found| found == key)
+        };
+        match is_leased || is_reapable() {
+            true => Err(CommandError::CannotFreeze {
+                key: key.to_vec().into(),
+            }),
+            false => Ok(()),
+        }
+    }
+
+    /// Brings the copies of what releases change up to date. Most writes then need no search.
+    pub(crate) fn load_releases(&mut self) {
+        self.has_frozen_keys = !self.first_candidates(KeyRange::From(b""), 1).is_empty();
+        if self.feature_level >= FeatureLevel::Releases && !self.auth.has_releases() {
+            self.auth = self.auth.with_releases();
+        }
+    }
+}
