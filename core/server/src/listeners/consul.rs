@@ -6,6 +6,7 @@ use futures_util::future::{BoxFuture, join_all};
 
 use super::{Host, Listener, Socket};
 use crate::config::{Config, ListenAddress};
+use crate::net::open_files;
 use crate::net::port::Port;
 use crate::start_error::StartError;
 
@@ -70,6 +71,7 @@ impl Listener for ConsulListener {
             head_timeout: config.header_timeout,
         };
         let consul = Consul::new(settings, host.services.discovery.clone());
+        consul.fit_into(open_files::max_connections(config.max_connections));
         let serve = |socket: Socket| {
             let (consul, host) = (consul.clone(), host.clone());
             socket.serve(move |stream, channel| {
