@@ -9,7 +9,8 @@ use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, Target
 use cfgstore_proto::etcdserverpb::request_op::Request as Op;
 use cfgstore_proto::etcdserverpb::response_op::Response as Outcome;
 use cfgstore_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest,
+    TxnResponse,
 };
 use cfgstore_proto::mvccpb::KeyValue;
 use hyper::StatusCode;
@@ -33,14 +34,33 @@ pub(super) struct Reading {
     pub keys_only: bool,
 }
 
-pub(super) async fn txn(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    let call = caller.call("/etcdserverpb.KV/Txn", request.encode_to_vec().into());
+async fn call<T: Message + Default>(
+    caller: &dyn Caller,
+    path: &'static str,
+    request: &impl Message,
+) -> Result<T, Refusal> {
+    let call = caller.call(path, request.encode_to_vec().into());
     let response = timeout(PATIENCE, call).await.map_err(|_| no_response())?;
     let response = response.map_err(|status| match status.code() {
         Code::Unavailable | Code::DeadlineExceeded => no_leader(status.message()),
         _ => status.into(),
     })?;
-    TxnResponse::decode(response).map_err(|error| Status::internal(error.to_string()).into())
+    T::decode(response).map_err(|error| Status::internal(error.to_string()).into())
+}
+
+pub(super) async fn txn(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    call(caller, "/etcdserverpb.KV/Txn", request).await
+}
+
+/// Returns the store's present revision. The caller must be able to read the key.
+pub(super) async fn position(caller: &dyn Caller, key: Bytes) -> Result<Position, Refusal> {
+    let request = RangeRequest {
+        key,
+        count_only: true,
+        ..RangeRequest::default()
+    };
+    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request).await?;
+    Ok(response.header.into())
 }
 
 /// Reads ranges at one revision.

@@ -72,6 +72,10 @@ impl Follower {
 
     /// Waits until every change up to a position has been reported, and returns whether that happened in time.
     pub async fn reach(&self, wanted: Position, patience: Duration) -> bool {
+        // Most calls need no timer.
+        if self.topics().has_reached(wanted) {
+            return true;
+        }
         let reached = async {
             loop {
                 let advanced = self.advanced.notified();

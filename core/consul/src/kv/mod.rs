@@ -3,10 +3,15 @@
 //! Consul's keys are the store's keys, and are read and written with the caller's rights. A side record holds what the
 //! store does not know of: flags, the lock index and the holder. Most keys need none.
 
+mod barrier;
 pub(crate) mod calls;
 pub(crate) mod entry;
 pub(crate) mod follower;
+#[cfg(test)]
+mod fuzz;
 pub(crate) mod layout;
+#[cfg(test)]
+mod model;
 mod operation;
 mod overlay;
 mod question;
@@ -28,6 +33,7 @@ use crate::budget::Budget;
 use crate::request::Request;
 use crate::response::{Refusal, Response};
 use crate::session::Sessions;
+use barrier::Barrier;
 use follower::Follower;
 use layout::Layout;
 use operation::Operation;
@@ -40,6 +46,7 @@ pub(crate) struct Kv {
     layout: Arc<Layout>,
     follower: Arc<Follower>,
     pub sessions: Sessions,
+    barrier: Barrier,
     lookups: Semaphore,
     lists: Semaphore,
     responses: Budget,
@@ -52,6 +59,7 @@ impl Kv {
         let follower = Arc::new(Follower::new(layout.clone(), client, host));
         Kv {
             sessions: Sessions::new(discovery, layout.clone(), follower.clone()),
+            barrier: Barrier::default(),
             lookups: Semaphore::new(MAX_LOOKUPS),
             lists: Semaphore::new(MAX_LISTS),
             layout,

@@ -1,4 +1,4 @@
-//! `GET kv/…`: one call to the store, or none if a kept answer is known to be current.
+//! `GET kv/…`: one call to the store, or a kept answer that is known to be current.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -119,25 +119,59 @@ impl Kv {
 
     /// Also returns whether the next change of the answer will end its topic.
     async fn answer(&self, request: &Request, question: &Question<'_>) -> Result<(Answer, bool), Refusal> {
-        let own = request.caller.readable().await?;
-        // The members decide about every read of another caller.
-        let is_shared = own.is_none() && request.caller.is_unrestricted();
-        if is_shared && let Some(answer) = self.kept(request, question) {
+        let (own, of_host) = (request.caller.readable().await?, self.follower.readable());
+        // All who may read everything that a question is about get the same answer.
+        let is_shared =
+            self.is_covered(question, own.as_deref()) && self.is_covered(question, of_host.as_deref());
+        if is_shared && let Some(answer) = self.kept(request, question).await? {
             return Ok((answer, true));
         }
         // The box keeps a waiting query small.
         Box::pin(self.fetch(request, question, own.as_deref(), is_shared)).await
     }
 
-    /// Returns a kept answer that is known to be new enough without a call.
-    fn kept(&self, request: &Request, question: &Question) -> Option<Answer> {
-        let topics = self.follower.topics();
-        let needed =
-            (request.applied_revision).or_else(|| request.query.has("stale").then_some(topics.written))?;
-        topics
+    fn is_covered(&self, question: &Question, readable: Option<&KeyRanges>) -> bool {
+        readable.is_none_or(|readable| match question.shape.is_list() {
+            true => {
+                self.layout.listed(question.name, Some(readable)) == self.layout.listed(question.name, None)
+            }
+            false => {
+                readable.contains(&self.layout.key(question.name))
+                    && self.layout.has_records(question.name, Some(readable))
+            }
+        })
+    }
+
+    /// Returns a kept answer, once the watch has seen every write that the request must see.
+    async fn kept(&self, request: &Request, question: &Question<'_>) -> Result<Option<Answer>, Refusal> {
+        let known = {
+            let topics = self.follower.topics();
+            let Some(answer) = topics.answer(question) else {
+                return Ok(None);
+            };
+            let stale = || request.query.has("stale").then_some(topics.written);
+            match request.applied_revision.or_else(stale) {
+                Some(revision) if revision <= topics.at.revision => return Ok(Some(answer.clone())),
+                revision => revision.map(|revision| Position {
+                    revision,
+                    ..topics.at
+                }),
+            }
+        };
+        let wanted = match known {
+            Some(known) => known,
+            None => {
+                let ask = calls::position(&*request.caller, self.layout.side(question.name));
+                Box::pin(self.barrier.pass(ask)).await?
+            }
+        };
+        let is_current = self.follower.reach(wanted, WATCH_LAG).await;
+        Ok(self
+            .follower
+            .topics()
             .answer(question)
-            .filter(|_| topics.at.revision >= needed)
-            .cloned()
+            .filter(|_| is_current)
+            .cloned())
     }
 
     async fn fetch(
@@ -150,7 +184,7 @@ impl Kv {
         let is_list = question.shape.is_list();
         let _turn = turn(if is_list { &self.lists } else { &self.lookups }).await?;
         // One change wakes many queries, and the first of them reads for all.
-        if is_shared && let Some(answer) = self.kept(request, question) {
+        if is_shared && let Some(answer) = self.kept(request, question).await? {
             return Ok((answer, true));
         }
         let of_host = self.follower.readable();
@@ -159,17 +193,8 @@ impl Kv {
             is_serializable: request.applied_revision.is_some() || request.query.has("stale"),
             keys_only: matches!(question.shape, Shape::Names(_)),
         };
-        let Some((first, _)) = ranges.first() else {
+        if ranges.is_empty() {
             return Ok((Answer { body: None, index: 1 }, false));
-        };
-        if is_shared && is_list && self.follower.topics().answer(question).is_some() {
-            // The store's revision costs much less than a list.
-            let (now, _) = calls::read(&*request.caller, &[single(first.clone())], reading).await?;
-            if self.follower.reach(now, WATCH_LAG).await
-                && let Some(answer) = self.follower.topics().answer(question)
-            {
-                return Ok((answer.clone(), true));
-            }
         }
         let subscription = Subscription::new(&self.follower, question);
         let (at, stored) = calls::read(&*request.caller, &ranges, reading).await?;

@@ -27,11 +27,11 @@ const BODIES: [&str; 3] = [
 const PIECES: &str = "/ // .. . % %2F %2e %ff %00 %0d%0a ? & = + \" \\ \\u0000 \\ud800 { } [ ] , : null true - 0 1e999 \
     99999999999999999999 h µs é \u{202e} _";
 
-fn setting(name: &str, default: u64) -> u64 {
+pub(crate) fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
-fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
+pub(crate) fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
     let mut bytes = samples.choose(random).unwrap().as_bytes().to_vec();
     let pieces = Vec::from_iter(PIECES.split(' ').chain([""; 8]));
     for _ in 0..random.random_range(1..4) {
@@ -47,7 +47,7 @@ fn damaged(random: &mut StdRng, samples: &[&str]) -> String {
 }
 
 /// Returns what was accepted. A refusal must blame the client, in one short line.
-fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
+pub(crate) fn judged<T>(input: &str, outcome: Result<T, Refusal>) -> Option<T> {
     if let Err(Refusal { status, text }) = &outcome {
         let is_line = text.len() < 4_096 && !text.contains(char::is_control);
         assert!(
@@ -98,7 +98,7 @@ fn read_body(input: &str) -> Option<Registration> {
 }
 
 #[test]
-fn damaged_requests_are_read_or_refused() {
+pub(crate) fn damaged_requests_are_read_or_refused() {
     let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
     let (rounds, mut questions, mut registrations) = (setting("CFGSTORE_FUZZ_ROUNDS", 5_000), 0, 0);
     for _ in 0..rounds {

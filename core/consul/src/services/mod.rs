@@ -5,7 +5,7 @@ mod cache;
 mod changes;
 mod definition;
 #[cfg(test)]
-mod fuzz;
+pub(crate) mod fuzz;
 mod lists;
 mod question;
 mod shapes;
