@@ -6,6 +6,8 @@
 mod name;
 mod reply;
 mod request;
+#[cfg(test)]
+mod tests;
 mod transport;
 mod zone;
 
@@ -15,7 +17,6 @@ use std::time::{Duration, Instant};
 use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::{Discovery, Visitors};
 use hickory_proto::op::{Query, ResponseCode};
-use hickory_proto::rr::RecordType;
 use tonic::{Code, Status};
 
 pub use name::parse_domain;
@@ -65,9 +66,8 @@ impl Dns {
 
     async fn look_up(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
         let name = query.name.to_lowercase();
-        // No service or host has a control character in its name, so this stand-in matches none.
-        let labels = Vec::from_iter(name.iter().map(|label| str::from_utf8(label).unwrap_or("\0")));
-        let reversed = name::reversed(&labels).filter(|_| query.query_type == RecordType::PTR);
+        let labels = name::labels(&name);
+        let reversed = name::reversed(&labels, query.query_type);
         let found = name::below_domain(&labels, &self.domains);
         let Some((domain, below)) = found.or_else(|| {
             reversed

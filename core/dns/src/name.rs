@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use hickory_proto::rr::{Name, RecordType};
+
 const MAX_LABEL_BYTES: usize = 63;
 const MAX_NAME_BYTES: usize = 255;
 /// Leaves room for the longest name that the server makes up: an IPv6 address in a data centre with a long name.
@@ -51,6 +53,11 @@ pub(crate) fn encode(parts: &[&str]) -> Option<Vec<u8>> {
     }
     name.push(0);
     (name.len() <= MAX_NAME_BYTES).then_some(name)
+}
+
+/// Returns the labels as text. No service or host has a control character, so the stand-in for other bytes matches none.
+pub(crate) fn labels(name: &Name) -> Vec<&str> {
+    Vec::from_iter(name.iter().map(|label| str::from_utf8(label).unwrap_or("\0")))
 }
 
 /// Returns the longest of the domains that a name is in, and the labels below it.
@@ -124,9 +131,10 @@ fn from_hex(digits: &str) -> Option<IpAddr> {
     }
 }
 
-/// Returns the address that a name of a reverse look-up stands for.
-pub(crate) fn reversed(labels: &[&str]) -> Option<IpAddr> {
+/// Returns the address that a reverse look-up asks about.
+pub(crate) fn reversed(labels: &[&str], asked: RecordType) -> Option<IpAddr> {
     match labels {
+        _ if asked != RecordType::PTR => None,
         [d, c, b, a, "in-addr", "arpa"] => format!("{a}.{b}.{c}.{d}").parse().ok().map(IpAddr::V4),
         [digits @ .., "ip6", "arpa"] if digits.len() == 32 => {
             from_hex(&String::from_iter(digits.iter().rev().copied()))
