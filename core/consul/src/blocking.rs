@@ -90,7 +90,8 @@ impl Waiting {
 
 fn too_many() -> Refusal {
     Refusal::busy(format!(
-        "{MAX_BLOCKING_QUERIES} blocking queries are waiting already; try again later"
+        "too many blocking queries are waiting; try again later. The limit is {MAX_BLOCKING_QUERIES}, or less if \
+         cfgstored may open few files (ulimit -Hn)"
     ))
 }
 

@@ -12,7 +12,9 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS};
+use hyper::header::{
+    CONNECTION, CONTENT_SECURITY_POLICY, EXPECT, HeaderValue, LOCATION, X_CONTENT_TYPE_OPTIONS,
+};
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -100,8 +102,12 @@ impl Connection<'_> {
         }
         let mut sent = hyper::Response::new(Full::new(response.body));
         (*sent.status_mut(), *sent.headers_mut()) = (response.status, response.headers);
-        // A stored value must not run as a page, if a user opens its address.
         let headers = sent.headers_mut();
+        if response.status == StatusCode::TOO_MANY_REQUESTS {
+            // A refused client must not keep one of the last connections.
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        // A stored value must not run as a page, if a user opens its address.
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
         Ok(sent)

@@ -10,6 +10,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use crate::Settings;
 use crate::request::Query;
 use crate::response::Refusal;
+use crate::router::NO_TENANCY;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -112,7 +113,7 @@ pub(crate) fn refuse_tenancy(headers: &HeaderMap) -> Result<(), Refusal> {
             .is_some_and(|value| !value.is_empty() && value != "default")
     };
     match is_set("x-consul-namespace") || is_set("x-consul-partition") {
-        true => Err(Refusal::bad("cfgstore has no namespaces and no partitions")),
+        true => Err(Refusal::bad(NO_TENANCY)),
         false => Ok(()),
     }
 }

@@ -71,6 +71,14 @@ impl Consul {
         })
     }
 
+    /// Keeps an eighth of the server's connections free of blocking queries. Otherwise they could shut out heartbeats,
+    /// and a further one would get no reason. Call it once, before the first connection.
+    pub fn fit_into(&self, max_connections: usize) {
+        let places = max_connections - max_connections.div_ceil(8);
+        self.blocking_places
+            .forget_permits(MAX_BLOCKING_QUERIES.saturating_sub(places));
+    }
+
     /// Does the background work, until the future is dropped.
     pub async fn run(&self) {
         self.kv.run().await;

@@ -13,6 +13,7 @@ use percent_encoding::percent_decode_str;
 use crate::blocking::Waiting;
 use crate::fields::Fields;
 use crate::response::{Refusal, quoted};
+use crate::router::{NO_PEERING, NO_TENANCY};
 
 const MAX_PARAMETERS: usize = 128;
 
@@ -132,8 +133,8 @@ impl Query {
                 (name, _) if COMMON.contains(&name) || known.contains(&name) => continue,
                 ("filter" | "peer" | "sameness-group", "") | ("ns" | "partition", "" | "default") => continue,
                 ("filter", _) => "cfgstore has no filter expressions; use tag, passing or node-meta",
-                ("ns" | "partition", _) => "cfgstore has no namespaces and no partitions",
-                ("peer" | "sameness-group", _) => "cfgstore has no peering; use dc",
+                ("ns" | "partition", _) => NO_TENANCY,
+                ("peer" | "sameness-group", _) => NO_PEERING,
                 _ => "this call does not know it",
             };
             return Err(Refusal::bad(format!(

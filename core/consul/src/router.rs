@@ -8,12 +8,13 @@ use crate::request::Request;
 use crate::response::{Refusal, Response, quoted};
 
 /// The beginning of a path, and why its calls are not served.
-const UNSUPPORTED: [(&str, &str); 16] = [
+const UNSUPPORTED: &[(&str, &str)] = &[
     (
         "acl",
         "use cfgstore's users and roles, with USER:PASSWORD as the token",
     ),
     ("agent/connect", NO_MESH),
+    ("agent/health", "use agent/checks"),
     ("catalog/connect", NO_MESH),
     ("catalog/deregister", ONLY_AGENTS),
     ("catalog/register", ONLY_AGENTS),
@@ -27,6 +28,12 @@ const UNSUPPORTED: [(&str, &str); 16] = [
     ("event", "cfgstore has no events; write a key, and watch it"),
     ("health/connect", NO_MESH),
     ("health/ingress", NO_MESH),
+    ("namespace", NO_TENANCY),
+    ("namespaces", NO_TENANCY),
+    ("partition", NO_TENANCY),
+    ("partitions", NO_TENANCY),
+    ("peering", NO_PEERING),
+    ("peerings", NO_PEERING),
     ("operator", "use cfgctl to manage the members"),
     (
         "query",
@@ -39,6 +46,8 @@ const UNSUPPORTED: [(&str, &str); 16] = [
     ),
 ];
 pub(crate) const NO_MESH: &str = "cfgstore has no service mesh";
+pub(crate) const NO_TENANCY: &str = "cfgstore has no namespaces and no partitions";
+pub(crate) const NO_PEERING: &str = "cfgstore has no peering; use dc";
 const ONLY_AGENTS: &str =
     "an instance lives with the lease of its host; use agent/service/register, which takes any address";
 

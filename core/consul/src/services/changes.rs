@@ -7,7 +7,7 @@ use cfgstore_client::services::{Health, MAINTENANCE_CHECK, Registration};
 use cfgstore_discovery::Discovery;
 use hyper::Method;
 use tokio::sync::{Mutex, MutexGuard};
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::definition;
 use crate::request::Request;
@@ -116,10 +116,7 @@ impl Changes {
 
     async fn deregister(&self, request: &Request, id: &str) -> Result<(), Refusal> {
         let _lock = self.lock(id).await;
-        match self.discovery.deregister(&*request.caller, id).await {
-            Err(status) if status.code() != Code::NotFound => Err(status.into()),
-            _ => Ok(()),
-        }
+        unless_gone(self.discovery.deregister(&*request.caller, id).await)
     }
 
     async fn maintain(&self, request: &Request, id: &str) -> Result<(), Refusal> {
@@ -143,17 +140,18 @@ impl Changes {
         self.store(request, registration).await
     }
 
+    /// An unknown check is no error: a program that ends may remove its instance first, and then the check.
     async fn remove_check(&self, request: &Request, check: &str) -> Result<(), Refusal> {
         if let Some(id) = check.strip_prefix(MAINTENANCE_CHECK) {
-            self.discovery.maintain(&*request.caller, id, None).await?;
-            return Ok(());
+            return unless_gone(self.discovery.maintain(&*request.caller, id, None).await);
         }
-        let id = self.owner_of(check)?;
+        let Ok(id) = self.owner_of(check) else {
+            return Ok(());
+        };
         let _lock = self.lock(&id).await;
-        let mut registration = self
-            .discovery
-            .registration(&id)
-            .ok_or_else(|| unknown_check(check))?;
+        let Some(mut registration) = self.discovery.registration(&id) else {
+            return Ok(());
+        };
         registration.checks.retain(|old| old.id != check);
         self.store(request, registration).await
     }
@@ -185,6 +183,13 @@ impl Changes {
         let mut all = self.discovery.local().into_iter();
         let owner = all.find(|owner| owner.checks.iter().any(|own| own.id == check));
         owner.map(|owner| owner.id).ok_or_else(|| unknown_check(check))
+    }
+}
+
+fn unless_gone<T>(outcome: Result<T, Status>) -> Result<(), Refusal> {
+    match outcome {
+        Err(status) if status.code() != Code::NotFound => Err(status.into()),
+        _ => Ok(()),
     }
 }
 

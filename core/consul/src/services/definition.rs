@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::fields::Fields;
 use crate::response::{Refusal, quoted};
-use crate::router::NO_MESH;
+use crate::router::{NO_MESH, NO_TENANCY};
 
 /// Consul raises shorter times to these. A new check is critical, so a short time would remove a healthy instance.
 const MIN_REMOVAL: Duration = Duration::from_secs(60);
@@ -173,7 +173,7 @@ fn refuse_unsupported_checks(fields: &mut Fields) -> Result<(), Refusal> {
 fn refuse_tenancy(fields: &mut Fields) -> Result<(), Refusal> {
     for name in ["Namespace", "Partition"] {
         if !matches!(&*fields.or_default::<String>(name)?, "" | "default") {
-            return Err(Refusal::bad("cfgstore has no namespaces and no partitions"));
+            return Err(Refusal::bad(NO_TENANCY));
         }
     }
     Ok(())
