@@ -128,6 +128,11 @@ impl Discovery {
         &self.links.client
     }
 
+    /// Returns the client that renews leases. On an agent, it leaves a member that does not respond.
+    pub fn leases(&self) -> &Client {
+        &self.links.leases
+    }
+
     /// Adds an instance to this host, or replaces the one with the same id.
     pub async fn register(
         &self,
