@@ -9,6 +9,7 @@
 
 mod error;
 mod min_revision;
+pub mod services;
 mod source;
 mod store;
 mod sys;
@@ -17,4 +18,6 @@ pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Heartbeat, SILENT_MS, Settings, Source, View, path_setting};
-pub use store::{Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, Store, Watch, interruptible};
+pub use store::{
+    Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store, Watch, interruptible,
+};

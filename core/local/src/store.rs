@@ -13,6 +13,7 @@ mod layered;
 mod lock;
 mod lookup;
 mod read;
+mod services;
 mod state;
 mod status;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 pub use cursor::Cursor;
 pub use lock::{HeldLock, interruptible};
 pub use lookup::Found;
+pub use services::ServiceWatch;
 use state::{Shared, State};
 pub use status::MirrorStatus;
 pub use write::Watch;

@@ -114,6 +114,11 @@ impl Store {
     }
 }
 
+pub(super) fn replaced_pin() -> Error {
+    let message = "the pinned revision belongs to a store that has been replaced; refresh or unpin";
+    Error::new(ErrorKind::Compacted, message)
+}
+
 fn at_most(limit: u32) -> usize {
     if limit == 0 { usize::MAX } else { limit as usize }
 }
@@ -253,8 +258,7 @@ impl<'a> Lookup<'a> {
             revision: found.revision,
         });
         if found.cluster_id != at.cluster_id {
-            let message = "the pinned revision belongs to a store that has been replaced; refresh or unpin";
-            return Err(Error::new(ErrorKind::Compacted, message));
+            return Err(replaced_pin());
         }
         Ok(RangeResult {
             revision: at.revision,

@@ -13,6 +13,7 @@ use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
 use super::layered::Layered;
+use super::services::Lookups;
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, View};
@@ -118,6 +119,8 @@ pub(super) struct Shared {
     pub state: ArcSwap<State>,
     /// The newest revision that the program can have learned from this store.
     pub last_seen: ArcSwap<Position>,
+    /// Boxed, to keep what every read needs close together.
+    pub lookups: Box<Lookups>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -138,6 +141,7 @@ impl Shared {
             client,
             state: ArcSwap::from_pointee(state),
             last_seen: ArcSwap::default(),
+            lookups: Box::default(),
             max_staleness: reads.max_staleness,
             _keep_alive: keep_alive,
         })

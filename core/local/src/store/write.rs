@@ -110,6 +110,10 @@ impl Store {
         if let Some(layered) = &self.shared.layered {
             options = options.in_layers(&layered.layers);
         }
+        self.watch_as_is(options)
+    }
+
+    pub(super) fn watch_as_is(&self, options: WatchOptions) -> Result<Watch> {
         Ok(Watch {
             watch: self.client().watch(options)?,
             store: self.clone(),

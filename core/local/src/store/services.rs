@@ -1,0 +1,222 @@
+//! Service discovery through a [`Store`].
+
+use std::collections::VecDeque;
+use std::os::fd::BorrowedFd;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use cfgstore_client::services::{Instance, Query, ServiceChange, prefix_of};
+use cfgstore_client::{Client, ErrorKind, Result};
+use cfgstore_common::prefix_range_end;
+use cfgstore_mirror::Snapshot;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+
+use super::lookup::replaced_pin;
+use super::state::Position;
+use super::{Store, Watch};
+use crate::services::{Listing, Tracker, check_query, entries, query_bytes};
+
+/// Limits for the look-ups that are kept. The bytes are those of their queries, keys and values.
+const MAX_CACHED: usize = 128;
+const MAX_CACHED_BYTES: usize = 8 << 20;
+
+/// The latest look-ups, oldest first. Nobody waits for the mutex, so a forked child that inherits it locked merely
+/// decodes again.
+#[derive(Default)]
+pub(super) struct Lookups(Mutex<VecDeque<Cached>>);
+
+struct Cached {
+    query: Query,
+    /// The last [serial](super::ReadGuard::serial) at which it was current.
+    serial: Option<u64>,
+    /// Revisions would not identify the values, because a store that was restored from a copy uses them again.
+    stored: Vec<(Vec<u8>, Vec<u8>)>,
+    size_bytes: usize,
+    listing: Arc<Listing>,
+}
+
+impl Lookups {
+    fn read(&self, query: &Query, snapshot: &Snapshot, serial: Option<u64>) -> Result<Arc<Listing>> {
+        let current = |cached: &mut Cached| {
+            (serial.is_some() && cached.serial == serial).then(|| cached.listing.clone())
+        };
+        if let Some(listing) = self.with(query, current) {
+            return Ok(listing);
+        }
+        let prefix = prefix_of(&query.name);
+        let entries = entries(snapshot, &prefix)?;
+        let pairs = || entries.iter().map(|entry| (entry.key, entry.value));
+        let unchanged = |cached: &mut Cached| {
+            let stored = cached.stored.iter().map(|(key, value)| (&key[..], &value[..]));
+            stored
+                .eq(entries.iter().map(|entry| (entry.key, entry.value)))
+                .then(|| {
+                    cached.serial = serial;
+                    cached.listing.clone()
+                })
+        };
+        if let Some(listing) = self.with(query, unchanged) {
+            return Ok(listing);
+        }
+        let listing = Arc::new(Listing::select(query, pairs()));
+        self.keep(Cached {
+            query: query.clone(),
+            serial,
+            stored: pairs()
+                .map(|(key, value)| (key.to_vec(), value.to_vec()))
+                .collect(),
+            size_bytes: query_bytes(query)
+                + pairs().map(|(key, value)| key.len() + value.len()).sum::<usize>(),
+            listing: listing.clone(),
+        });
+        Ok(listing)
+    }
+
+    fn with<T>(&self, query: &Query, step: impl FnOnce(&mut Cached) -> Option<T>) -> Option<T> {
+        let mut all = self.0.try_lock().ok()?;
+        all.iter_mut()
+            .find(|cached| cached.query == *query)
+            .and_then(step)
+    }
+
+    fn keep(&self, new: Cached) {
+        let Ok(mut all) = self.0.try_lock() else { return };
+        all.retain(|cached| cached.query != new.query);
+        if new.size_bytes <= MAX_CACHED_BYTES {
+            all.push_back(new);
+        }
+        while all.len() > MAX_CACHED
+            || all.iter().map(|cached| cached.size_bytes).sum::<usize>() > MAX_CACHED_BYTES
+        {
+            all.pop_front();
+        }
+    }
+}
+
+impl Store {
+    /// Makes a call that changes an instance of this host. The agent answers once its mirror shows the change, or
+    /// reports it as pending, so later reads only have to leave their pin.
+    pub fn change_service(
+        &self,
+        call: impl AsyncFnOnce(Client) -> Result<ServiceChange>,
+    ) -> Result<ServiceChange> {
+        self.client().run(call).inspect(|_| self.move_pin())
+    }
+
+    /// Looks up a service at the revision that reads see. Only another data centre needs the agent.
+    pub fn find_service(&self, query: &Query) -> Result<Arc<Listing>> {
+        check_query(query)?;
+        if query.datacenter.is_empty() {
+            let (own, _) = self.own_instances(query)?;
+            if !query.fallback || !own.instances.is_empty() {
+                return Ok(own);
+            }
+        }
+        let found = self
+            .client()
+            .run(async |client| client.find_service_by_agent(query).await)?;
+        Ok(Arc::new(Listing::new(found)))
+    }
+
+    /// Watches a service in this data centre, from the revision that reads see.
+    pub fn watch_service(&self, query: Query) -> Result<ServiceWatch> {
+        check_query(&query)?;
+        let (listing, at) = self.own_instances(&query)?;
+        let tracker = Tracker::new(query, &listing.instances);
+        let watch = self.watch_as_is(tracker.watch_options(at.cluster_id, at.revision))?;
+        Ok(ServiceWatch { watch, tracker })
+    }
+
+    fn own_instances(&self, query: &Query) -> Result<(Arc<Listing>, Position)> {
+        let guard = self.read()?;
+        if let Some((snapshot, at)) = guard.0.snapshot.as_ref().zip(guard.0.snapshot_position()) {
+            match self.shared.lookups.read(query, snapshot, guard.serial()) {
+                // As for any other read, the server decides about keys that the mirror cannot show.
+                Err(error) if matches!(error.kind, ErrorKind::Corrupt | ErrorKind::Denied) => {}
+                read => return Ok((read?, at)),
+            }
+        }
+        let (prefix, pinned_at) = (prefix_of(&query.name), guard.0.pinned_at);
+        let request = RangeRequest {
+            range_end: prefix_range_end(prefix.as_bytes()),
+            key: prefix.into(),
+            revision: pinned_at.map_or(0, |at| at.revision),
+            ..RangeRequest::default()
+        };
+        let found = self
+            .client()
+            .run(async |client| client.range_as_is(request).await)?;
+        let header = found.header.unwrap_or_default();
+        let newest = Position {
+            cluster_id: header.cluster_id,
+            revision: header.revision,
+        };
+        self.shared.require(newest);
+        let at = pinned_at.unwrap_or(newest);
+        if at.cluster_id != newest.cluster_id {
+            return Err(replaced_pin());
+        }
+        let stored = found.kvs.iter().map(|kv| (&kv.key[..], &kv.value[..]));
+        Ok((Arc::new(Listing::select(query, stored)), at))
+    }
+}
+
+/// Reports the instances of a service: first the present ones, and then the new list after each change of it.
+pub struct ServiceWatch {
+    watch: Watch,
+    tracker: Tracker,
+}
+
+impl ServiceWatch {
+    /// Returns the next list, or `None` on timeout. For `timeout` and the errors, see [`Watch::next`].
+    pub fn next(&mut self, timeout: Option<Duration>) -> Result<Option<Vec<Instance>>> {
+        let began = Instant::now();
+        loop {
+            if let Some(instances) = self.tracker.report() {
+                return Ok(Some(instances));
+            }
+            match self
+                .watch
+                .next(timeout.map(|timeout| timeout.saturating_sub(began.elapsed())))?
+            {
+                Some(batch) => self.tracker.apply(batch.changes),
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// See [`Watch::fd`]. The descriptor does not announce the first list.
+    pub fn fd(&mut self) -> Result<BorrowedFd<'_>> {
+        self.watch.fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_look_ups_make_room() {
+        let lookups = Lookups::default();
+        let query = |name: usize| Query {
+            name: name.to_string(),
+            ..Query::default()
+        };
+        let keep = |name, size_bytes| {
+            lookups.keep(Cached {
+                query: query(name),
+                serial: None,
+                stored: Vec::new(),
+                size_bytes,
+                listing: Arc::new(Listing::new(Vec::new())),
+            });
+        };
+        let has = |name| lookups.with(&query(name), |_| Some(())).is_some();
+        (0..=MAX_CACHED).for_each(|name| keep(name, 1));
+        assert_eq!([has(0), has(1), has(MAX_CACHED)], [false, true, true]);
+        keep(1, MAX_CACHED_BYTES + 1);
+        assert_eq!([has(1), has(2)], [false, true]);
+        keep(0, MAX_CACHED_BYTES);
+        assert_eq!([has(0), has(MAX_CACHED)], [true, false]);
+    }
+}
