@@ -1,17 +1,19 @@
 <?php
 // Every public method of the extension occurs in an example. Examples name their objects alike: $config, $watch, $changes (a
-// subscription), $lock, $latch, $barrier, $job, $share, $e; a transaction is a chain of calls.
+// subscription), $lock, $latch, $barrier, $job, $share, $services, $e; a transaction is a chain of calls.
 // usage: php -d extension=cfgstore.so check-examples.php EXAMPLE…
 
 $examples = implode("\n", array_map('php_strip_whitespace', array_slice($argv, 1)));
 $of = ['Client' => '\$config->%s\(', 'Watch' => '\$watch->%s\(', 'Subscription' => '\$changes->%s\(', 'Lock' => '\$lock->%s\(',
     'LeaderLatch' => '\$latch->%s\(', 'DoubleBarrier' => '\$barrier->%s\(', 'Job' => '\$job->%s\(', 'ChangeSet' => '\$change->%s\(',
-    'Share' => '\$share->%s\(', 'Transaction' => 'transaction\(\)[^;]*->%s\(', 'ExceptionInterface' => '\$e->%s\('];
+    'Services' => '\$services->%s\(', 'Share' => '\$share->%s\(', 'Transaction' => 'transaction\(\)[^;]*->%s\(', 'ExceptionInterface' => '\$e->%s\('];
 // PHP calls these methods implicitly.
 $by_syntax = [
     'Client::__construct' => 'new Cfgstore\\\\Client\(', 'Client::offsetGet' => '\$config\[[^]]*\](?! =)', 'Client::offsetExists' => 'isset\(\$config\[',
     'Client::offsetSet' => '\$config\[[^]]*\] = ', 'Client::offsetUnset' => 'unset\(\$config\[',
 ] + array_fill_keys(['Watch::rewind', 'Watch::valid', 'Watch::current', 'Watch::key', 'Watch::next'], 'foreach \(\$watch as \$\w+ => \$\w+\)');
+$by_syntax += array_fill_keys(['ServiceWatch::rewind', 'ServiceWatch::valid', 'ServiceWatch::current', 'ServiceWatch::key',
+    'ServiceWatch::next'], 'foreach \(\$services->watch\([^)]*\) as \$\w+ => \$\w+\)');
 $checked = $missing = 0;
 $extension = new ReflectionExtension('cfgstore');
 $wanted = array_map(fn ($function) => [$function->name, $function->name . '\('], array_values($extension->getFunctions()));

@@ -643,6 +643,142 @@ namespace Cfgstore {
     }
 
     /**
+     * Registers the instances of this host, and looks up those of all hosts. The client's prefix, layers and keyring do
+     * not apply. See docs/discovery.md.
+     *
+     * @phpstan-type Instance array{
+     *     service: string, id: string, host: string, address: string, port: int, status: 'passing'|'warning'|'critical',
+     *     tags: list<string>, meta: array<string>, weights: array{passing: int, warning: int},
+     *     checks: list<array{id: string, name?: string, kind: string, status: string, notes?: string, output?: string}>,
+     *     host_address: string, has_own_address: bool, datacenter?: string
+     * }
+     */
+    final class Services
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the healthy instances that have all the tags. Like get(), it reads shared memory at the request's
+         * revision, and works while no server responds. A result is decoded once, and kept until it changes.
+         *
+         * @param list<string> $tags
+         * @param bool         $all        Includes critical instances.
+         * @param string       $datacenter Asks the agent for that data centre. Its instances have `datacenter`.
+         * @param bool         $fallback   Asks the agent for the other data centres if the first has no instance.
+         *
+         * @return list<Instance>
+         *
+         * @throws Exception\AccessDeniedException  The process may not read all keys of the service.
+         * @throws Exception\KeyNotFoundException   The agent does not know the data centre.
+         */
+        public function find(string $name, array $tags = [], bool $all = false, string $datacenter = '', bool $fallback = false): array {}
+
+        /**
+         * Returns one of the instances of find(), chosen at random by weight, or null if none is healthy.
+         *
+         * @param list<string> $tags
+         *
+         * @return Instance|null
+         */
+        public function pick(string $name, array $tags = [], string $datacenter = '', bool $fallback = false): ?array {}
+
+        /**
+         * Adds an instance to this host, or replaces the one with the same id, and returns the id. The instance outlives
+         * this process, so give it a check. Later reads include the change, unless it is pending().
+         *
+         * @param list<string>                             $tags
+         * @param array<mixed>|null                        $check   Such as `['ttl' => 10]`, `['http' => '/health']` or
+         *                                                          `['tcp' => true]`, or a list of checks.
+         * @param string                                   $id      Unique on this host. The default is the name.
+         * @param string                                   $address The default is the address of this host.
+         * @param array<string, string>|null               $meta
+         * @param array{passing?: int, warning?: int}|null $weights Its share of pick() in each state. The default is 1.
+         *
+         * @throws Exception\InvalidArgumentException  A field is not valid, or the check runs a command.
+         */
+        public function register(
+            string $name,
+            int $port = 0,
+            array $tags = [],
+            #[\SensitiveParameter] ?array $check = null,
+            string $id = '',
+            string $address = '',
+            ?array $meta = null,
+            ?array $weights = null,
+        ): string {}
+
+        /**
+         * Removes an instance of this host.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function deregister(string $id): void {}
+
+        /**
+         * Sets the status of an instance's TTL checks, and restarts their time.
+         *
+         * @param string $status  `passing`, `warning` or `critical`.
+         * @param string $note    Stays on this host, as the check's output in local().
+         * @param string $checkId Selects one of several TTL checks.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function heartbeat(string $id, string $status = 'passing', string $note = '', string $checkId = ''): void {}
+
+        /**
+         * Takes an instance out of service for a reason, or with null puts it back.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function maintain(string $id, ?string $reason): void {}
+
+        /**
+         * Returns why the last change through this object had not reached the store when its call returned, or null if it
+         * had. The agent keeps such a change, and writes it as soon as it can.
+         */
+        public function pending(): ?string {}
+
+        /**
+         * Asks the agent for the instances of this host, whose checks also have their last output.
+         *
+         * @return list<Instance>
+         */
+        public function local(): array {}
+
+        /**
+         * Watches the result of find() in this data centre.
+         *
+         * @param list<string> $tags
+         * @param float|null   $timeout The duration of each loop in seconds. Null never ends it.
+         */
+        public function watch(string $name, array $tags = [], bool $all = false, ?float $timeout = null): ServiceWatch {}
+    }
+
+    /**
+     * Yields the list of a service's instances: first the present one, and then each new one. The key is its revision.
+     * A second loop continues where the first ended. It reconnects and fails like a Watch.
+     *
+     * @phpstan-import-type Instance from Services
+     *
+     * @implements \Iterator<int, list<Instance>>
+     */
+    final class ServiceWatch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        /** @return list<Instance>|null */
+        public function current(): ?array {}
+
+        public function key(): ?int {}
+    }
+
+    /**
      * The state of this host's mirror and agent.
      */
     final class Status
@@ -1427,6 +1563,9 @@ namespace Cfgstore {
          * @throws Exception\ExhaustedException        There are 256 workers.
          */
         public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): Share {}
+
+        /** Returns the calls of service discovery. The fake has this method too, but ClientInterface lacks it. */
+        public function services(): Services {}
 
         /**
          * Starts a transaction: conditions and writes that are applied atomically in one revision.

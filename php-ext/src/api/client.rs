@@ -34,6 +34,7 @@ use super::protection::{self, Protection};
 use super::recipes::{self, DoubleBarrier, Job, LeaderLatch, Share};
 use super::retention::{self, Retention};
 use super::schema::{self, Schema};
+use super::services::Services;
 use super::session::Session;
 use super::status::Status;
 use super::transaction::Transaction;
@@ -513,6 +514,10 @@ impl Client {
         ttl: Optional<f64>,
     ) -> Return<Object<Share>> {
         method(|| Share::join(self.session()?, name.0, parts.0, standbys.0, ttl.0))
+    }
+
+    fn services(&self) -> Return<Object<Services>> {
+        method(|| Object::new(Services::new(self.session()?)))
     }
 
     fn transaction(&self) -> Return<Object<Transaction>> {

@@ -14,6 +14,7 @@ mod protection;
 mod recipes;
 mod retention;
 mod schema;
+mod services;
 mod session;
 pub mod status;
 mod transaction;
@@ -44,6 +45,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     change_set::register()?;
     lock::register()?;
     recipes::register()?;
+    services::register()?;
     getters::complete(Class::register_native::<view::View>(|_| ())?);
     client::register()?;
     interfaces::register()

@@ -17,7 +17,7 @@ use ext_php_rs::types::{ZendHashTable, ZendObject, Zval};
 use ext_php_rs::zend::{ExecuteData, ZendObjectHandlers, ce};
 use ext_php_rs::{php_class, php_enum, php_impl};
 
-use self::changes::Changes;
+pub use self::changes::Changes;
 use super::exceptions::SealedError;
 use super::session::Session;
 use crate::engine::arguments::{self, Optional};
@@ -92,8 +92,17 @@ pub fn new_value(kind: ChangeKind, value: Bytes, is_readable: bool) -> Stored {
 }
 
 /// Returns the time after `seconds`, or `None` if it is too far away to represent.
-fn deadline(seconds: f64) -> Option<Instant> {
+pub fn deadline(seconds: f64) -> Option<Instant> {
     Instant::now().checked_add(Duration::try_from_secs_f64(seconds).ok()?)
+}
+
+pub fn check_timeout(timeout: Option<f64>) -> Result {
+    if !timeout.is_none_or(|seconds| seconds >= 0.0) {
+        return Err(invalid(
+            "timeout is negative; expected seconds, or null to watch without end",
+        ));
+    }
+    Ok(())
 }
 
 /// Fails for an object that no client created, which is possible with `PDO::FETCH_CLASSTYPE`.
@@ -123,11 +132,7 @@ impl Watch {
         timeout: Option<f64>,
         from_revision: Option<i64>,
     ) -> Result<Watch> {
-        if !timeout.is_none_or(|seconds| seconds >= 0.0) {
-            return Err(invalid(
-                "timeout is negative; expected seconds, or null to watch without end",
-            ));
-        }
+        check_timeout(timeout)?;
         Ok(Watch {
             changes: Some(Box::new(Changes::open(session, prefix, from_revision)?)),
             timeout,

@@ -22,8 +22,16 @@ use super::zval::{self, Shared};
 use super::{arguments, protect, sys};
 use crate::failure::{self, ignore_panic};
 
-/// Parameters that stack traces must not show: values, their defaults, passwords, and URLs with secrets.
-const SENSITIVE_PARAMETERS: [&CStr; 6] = [c"value", c"bytes", c"default", c"password", c"target", c"request"];
+/// Parameters that stack traces must not show: values, their defaults, passwords, and URLs or headers with secrets.
+const SENSITIVE_PARAMETERS: [&CStr; 7] = [
+    c"value",
+    c"bytes",
+    c"default",
+    c"password",
+    c"target",
+    c"request",
+    c"check",
+];
 
 const FINAL: ClassFlags = ClassFlags::Final
     .union(ClassFlags::NoDynamicProperties)

@@ -112,6 +112,18 @@ pub fn find<'a>(array: &'a ZendHashTable, key: &[u8]) -> Option<&'a Zval> {
     unsafe { sys::cfg_array_find(array, key.as_ptr(), key.len()) }
 }
 
+/// Returns whether an array is a list of exactly these strings.
+#[inline(always)]
+pub fn is_list_of(array: &ZendHashTable, texts: &[String]) -> bool {
+    let has = |(index, text): (_, &String)| {
+        // SAFETY: this only reads the array.
+        let item = unsafe { ffi::zend_hash_index_find(array, index).as_ref() };
+        item.and_then(as_string)
+            .is_some_and(|item| bytes(item) == text.as_bytes())
+    };
+    array.nNumOfElements as usize == texts.len() && (0..).zip(texts).all(has)
+}
+
 /// Iterates over an array without allocating. An integer key is `None`.
 pub fn entries(array: &ZendHashTable) -> impl Iterator<Item = (Option<&[u8]>, &Zval)> {
     let table = ptr::from_ref(array).cast_mut();

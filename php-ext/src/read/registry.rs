@@ -28,7 +28,7 @@ pub struct Registry {
     pub retired: Rc<RetiredBlocks>,
     /// The scope of the current settings, once it has been looked up.
     pub default: RefCell<Option<Rc<Scope>>>,
-    /// Whether some scope holds request memory.
+    /// Whether some scope or look-up holds request memory.
     pub(super) has_request_values: Cell<bool>,
     stores: RefCell<Vec<(StoreKey, Rc<Store>)>>,
     scopes: RefCell<Vec<Rc<Scope>>>,
@@ -159,6 +159,9 @@ impl Registry {
                 .borrow()
                 .iter()
                 .for_each(|scope| scope.drop_request_values());
+            for (_, store) in self.stores.borrow().iter() {
+                store.services.drop_request_values();
+            }
         }
     }
 

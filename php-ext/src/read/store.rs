@@ -11,6 +11,7 @@ use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
 use super::clock::{now_ms, wall_second};
+use super::services::Lookups;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
 use crate::module::globals;
@@ -23,6 +24,7 @@ const NO_VIEW: u64 = u64::MAX;
 pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     pub stats: StoreStats,
+    pub services: Lookups,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -65,6 +67,7 @@ impl Store {
         Ok(Store {
             keyring: settings.keyring.clone(),
             stats: StoreStats::default(),
+            services: Lookups::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
@@ -283,8 +286,13 @@ impl Store {
         Ok(self.revision())
     }
 
-    pub fn refresh(&self) -> Result<i64> {
+    /// Lets the next read choose the newest view, even if reads stay at a revision.
+    pub fn release_view(&self) {
         self.fixed_view.set(NO_VIEW);
+    }
+
+    pub fn refresh(&self) -> Result<i64> {
+        self.release_view();
         self.ensure_view()?;
         self.tag_trace()?;
         Ok(self.revision())

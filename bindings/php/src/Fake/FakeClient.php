@@ -155,6 +155,11 @@ final class FakeClient implements ClientInterface
         return new FakeSubscription($this->store, $this->layers, $prefix, $fromRevision);
     }
 
+    public function services(): FakeServices
+    {
+        return new FakeServices($this->store);
+    }
+
     public function refresh(): int
     {
         $this->store->refresh();

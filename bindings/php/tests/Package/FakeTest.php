@@ -34,6 +34,23 @@ final class FakeTest extends TestCase
         $this->assertSame('InvalidArgumentException', Outcome::of(fn () => $fake->advance(-1)));
     }
 
+    public function testTheClockFailsAndRemovesInstances(): void
+    {
+        $fake = new FakeClient();
+        $services = $fake->services();
+        $services->register('pay', 1, id: 'silent', check: ['ttl' => '16m40s', 'remove_after' => 1000]);
+        $services->register('pay', 2, id: 'probed', check: ['http' => '/health']);
+        $ports = fn (bool $all) => array_column($services->find('pay', all: $all), 'port');
+        $fake->advance(600);
+        $services->heartbeat('silent');
+        $fake->advance(600);
+        $this->assertSame([2, 1], $ports(false));
+        $fake->advance(600);
+        $this->assertSame([[2], [2, 1]], [$ports(false), $ports(true)]);
+        $fake->advance(900);
+        $this->assertSame([2], $ports(true));
+    }
+
     public function testAWatchGoesBackAThousandRevisions(): void
     {
         $fake = new FakeClient();

@@ -177,6 +177,43 @@ final class ParityTest extends TestCase
         });
     }
 
+    public function testServices(): void
+    {
+        $this->compare(function (Client|FakeClient $client) {
+            $services = $client->services();
+            $anywhere = fn (array $list) => array_map(fn ($one) => array_replace($one, ['host' => '']), $list);
+            $checks = [['ttl' => '10m', 'name' => 'n', 'notes' => '0'], ['ttl' => 600, 'id' => '7']];
+            $register = fn () => $services->register('P/~:', 1, ['V2'], $checks, meta: ['b' => '', 'a' => 'x']);
+            $steps = [
+                $register,
+                fn () => $services->register('p/~:', id: '5', address: '::1', weights: ['warning' => 0]),
+                fn () => $services->heartbeat('P/~:', 'warning', "note \xff", '7'),
+                fn () => $services->heartbeat('P/~:', checkId: 'service:P/~::1'),
+                fn () => $services->maintain('P/~:', ''),
+                $register,
+                fn () => $services->heartbeat('5'),
+                fn () => $services->register('other', id: '5'),
+                fn () => $services->deregister('P/~:'),
+            ];
+            foreach ($steps as $index => $step) {
+                yield "step $index" => $step;
+                yield "all $index" => fn () => $anywhere($services->find('p/~:', all: true, datacenter: 'DC1'));
+                yield "tagged $index" => fn () => $anywhere($services->find('p/~:', ['v2']));
+                yield "local $index" => fn () => $anywhere($services->local());
+            }
+            $wrong = [
+                ['port' => 65536], ['tags' => [1]], ['id' => "a\n"], ['address' => 'a:80'], ['meta' => ['a' => 1]],
+                ['weights' => ['passing' => 0]], ['weights' => ['critical' => 1]], ['check' => ['/health']],
+                ['check' => ['ttl' => '10']], ['check' => ['ttl' => 0.5]], ['check' => ['command' => ['true']]],
+                ['check' => ['ttl' => 5, 'tcp' => true]], ['check' => ['ttl' => 5, 'interval' => 5]],
+                ['meta' => ['a' => str_repeat('x', 16384)]],
+            ];
+            foreach ($wrong as $index => $arguments) {
+                yield "wrong $index" => fn () => $services->register('x', ...$arguments);
+            }
+        });
+    }
+
     /** @param \Closure(ClientInterface, \Closure): iterable<string, callable> $calls */
     private function compare(\Closure $calls): void
     {

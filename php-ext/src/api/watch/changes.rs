@@ -47,6 +47,10 @@ impl Changes {
             .from_revision(revision)
             .of_cluster(cluster_id)
             .with_previous();
+        Changes::with_options(session, options)
+    }
+
+    pub fn with_options(session: Session, options: WatchOptions) -> Result<Changes> {
         let watch = session.call(|client| client.watch(options))?;
         let queue = RefCell::new(Queue {
             watch,
@@ -58,10 +62,23 @@ impl Changes {
 
     /// Waits for the next change until `deadline`, if there is one. Signal handlers run during the wait.
     pub fn next(&self, deadline: Option<Instant>) -> Result<Option<Change>> {
+        Ok(self.wait(deadline)?.map(Change::new))
+    }
+
+    /// Like [`Changes::next`], for all changes of the next revision.
+    pub fn next_revision(&self, deadline: Option<Instant>) -> Result<Option<Vec<cfgstore_client::Change>>> {
+        let Some(first) = self.wait(deadline)? else {
+            return Ok(None);
+        };
+        let rest = std::mem::take(&mut self.queue.borrow_mut().pending);
+        Ok(Some([first].into_iter().chain(rest).collect()))
+    }
+
+    fn wait(&self, deadline: Option<Instant>) -> Result<Option<cfgstore_client::Change>> {
         loop {
             if let Some(change) = interrupts::deferring(|| self.queue.borrow_mut().pop())? {
                 self.session.scope.store.record_change(change.revision);
-                return Ok(Some(Change::new(change)));
+                return Ok(Some(change));
             }
             let mut readable = libc::pollfd {
                 fd: self.descriptor()?,

@@ -45,6 +45,29 @@ final class Check
         self::that($isValid, 'a comment must be one line of UTF-8, of at most 1024 bytes');
     }
 
+    public static function name(string $what, string $name): string
+    {
+        $isValid = strlen($name) <= 128 && preg_match('/^\P{Cc}+$/uD', $name) === 1;
+        self::that($isValid, "$what must have 1 to 128 bytes, and no control characters");
+        return $name;
+    }
+
+    /** @param array<mixed> $values */
+    public static function strings(string $what, array $values): void
+    {
+        self::that(array_filter($values, is_string(...)) === $values, "$what must have only strings");
+    }
+
+    /**
+     * @param array<mixed> $fields
+     * @param list<string> $known
+     */
+    public static function fields(string $what, #[\SensitiveParameter] array $fields, array $known): void
+    {
+        $unknown = implode(', ', array_diff(array_keys($fields), $known));
+        self::that($unknown === '', "$what has the unknown field $unknown; expected " . implode(', ', $known));
+    }
+
     /** @param array<mixed> $layers */
     public static function layers(array $layers): void
     {

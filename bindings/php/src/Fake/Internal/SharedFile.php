@@ -82,7 +82,8 @@ final class SharedFile
 
     private function decode(string $stored): State
     {
-        $classes = ['allowed_classes' => [State::class, Record::class, Line::class]];
+        $ofServices = [Instance::class, HealthCheck::class];
+        $classes = ['allowed_classes' => [State::class, Record::class, Line::class, ...$ofServices]];
         $isOurs = str_starts_with($stored, self::HEADER);
         $state = $isOurs ? @unserialize(substr($stored, strlen(self::HEADER)), $classes) : null;
         return $state instanceof State ? $state : throw new CorruptException(

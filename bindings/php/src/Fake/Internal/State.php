@@ -22,6 +22,8 @@ final class State
     public array $log = [];
     /** @var array<string, Line> The locks and recipes that are in use. */
     public array $lines = [];
+    /** @var array<Instance> The registered instances, by their id. */
+    public array $instances = [];
     public int $lastId = 0;
     public float $clockOffsetSecs = 0.0;
 
@@ -72,6 +74,31 @@ final class State
         foreach (array_keys($due) as $key) {
             $this->apply([$key => [null, null]]);
         }
+        foreach ($this->instances as $instance) {
+            if ($instance->expire($now)) {
+                $this->publish($instance);
+            }
+            if ($instance->isDueForRemoval($now)) {
+                $this->withdraw($instance);
+            }
+        }
+    }
+
+    /** Adds or replaces an instance, and writes its key if that differs. */
+    public function publish(Instance $instance): void
+    {
+        $old = $this->instances[$instance->id] ?? $instance;
+        $this->instances[$instance->id] = $instance;
+        $json = $instance->json();
+        if (($this->records[$instance->key()]->bytes ?? null) !== $json) {
+            $this->apply([$old->key() => [null, null], $instance->key() => [$json, null]]);
+        }
+    }
+
+    public function withdraw(Instance $instance): void
+    {
+        unset($this->instances[$instance->id]);
+        $this->apply([$instance->key() => [null, null]]);
     }
 
     /** Returns the oldest revision from which a watch can start. */
