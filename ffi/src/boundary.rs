@@ -201,6 +201,11 @@ unsafe impl PlainOptions for crate::options::cfgstore_options_t {
     const FIRST_SIZE: usize = crate::options::FIRST_SIZE;
 }
 
+// SAFETY: as above.
+unsafe impl PlainOptions for crate::lookup::cfgstore_lookup_t {
+    const FIRST_SIZE: usize = std::mem::offset_of!(Self, all) + size_of::<i32>();
+}
+
 /// No version will exceed this size, so a larger one means that the field was not initialized.
 const LARGEST_OPTIONS: usize = 4096;
 

@@ -150,6 +150,6 @@ fn changes(batch: ChangeBatch) -> cfgstore_result_t {
     cfgstore_result_t::new(items.collect(), batch.revision, false)
 }
 
-fn timeout_error(timeout_ms: i64) -> Error {
+pub(crate) fn timeout_error(timeout_ms: i64) -> Error {
     Error::new(ErrorKind::Timeout, format!("no change within {timeout_ms} ms"))
 }

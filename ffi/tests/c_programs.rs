@@ -157,6 +157,11 @@ fn the_recipes_and_their_example_run() {
 }
 
 #[test]
+fn services_are_registered_and_found() {
+    run_everywhere(C, "services.c");
+}
+
+#[test]
 fn bad_input_returns_a_status() {
     run_everywhere(C, "bad_input.c");
 }

@@ -7,7 +7,7 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 19] = [
+const SOURCES: [&str; 22] = [
     "version.rs",
     "status.rs",
     "error.rs",
@@ -24,6 +24,9 @@ const SOURCES: [&str; 19] = [
     "recipes.rs",
     "queue.rs",
     "share.rs",
+    "instances.rs",
+    "registration.rs",
+    "lookup.rs",
     "call.rs",
     "trace.rs",
     "info.rs",

@@ -41,6 +41,9 @@ static cfgstore_txn_t *txn;
 /* The last revision from the watch, which may have several changes. */
 static cfgstore_result_t *changes;
 static size_t changes_returned;
+static cfgstore_service_watch_t *lists;
+static int64_t list_wait_ms;
+static const char *const health_names[] = {"", "passing", "warning", "critical"};
 
 static int64_t number(int index, int64_t omitted) { return *word[index] ? atoll(word[index]) : omitted; }
 
@@ -108,6 +111,58 @@ static cfgstore_status_t next_change(void) {
     if (item->kind == CFGSTORE_ITEM_DELETE) fputs("\"deleted\"]", out);
     else fprintf(out, "%.*s]", (int)item->value_length, item->value);
     return CFGSTORE_OK;
+}
+
+static cfgstore_status_t print_instances(cfgstore_instances_t *instances) {
+    const cfgstore_instance_t *instance;
+    fputc('[', out);
+    for (size_t i = 0; (instance = cfgstore_instances_item(instances, i)); i++) {
+        fprintf(out, "%s\"%u %s\"", i ? "," : "", (unsigned)instance->port, health_names[instance->health]);
+    }
+    cfgstore_instances_free(instances);
+    return fputc(']', out), CFGSTORE_OK;
+}
+
+/* Runs the operations of service discovery, and refuses all others. */
+static cfgstore_status_t run_on_service(void) {
+    char name[1024];
+    size_t length = (size_t)snprintf(name, sizeof name, "%s%.256s", prefix, word[1]);
+    cfgstore_text_t tag = {TEXT(2)};
+    cfgstore_lookup_t options = CFGSTORE_LOOKUP_INIT;
+    cfgstore_instances_t *found;
+    options.tags = &tag, options.tag_count = tag.length > 0;
+    options.all = strcmp(word[3], "all") == 0, options.fallback = strcmp(word[3], "fallback") == 0;
+    options.datacenter = word[4], options.datacenter_length = strlen(word[4]);
+    if (IS("register")) {
+        char json[4096];
+        bool is_pending;
+        snprintf(json, sizeof json, "{\"name\":\"%s\",\"id\":\"%s%s\",%s", name, prefix, word[2], word[3] + 1);
+        TRY(cfgstore_service_register(store, json, strlen(json), &is_pending, &error));
+        return print_bool(is_pending);
+    } else if (IS("deregister")) {
+        return cfgstore_service_deregister(store, name, length, NULL, &error);
+    } else if (IS("heartbeat")) {
+        int32_t health = CFGSTORE_HEALTH_CRITICAL;
+        while (health > 0 && strcmp(health_names[health], word[2]) != 0) health--;
+        return cfgstore_service_heartbeat(store, name, length, NULL, 0, health, NULL, 0, NULL, &error);
+    } else if (IS("maintain")) {
+        return cfgstore_service_maintain(store, name, length, *word[2] ? word[2] : NULL, tag.length, NULL, &error);
+    } else if (IS("find")) {
+        TRY(cfgstore_service_find(store, name, length, &options, &found, &error));
+    } else if (IS("pick")) {
+        TRY(cfgstore_service_pick(store, name, length, &options, &found, &error));
+    } else if (IS("watch_service")) {
+        cfgstore_service_watch_close(lists);
+        list_wait_ms = millis(2);
+        return cfgstore_service_watch_open(store, name, length, NULL, &lists, &error);
+    } else if (IS("next_list")) {
+        cfgstore_status_t status = cfgstore_service_watch_next(lists, list_wait_ms, &found, &error);
+        if (status != CFGSTORE_OK) return status == CFGSTORE_TIMEOUT ? CFGSTORE_OK : status;
+    } else {
+        fprintf(stderr, "there is no operation %s\n", word[0]);
+        exit(2);
+    }
+    return print_instances(found);
 }
 
 static cfgstore_status_t run(void) {
@@ -322,8 +377,7 @@ static cfgstore_status_t run(void) {
     } else if (IS("release")) {
         TRY(release(held()));
     } else {
-        fprintf(stderr, "there is no operation %s\n", word[0]);
-        exit(2);
+        return run_on_service();
     }
     return CFGSTORE_OK;
 }

@@ -11,6 +11,10 @@ if ($isFake) {
 $state = (object) ['client' => null, 'changes' => null, 'locks' => [], 'recipes' => [], 'views' => []];
 $json = fn ($text) => json_decode($text, flags: JSON_THROW_ON_ERROR);
 $keep = fn ($name, $lock) => $lock !== null && $state->locks[$name] = $lock;
+$brief = fn ($instances) => array_map(fn ($instance) => "{$instance['port']} {$instance['status']}", $instances);
+$lookup = fn ($name, $tag = '', $flag = '', $datacenter = '') =>
+    ['name' => $state->prefix . $name, 'tags' => array_filter([$tag]), 'datacenter' => $datacenter]
+    + ($flag === '' ? [] : [$flag => true]);
 
 $operations = [
     'open' => function ($address, $prefix, $timeout, $maxStaleness) use ($state, $isFake) {
@@ -113,6 +117,24 @@ $operations = [
     ],
     'part' => fn ($name) => $keep($name, reset($state->parts)),
     'close' => fn ($name) => $state->recipes[$name]->close(),
+    'register' => function ($name, $id, $fields) use ($state) {
+        $arguments = ['id' => $state->prefix . $id] + json_decode($fields, true);
+        $services = $state->client->services();
+        $services->register($state->prefix . $name, ...$arguments);
+        return $services->pending() !== null;
+    },
+    'deregister' => fn ($id) => $state->client->services()->deregister($state->prefix . $id),
+    'heartbeat' => fn ($id, $status) => $state->client->services()->heartbeat($state->prefix . $id, $status),
+    'maintain' => fn ($id, $reason = null) => $state->client->services()->maintain($state->prefix . $id, $reason),
+    'find' => fn (...$query) => $brief($state->client->services()->find(...$lookup(...$query))),
+    'pick' => fn (...$query) => $brief(array_filter([$state->client->services()->pick(...$lookup(...$query))])),
+    'watch_service' => function ($name, $wait) use ($state) {
+        $state->lists = $state->client->services()->watch($state->prefix . $name, timeout: $wait);
+    },
+    'next_list' => function () use ($state, $brief) {
+        $state->lists->rewind();
+        return $state->lists->valid() ? $brief($state->lists->current()) : null;
+    },
     'held' => fn ($name) => $state->locks[$name]->isHeld(),
     'token' => fn ($name) => $state->locks[$name]->token,
     'release' => function ($name) use ($state) {

@@ -14,11 +14,21 @@ def condition(revision: str) -> int | None:
     return int(revision) if revision else None
 
 
+def lookup(tag: str = "", flag: str = "", datacenter: str = "") -> dict[str, Any]:
+    """The flag is `all` or `fallback`."""
+    return {"tags": [tag] if tag else [], "datacenter": datacenter, **({flag: True} if flag else {})}
+
+
+def brief(instances: list[dict[str, Any]]) -> list[str]:
+    return [f"{instance['port']} {instance['status']}" for instance in instances]
+
+
 class Interpreter:
     """Each public method is an operation."""
 
     client: cfgstore.Client
     changes: cfgstore.Watch
+    lists: cfgstore.ServiceWatch
     parts: dict[int, cfgstore.Lock]
     address: str
     prefix: str
@@ -219,6 +229,34 @@ class Interpreter:
 
     def close(self, name: str) -> None:
         self.recipes[name].close()
+
+    def register(self, name: str, id: str, fields: str) -> bool:
+        """Returns whether the change is pending. Services ignore the prefix, so their names and ids begin with it."""
+        services = self.client.services()
+        services.register(self.prefix + name, id=self.prefix + id, **json.loads(fields))
+        return services.pending() is not None
+
+    def deregister(self, id: str) -> None:
+        self.client.services().deregister(self.prefix + id)
+
+    def heartbeat(self, id: str, status: str) -> None:
+        self.client.services().heartbeat(self.prefix + id, status)
+
+    def maintain(self, id: str, reason: str | None = None) -> None:
+        self.client.services().maintain(self.prefix + id, reason)
+
+    def find(self, name: str, *query: str) -> list[str]:
+        return brief(self.client.services().find(self.prefix + name, **lookup(*query)))
+
+    def pick(self, name: str, *query: str) -> list[str]:
+        instance = self.client.services().pick(self.prefix + name, **lookup(*query))
+        return brief([instance] if instance else [])
+
+    def watch_service(self, name: str, wait: str) -> None:
+        self.lists = self.client.services().watch(self.prefix + name, timeout=float(wait))
+
+    def next_list(self) -> list[str] | None:
+        return next(map(brief, self.lists), None)
 
     def held(self, name: str) -> bool:
         return self.locks[name].is_held()

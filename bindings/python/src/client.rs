@@ -20,6 +20,7 @@ use crate::history::{HistoryEntry, unix_ms};
 use crate::lock::Lock;
 use crate::reader::{Reader, View};
 use crate::recipes::{BARRIER_WAIT, DoubleBarrier, Held, Job, LeaderLatch, Share, with_store};
+use crate::services::Services;
 use crate::status::{MirrorStatus, Status};
 use crate::transaction::Transaction;
 use crate::value;
@@ -408,6 +409,11 @@ impl Client {
             Ok(with_store(store, (lock, DetachOnDrop::new(share))))
         })?;
         Held::new(py, joined).map(Share)
+    }
+
+    /// Returns the calls of service discovery. They use this client's connection and pin.
+    fn services(&self) -> Services {
+        Services::new(self.0.clone())
     }
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.

@@ -12,6 +12,7 @@ mod entry;
 mod errors;
 mod exit;
 mod fastcall;
+mod feed;
 mod gevent;
 mod gil_cell;
 mod handle;
@@ -20,6 +21,7 @@ mod lock;
 mod memo;
 mod reader;
 mod recipes;
+mod services;
 mod status;
 mod template;
 mod trace;
@@ -235,6 +237,8 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<recipes::DoubleBarrier>()?;
     module.add_class::<recipes::Job>()?;
     module.add_class::<recipes::Share>()?;
+    module.add_class::<services::Services>()?;
+    module.add_class::<services::ServiceWatch>()?;
     module.add_class::<transaction::Transaction>()?;
     py.import("atexit")?
         .call_method1("register", (wrap_pyfunction!(_end_members, module)?,))?;

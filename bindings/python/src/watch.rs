@@ -2,32 +2,22 @@
 
 use std::collections::VecDeque;
 use std::os::fd::AsRawFd;
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use cfgstore_client::{Change as ClientChange, ChangeKind, Error};
-use cfgstore_common::IgnorePoison;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyString, PyTuple};
 
 use crate::aio;
 use crate::argument::Seconds;
-use crate::detach::DetachOnDrop;
-use crate::errors::{IntoPython, invalid, raised};
+use crate::errors::raised;
+use crate::feed::{Feed, Source};
 use crate::value;
-use crate::wait::wait_readable;
-
-/// Maximum duration of one poll(2) call, whose timeout is a 32-bit number.
-const LONGEST_POLL: Duration = Duration::from_secs(24 * 3600);
 
 /// A watch: every change of the watched keys, in order, each once. Iterate over it with for or async for. A
 /// with or async with statement closes it. Threads that share one each get part of the changes.
 #[pyclass(frozen, module = "cfgstore")]
-pub(crate) struct Watch {
-    /// How long an iteration waits for a change.
-    timeout: Option<Duration>,
-    open: Mutex<Option<DetachOnDrop<OpenWatch>>>,
-}
+pub(crate) struct Watch(Feed<OpenWatch>);
 
 struct OpenWatch {
     watch: cfgstore_local::Watch,
@@ -35,15 +25,16 @@ struct OpenWatch {
     rest: VecDeque<ClientChange>,
 }
 
-impl OpenWatch {
-    /// Returns a change that has already arrived.
-    fn take(&mut self) -> cfgstore_client::Result<Option<ClientChange>> {
+impl Source for OpenWatch {
+    type Item = Change;
+
+    fn take(&mut self) -> cfgstore_client::Result<Option<Change>> {
         if self.rest.is_empty()
             && let Some(batch) = self.watch.next(Some(Duration::ZERO))?
         {
             self.rest.extend(batch.changes);
         }
-        Ok(self.rest.pop_front())
+        Ok(self.rest.pop_front().map(|change| Change { change }))
     }
 
     fn fd(&mut self) -> cfgstore_client::Result<i32> {
@@ -57,42 +48,7 @@ impl Watch {
             watch,
             rest: VecDeque::new(),
         };
-        Watch {
-            timeout,
-            open: Mutex::new(Some(DetachOnDrop::new(open))),
-        }
-    }
-
-    /// Runs `step` under the mutex. It must not block or call Python, because a thread switch could deadlock.
-    fn step<T>(
-        &self,
-        py: Python<'_>,
-        step: impl FnOnce(&mut OpenWatch) -> cfgstore_client::Result<T>,
-    ) -> PyResult<T> {
-        let done = {
-            let mut open = self.open.lock().ignore_poison();
-            open.as_mut().map(|open| step(open))
-        };
-        done.ok_or_else(|| invalid(py, "the watch is closed"))?
-            .into_python(py)
-    }
-
-    fn wait(&self, py: Python<'_>, timeout: Option<Duration>) -> PyResult<Option<Change>> {
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
-        loop {
-            if let Some(change) = self.step(py, OpenWatch::take)? {
-                return Ok(Some(Change { change }));
-            }
-            let left = deadline.map_or(LONGEST_POLL, |deadline| {
-                deadline
-                    .saturating_duration_since(Instant::now())
-                    .min(LONGEST_POLL)
-            });
-            if left.is_zero() && deadline.is_some() {
-                return Ok(None);
-            }
-            wait_readable(py, self.step(py, OpenWatch::fd)?, left)?;
-        }
+        Watch(Feed::new(open, timeout))
     }
 }
 
@@ -105,19 +61,18 @@ impl Watch {
     /// been reached yet; the next call tries again.
     #[pyo3(signature = (timeout=None))]
     fn next(&self, py: Python<'_>, timeout: Option<Seconds>) -> PyResult<Option<Change>> {
-        self.wait(py, timeout.map(|timeout| timeout.0))
+        self.0.wait(py, timeout.map(|timeout| timeout.0))
     }
 
     /// Returns a descriptor for select() or an event loop. When it is readable, call next(0) until that
     /// returns None. The watch owns the descriptor. A forked child must call fileno() again.
     fn fileno(&self, py: Python<'_>) -> PyResult<i32> {
-        self.step(py, OpenWatch::fd)
+        self.0.fd(py)
     }
 
     /// Closes the watch. Closing it again does nothing. No other thread may be waiting in it.
     fn close(&self) {
-        let open = self.open.lock().ignore_poison().take();
-        drop(open);
+        self.0.close();
     }
 
     fn __iter__(slf: Py<Self>) -> Py<Self> {
@@ -125,7 +80,7 @@ impl Watch {
     }
 
     fn __next__(&self, py: Python<'_>) -> PyResult<Option<Change>> {
-        self.wait(py, self.timeout)
+        self.0.wait(py, self.0.timeout)
     }
 
     /// The methods of this object as coroutines, such as `await watch.aio.next(5)`. See help(cfgstore).
@@ -139,7 +94,7 @@ impl Watch {
     }
 
     fn __anext__<'py>(slf: &Bound<'py, Self>) -> PyResult<Bound<'py, PyAny>> {
-        let timeout = slf.get().timeout.map(|timeout| timeout.as_secs_f64());
+        let timeout = slf.get().0.timeout.map(|timeout| timeout.as_secs_f64());
         aio::module(slf.py())?.call_method1("next_of_loop", (slf, timeout))
     }
 
