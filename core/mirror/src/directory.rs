@@ -9,7 +9,7 @@ use crate::control::{CONTROL_NAME, Control, FileId, Fixed};
 use crate::recent::is_arena_name;
 use crate::sys::{self, LockedFile};
 use crate::trust::{self, Directory};
-use crate::{Location, PublishError, PublisherOptions, ReadError, acl, workers};
+use crate::{Location, PublishError, PublisherOptions, ReadError, acl, releases, workers};
 
 pub(crate) const LOCK_NAME: &str = "lock";
 /// Temporary name of a generation file while it is written.
@@ -229,7 +229,14 @@ fn check_contents(path: &Path) -> Result<(), PublishError> {
 }
 
 fn is_our_name(name: &str) -> bool {
-    [CONTROL_NAME, CONTROL_NEW_NAME, LOCK_NAME, NEXT_NAME].contains(&name)
+    [
+        CONTROL_NAME,
+        CONTROL_NEW_NAME,
+        LOCK_NAME,
+        NEXT_NAME,
+        releases::PAGE_NAME,
+    ]
+    .contains(&name)
         || workers::is_page_name(name)
         || generation_of_name(name).is_some()
         || is_arena_name(name)

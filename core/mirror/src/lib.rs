@@ -28,6 +28,7 @@ mod publisher;
 mod ranges;
 mod reader;
 mod recent;
+pub mod releases;
 mod snapshot;
 mod sweep;
 mod sys;

@@ -14,6 +14,7 @@ use crate::encode::{Identity, Image, Item, file_size, items_of, overlay, sort};
 use crate::file::SnapshotFile;
 use crate::format::{FLAG_DELTA, FLAG_PARTIAL, FLAG_RESTORED};
 use crate::recent::CopyWriter;
+use crate::releases::is_held_by;
 use crate::snapshot::generation_path;
 use crate::{
     Change, Entry, FileKind, KeyRanges, Location, Origin, PublishError, Published, PublisherOptions,
@@ -123,14 +124,14 @@ impl Publisher {
     }
 
     /// Like [`Publisher::publish_full`], for a mirror that covers only `ranges`. Other keys are left out, both
-    /// here and in later changes.
+    /// here and in later changes. The candidate of a release counts as its key, and every step is kept.
     pub fn publish_ranges<'a>(
         &mut self,
         origin: Origin,
         ranges: &KeyRanges,
         entries: impl IntoIterator<Item = Entry<'a>>,
     ) -> Result<Published, PublishError> {
-        let covered = entries.into_iter().filter(|entry| ranges.contains(entry.key));
+        let covered = entries.into_iter().filter(|entry| is_held_by(ranges, entry.key));
         self.publish_covered(origin, ranges, sort(covered.map(Item::put).collect()))
     }
 
@@ -146,7 +147,7 @@ impl Publisher {
             restored: snapshot.is_restored(),
         };
         let mut items = snapshot.items()?;
-        items.retain(|item| ranges.contains(item.key));
+        items.retain(|item| is_held_by(ranges, item.key));
         self.publish_covered(origin, &snapshot.ranges().intersection(ranges), items)
     }
 
@@ -198,7 +199,7 @@ impl Publisher {
         }
         let covered = changes.into_iter().filter(|change| {
             let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
-            current.covers(key)
+            (current.base().ranges()).is_none_or(|ranges| !key.is_empty() && is_held_by(ranges, key))
         });
         let changes = sort(covered.map(Item::change).collect());
         let live_count = live_count_after(&current, &changes)?;
@@ -494,7 +495,7 @@ fn delta_items<'a>(current: &'a Snapshot, changes: &'a [Item<'a>]) -> Result<Vec
 
 /// Merges a delta into the current base.
 fn base_items<'a>(current: &'a Snapshot, delta_items: &'a [Item<'a>]) -> Result<Vec<Item<'a>>, ReadError> {
-    let mut items = Vec::with_capacity(current.len());
+    let mut items = Vec::with_capacity(current.newest().header().live_count as usize);
     for item in overlay(items_of(current.base()), delta_items.iter().map(|item| Ok(*item))) {
         items.extend(Some(item?).filter(|item| !item.is_tombstone));
     }

@@ -15,6 +15,7 @@ use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::SnapshotFile;
 use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Header, Record};
 use crate::hash::{KeyPrefix, hash};
+use crate::releases;
 use crate::sys::Content;
 use crate::trust::Directory;
 use crate::{KeyRanges, PublishError, ReadError};
@@ -256,12 +257,11 @@ impl Snapshot {
             .map_or(&NEVER, |control| control.mapping.withdrawn_before())
     }
 
-    /// Returns the number of keys.
+    /// Returns the number of keys, without the [records of releases](releases::is_record).
     pub fn len(&self) -> usize {
-        self.newest()
-            .header()
-            .live_count
-            .saturating_sub(self.base.hidden_entries()) as usize
+        let records = releases::PREFIXES.map(|prefix| self.iter_prefix(prefix).count());
+        let hidden = self.base.hidden_entries() as usize + records.iter().sum::<usize>();
+        (self.newest().header().live_count as usize).saturating_sub(hidden)
     }
 
     /// Returns whether there are no keys.
@@ -341,23 +341,26 @@ impl Snapshot {
         Ok(self.find(hash(key), |stored| stored == key)?.is_some())
     }
 
-    /// Iterates over the entries whose key starts with `prefix`, in bytewise key order.
+    /// Iterates over the entries whose key starts with `prefix`, in bytewise key order. The
+    /// [records of releases](releases::is_record) appear only if `prefix` selects nothing else.
     pub fn iter_prefix<'a>(&'a self, prefix: &'a [u8]) -> Entries<'a> {
         Entries {
             prefix,
+            skips_releases: (releases::PREFIXES.iter())
+                .any(|own| own.len() > prefix.len() && own.starts_with(prefix)),
             base: Cursor::new(&self.base, prefix),
             delta: self.delta().map(|delta| Cursor::new(delta, prefix)),
         }
     }
 
-    /// Iterates over all entries in key order.
+    /// Iterates over all keys in order.
     pub fn iter(&self) -> Entries<'_> {
         self.iter_prefix(b"")
     }
 
     /// Returns all live items in key order, without verifying their values.
     pub(crate) fn items(&self) -> Result<Vec<Item<'_>>, ReadError> {
-        let mut items = Vec::with_capacity(self.len());
+        let mut items = Vec::with_capacity(self.newest().header().live_count as usize);
         for item in overlay(items_of(&self.base), self.delta().into_iter().flat_map(items_of)) {
             items.extend(Some(item?).filter(|item| !item.is_tombstone));
         }
@@ -366,18 +369,19 @@ impl Snapshot {
 
     /// Verifies every value and saves this generation as one self-contained file with mode 0600. The write is
     /// atomic and durable (temporary file, fsync, rename, directory fsync), so an existing file is never left
-    /// partly written.
+    /// partly written. The file has no release, because a withdrawal could not reach it.
     ///
     /// This blocks on disk I/O and may be called from any thread.
     pub fn save_to(&self, path: &Path) -> Result<(), PublishError> {
         for entry in self.iter() {
             entry?;
         }
-        let items = self.items()?;
+        let mut items = self.items()?;
+        items.retain(|item| !releases::is_record(item.key));
         let newest = self.newest().header();
         let identity = Identity {
             flags: (newest.flags & FLAG_RESTORED) | (self.base.header().flags & FLAG_PARTIAL),
-            live_count: newest.live_count,
+            live_count: u32::try_from(items.len()).unwrap_or(u32::MAX),
             mirror_id: newest.mirror_id,
             cluster_id: newest.cluster_id,
             generation: newest.generation,
@@ -488,6 +492,7 @@ impl<'a> Cursor<'a> {
 #[derive(Debug)]
 pub struct Entries<'a> {
     prefix: &'a [u8],
+    skips_releases: bool,
     base: Cursor<'a>,
     delta: Option<Cursor<'a>>,
 }
@@ -524,6 +529,11 @@ impl<'a> Iterator for Entries<'a> {
     type Item = Result<Entry<'a>, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.advance().transpose()
+        loop {
+            match self.advance() {
+                Ok(Some(entry)) if self.skips_releases && releases::is_record(entry.key) => {}
+                other => return other.transpose(),
+            }
+        }
     }
 }

@@ -33,7 +33,12 @@ impl Page {
     pub fn open(dir: &Path, options: &PublisherOptions) -> Result<Page, PublishError> {
         let mut page = Page {
             dir: dir.to_owned(),
-            files: vec![open(&dir.join(PAGE_NAME), options.reader, options.gid)?],
+            files: vec![open_page(
+                &dir.join(PAGE_NAME),
+                PAGE_BYTES,
+                options.reader,
+                options.gid,
+            )?],
             users: BTreeSet::new(),
         };
         for entry in dir.read_dir().into_iter().flatten().flatten() {
@@ -48,8 +53,9 @@ impl Page {
     fn add_user(&mut self, user: u32) {
         if self.users.len() < MAX_USERS && self.users.insert(user) {
             // After a failure, the file is missing or empty, and the user's workers stay in the common one.
-            self.files.extend(open(
+            self.files.extend(open_page(
                 &self.dir.join(page_of_user(user)),
+                PAGE_BYTES,
                 Some(Grantee::User(user)),
                 None,
             ));
@@ -65,7 +71,7 @@ impl Page {
         let mut records = Vec::new();
         let mut buffer = vec![0; SLOTS_PER_READ * SLOT_BYTES];
         for (index, file) in self.files.iter().enumerate() {
-            restore_size(file)?;
+            restore_size(file, PAGE_BYTES)?;
             for first in (0..SLOTS).step_by(SLOTS_PER_READ) {
                 file.read_exact_at(&mut buffer, offset_of(first))?;
                 for (number, slot) in (index * SLOTS + first..).zip(buffer.chunks_exact(SLOT_BYTES)) {
@@ -86,20 +92,25 @@ impl Page {
 }
 
 /// Opens or creates a file for `writer`, or else for the group.
-fn open(path: &Path, writer: Option<Grantee>, gid: Option<u32>) -> Result<File, PublishError> {
+pub(crate) fn open_page(
+    path: &Path,
+    size_bytes: usize,
+    writer: Option<Grantee>,
+    gid: Option<u32>,
+) -> Result<File, PublishError> {
     let file = open_or_create(path).map_err(|error| PublishError::io(path, "open", error))?;
     match writer {
         Some(writer) => acl::set(path, 0o600, writer, acl::READ | acl::WRITE)
             .map_err(|error| PublishError::io(path, "set the access control list of", error))?,
         None => set_permissions(&file, path, 0o660, gid)?,
     }
-    restore_size(&file).map_err(|error| PublishError::io(path, "resize", error))?;
+    restore_size(&file, size_bytes).map_err(|error| PublishError::io(path, "resize", error))?;
     Ok(file)
 }
 
-fn restore_size(file: &File) -> io::Result<()> {
-    if file.metadata()?.len() != PAGE_BYTES as u64 {
-        file.set_len(PAGE_BYTES as u64)?;
+pub(crate) fn restore_size(file: &File, size_bytes: usize) -> io::Result<()> {
+    if file.metadata()?.len() != size_bytes as u64 {
+        file.set_len(size_bytes as u64)?;
     }
     Ok(())
 }

@@ -1,0 +1,134 @@
+//! The layout of the releases page.
+
+use cfgstore_releases::judge::Counts;
+use cfgstore_releases::{Group, MAX_RELEASES, OnHost};
+
+/// The name includes the version of the format, because any worker could overwrite a header.
+pub(crate) const PAGE_NAME: &str = "releases.1";
+
+pub(super) const SLOTS: usize = 1024;
+/// A slot lies within one page of memory, so a worker that is killed writes all of it or nothing.
+pub(super) const SLOT_BYTES: usize = 2048;
+pub(super) const PAGE_BYTES: usize = SLOTS * SLOT_BYTES;
+/// A worker does not learn that a step has ended. The spare rows let such steps go before a running one does.
+pub(super) const ROWS: usize = 2 * MAX_RELEASES;
+const ROW_WORDS: usize = 11;
+const ROW_BYTES: usize = ROW_WORDS * 8;
+const HEAD_BYTES: usize = 8;
+
+const _: () = assert!(HEAD_BYTES + ROWS * ROW_BYTES <= SLOT_BYTES);
+
+/// One step of one release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StepId {
+    /// The id of the release.
+    pub release: i64,
+    /// Counts from 1.
+    pub step: u32,
+}
+
+impl From<&OnHost> for StepId {
+    fn from(step: &OnHost) -> StepId {
+        StepId {
+            release: step.id,
+            step: step.step,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Idle,
+    /// A request has drawn this group, and has not ended.
+    Open(Group),
+    /// The row counts no further request.
+    Retired,
+}
+
+/// What the workers of one slot have counted for one step. They may have written any numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Row {
+    /// A random number that identifies the row, which changes its position.
+    pub series: u64,
+    pub id: StepId,
+    pub state: State,
+    /// The time after which the open request is slow.
+    pub slow_after_boot_ms: u64,
+    /// The requests that have ended, by [`Group`].
+    pub ended: [Counts; 2],
+}
+
+impl Row {
+    fn encode(&self) -> [u64; ROW_WORDS] {
+        let state = match self.state {
+            State::Idle => 0,
+            State::Open(group) => 1 + group as u64,
+            State::Retired => 3,
+        };
+        let [stable, canary] = self.ended;
+        [
+            self.series,
+            self.id.release.cast_unsigned(),
+            self.id.step.into(),
+            state,
+            self.slow_after_boot_ms,
+            stable.requests,
+            stable.failed,
+            stable.slow,
+            canary.requests,
+            canary.failed,
+            canary.slow,
+        ]
+    }
+
+    fn decode(bytes: &[u8; ROW_BYTES]) -> Option<Row> {
+        let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
+        Some(Row {
+            series: word(0),
+            id: StepId {
+                release: word(1).cast_signed(),
+                step: word(2).try_into().ok()?,
+            },
+            state: match word(3) {
+                0 => State::Idle,
+                1 => State::Open(Group::Stable),
+                2 => State::Open(Group::Canary),
+                _ => State::Retired,
+            },
+            slow_after_boot_ms: word(4),
+            ended: [5, 8].map(|at| Counts {
+                requests: word(at),
+                failed: word(at + 1),
+                slow: word(at + 2),
+            }),
+        })
+    }
+}
+
+/// Writes at most [`ROWS`] rows into `slot`, and returns the part that they use.
+pub(super) fn encode<'a>(rows: &[Row], slot: &'a mut [u8; SLOT_BYTES]) -> &'a [u8] {
+    let used = &mut slot[..HEAD_BYTES + rows.len() * ROW_BYTES];
+    used[4..HEAD_BYTES].copy_from_slice(&(rows.len() as u32).to_le_bytes());
+    let words = used[HEAD_BYTES..].as_chunks_mut().0.iter_mut();
+    for (bytes, word) in words.zip(rows.iter().flat_map(Row::encode)) {
+        *bytes = word.to_le_bytes();
+    }
+    let crc = crc32c::crc32c(&used[4..]);
+    used[..4].copy_from_slice(&crc.to_le_bytes());
+    used
+}
+
+/// Returns `None` if the slot is unused or damaged, or was being written while it was read.
+pub(super) fn decode(slot: &[u8]) -> Option<Vec<Row>> {
+    let (crc, rest) = slot.split_first_chunk()?;
+    let count = u32::from_le_bytes(*rest.first_chunk()?) as usize;
+    let checked = rest.get(..4 + count * ROW_BYTES)?;
+    if count > ROWS || crc32c::crc32c(checked).to_le_bytes() != *crc {
+        return None;
+    }
+    checked[4..].as_chunks().0.iter().map(Row::decode).collect()
+}
+
+pub(super) fn offset_of(slot: usize) -> u64 {
+    (slot * SLOT_BYTES) as u64
+}

@@ -1,0 +1,20 @@
+//! Gradual releases in a mirror: their records, and the page in which readers count their requests.
+//!
+//! Each worker locks one slot of the page with a [`Tally`], and is its only writer. The publisher reads the whole
+//! [`Page`]. Counters outlive their worker, and the next one continues them, so the publisher never frees a slot.
+//! `docs/workers-format.md` specifies the format.
+
+mod format;
+mod page;
+mod records;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+pub use cfgstore_releases::{Group, OnHost};
+pub(crate) use format::PAGE_NAME;
+pub use format::StepId;
+pub use page::Page;
+pub use records::is_record;
+pub(crate) use records::{PREFIXES, is_held_by};
+pub use tally::Tally;

@@ -1,0 +1,163 @@
+//! The publisher's side of the releases page.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use cfgstore_releases::Group;
+use cfgstore_releases::judge::{Counts, Tally};
+use rustix::fs::{SeekFrom, seek};
+
+use super::format::{self, PAGE_BYTES, PAGE_NAME, Row, SLOT_BYTES, SLOTS, State, StepId, offset_of};
+use crate::workers::{open_page, restore_size};
+use crate::{PublishError, PublisherOptions, sys};
+
+const SLOTS_PER_READ: usize = 32;
+/// A worker can slow down the test of a lock by taking very many. After this time, a scan assumes that the owners of
+/// the remaining slots are alive.
+const MAX_LOCK_TEST_TIME: Duration = Duration::from_millis(100);
+
+/// Reads what the workers count. It never maps the file, which a worker may truncate at any time.
+#[derive(Debug)]
+pub struct Page {
+    file: File,
+    /// The rows of each slot that have been accounted for. An unreadable slot keeps them until it is readable again.
+    slots: BTreeMap<usize, Vec<Seen>>,
+}
+
+/// A row at the last scan.
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    row: Row,
+    /// The open request was counted as slow before its end.
+    is_slow: bool,
+    /// The open request was counted as failed, because its worker had died.
+    is_dead: bool,
+}
+
+impl Seen {
+    fn is_running(&self) -> bool {
+        matches!(self.row.state, State::Open(_)) && !self.is_dead
+    }
+
+    /// Returns the counts of the row, with what is already known about its open request.
+    fn tally(&self) -> Tally {
+        let [stable, canary] = self.row.ended;
+        let of_open = |group| match self.row.state == State::Open(group) {
+            true => Counts {
+                requests: self.is_dead.into(),
+                failed: self.is_dead.into(),
+                slow: self.is_slow.into(),
+            },
+            false => Counts::default(),
+        };
+        Tally { stable, canary }
+            + Tally {
+                stable: of_open(Group::Stable),
+                canary: of_open(Group::Canary),
+            }
+    }
+
+    /// `was_unlocked` must have been determined before `row` was read. Otherwise a worker that ended its request and
+    /// then exited would look like one that died in it.
+    fn after(before: Option<&Seen>, row: Row, was_unlocked: bool, now_boot_ms: u64) -> Seen {
+        let same_request = before.filter(|before| before.row == row);
+        let is_dead = same_request.is_some_and(|before| before.is_dead || was_unlocked);
+        let was_slow = same_request.is_some_and(|before| before.is_slow);
+        Seen {
+            row,
+            is_slow: was_slow || !is_dead && now_boot_ms > row.slow_after_boot_ms,
+            is_dead,
+        }
+    }
+}
+
+impl Page {
+    /// Opens or creates the page in the directory of a publisher with these options, and lets the mirror's readers
+    /// write to it. Its present counts are skipped, because an earlier process has reported them.
+    pub fn open(dir: &Path, options: &PublisherOptions) -> Result<Page, PublishError> {
+        let mut page = Page {
+            file: open_page(&dir.join(PAGE_NAME), PAGE_BYTES, options.reader, options.gid)?,
+            slots: BTreeMap::new(),
+        };
+        page.skip();
+        Ok(page)
+    }
+
+    /// Makes later scans omit everything that has been counted so far.
+    pub fn skip(&mut self) {
+        // Only a second scan recognises dead workers.
+        for _ in 0..2 {
+            self.scan(|_| true);
+        }
+    }
+
+    /// Returns what the wanted steps have gained since they were last wanted.
+    ///
+    /// A request that has not ended counts as slow as soon as it is. If its worker has died, it counts as failed at
+    /// the second scan that finds it, or once another worker takes the slot. Neither is counted again later.
+    pub fn scan(&mut self, is_wanted: impl Fn(StepId) -> bool) -> BTreeMap<StepId, Tally> {
+        self.scan_at(is_wanted, sys::boot_ms())
+    }
+
+    pub(super) fn scan_at(
+        &mut self,
+        is_wanted: impl Fn(StepId) -> bool,
+        now_boot_ms: u64,
+    ) -> BTreeMap<StepId, Tally> {
+        let unlocked = self.unlocked_slots();
+        let mut gains = BTreeMap::<StepId, Tally>::new();
+        for (slot, rows) in self.read() {
+            let (seen, was_unlocked) = (self.slots.entry(slot).or_default(), unlocked.contains(&slot));
+            let previous = std::mem::take(seen);
+            for row in rows {
+                let before = previous.iter().find(|before| before.row.series == row.series);
+                if !is_wanted(row.id) {
+                    // A worker may learn of a step before the caller does.
+                    seen.extend(before);
+                    continue;
+                }
+                let after = Seen::after(before, row, was_unlocked, now_boot_ms);
+                let gain = after.tally().since(before.map(Seen::tally).unwrap_or_default());
+                if gain != Tally::default() {
+                    let sum = gains.entry(row.id).or_default();
+                    *sum = *sum + gain;
+                }
+                seen.push(after);
+            }
+        }
+        gains
+    }
+
+    /// Returns the slots that had a running request at the last scan, and have no owner now.
+    fn unlocked_slots(&self) -> Vec<usize> {
+        let began = Instant::now();
+        (self.slots.iter())
+            .filter(|(_, rows)| rows.iter().any(Seen::is_running))
+            .map(|(slot, _)| *slot)
+            .take_while(|_| began.elapsed() < MAX_LOCK_TEST_TIME)
+            .filter(|slot| matches!(sys::is_byte_locked(&self.file, offset_of(*slot)), Ok(false)))
+            .collect()
+    }
+
+    /// Returns the slots that are readable now. It skips the holes of the file, so only used slots cost time.
+    fn read(&self) -> Vec<(usize, Vec<Row>)> {
+        // A short file only has fewer slots.
+        let _ = restore_size(&self.file, PAGE_BYTES);
+        let (mut slots, mut buffer, mut next) = (Vec::new(), Vec::new(), 0);
+        while let Ok(data) = seek(&self.file, SeekFrom::Data(offset_of(next)))
+            && data < PAGE_BYTES as u64
+        {
+            let first = data as usize / SLOT_BYTES;
+            buffer.resize(SLOTS_PER_READ * SLOT_BYTES, 0);
+            let size = self.file.read_at(&mut buffer, offset_of(first)).unwrap_or(0);
+            for (slot, bytes) in (first..SLOTS).zip(buffer[..size].chunks(SLOT_BYTES)) {
+                slots.extend(format::decode(bytes).map(|rows| (slot, rows)));
+            }
+            next = first + SLOTS_PER_READ;
+        }
+        slots
+    }
+}

@@ -1,0 +1,42 @@
+//! The entries of a mirror that describe releases. They are not keys of the configuration.
+
+use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
+use cfgstore_releases::{Candidate, MAX_RELEASES, OnHost};
+
+use crate::{KeyRanges, Snapshot};
+
+pub(crate) const PREFIXES: [&[u8]; 2] = [CANARY_PREFIX, RELEASE_PREFIX];
+
+/// Returns whether `key` is that of a candidate or of a running step.
+#[inline]
+pub fn is_record(key: &[u8]) -> bool {
+    key.starts_with(CANARY_PREFIX) || key.starts_with(RELEASE_PREFIX)
+}
+
+/// Returns whether `key` belongs in a mirror that covers `ranges`. A candidate goes where its key goes, whatever the
+/// ranges say about its own name. A step names no key, so it goes everywhere.
+pub(crate) fn is_held_by(ranges: &KeyRanges, key: &[u8]) -> bool {
+    match key.strip_prefix(CANARY_PREFIX) {
+        Some(real) => ranges.contains(real),
+        None if key.starts_with(RELEASE_PREFIX) => !ranges.is_empty(),
+        None => ranges.contains(key),
+    }
+}
+
+impl Snapshot {
+    /// Returns the steps of the running releases, each with whether this snapshot has one of its candidates.
+    pub fn running_steps(&self) -> Vec<(OnHost, bool)> {
+        let values = |prefix| self.iter_prefix(prefix).flatten().map(|entry| entry.value);
+        let steps = values(RELEASE_PREFIX).filter_map(OnHost::decode);
+        let mut steps = Vec::from_iter(steps.take(MAX_RELEASES).map(|step| (step, false)));
+        let mut candidates = values(CANARY_PREFIX).filter_map(Candidate::decode);
+        while steps.iter().any(|(_, has_candidate)| !has_candidate)
+            && let Some(candidate) = candidates.next()
+        {
+            for (step, has_candidate) in &mut steps {
+                *has_candidate |= step.id == candidate.release;
+            }
+        }
+        steps
+    }
+}

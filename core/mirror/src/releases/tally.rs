@@ -1,0 +1,157 @@
+//! A worker's side of the releases page.
+//!
+//! Other users may be able to truncate the page, so a worker never maps it.
+
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+use cfgstore_releases::{Group, OnHost};
+use rustix::process::{Resource, getrlimit};
+
+use super::format::{self, PAGE_BYTES, PAGE_NAME, ROWS, Row, SLOT_BYTES, SLOTS, State, StepId, offset_of};
+use crate::sys;
+
+/// Counts the requests of one thread that read a key of a release.
+///
+/// A draw that is still open when the tally is dropped, or when the process dies, counts as a failed request.
+#[derive(Debug)]
+pub struct Tally {
+    /// It keeps the slot's lock.
+    file: File,
+    offset: u64,
+    /// The row that was drawn last comes first.
+    rows: Vec<Row>,
+    last_series: u64,
+    forks: u32,
+}
+
+impl Tally {
+    /// Takes a slot in the page of a mirror. Claim anew after a fork, and when the mirror was replaced.
+    ///
+    /// # Errors
+    /// Fails if the page is missing, read-only or full, or if the process may not write files of its size.
+    pub fn claim(mirror_dir: &Path) -> io::Result<Tally> {
+        sys::count_forks();
+        let file = open(mirror_dir)?;
+        let offset = (0..SLOTS)
+            .map(offset_of)
+            .find(|offset| sys::lock_byte(&file, *offset).is_ok())
+            .ok_or_else(|| io::Error::other(format!("all {SLOTS} slots of {PAGE_NAME} are taken")))?;
+        let mut slot = [0; SLOT_BYTES];
+        let size = file.read_at(&mut slot, offset)?;
+        let mut tally = Tally {
+            file,
+            offset,
+            rows: format::decode(&slot[..size]).unwrap_or_default(),
+            last_series: sys::random_u64()?,
+            forks: sys::forks(),
+        };
+        tally.close_inherited(sys::boot_ms());
+        // This also allocates the slot, so that a full file system fails here and not at the end of a request.
+        tally.write()?;
+        Ok(tally)
+    }
+
+    /// Counts the draws that the last owner of the slot left open.
+    fn close_inherited(&mut self, now_boot_ms: u64) {
+        for row in &mut self.rows {
+            // The publisher may have counted the request as slow. It would take a later slow one for the same.
+            let is_overdue = now_boot_ms > row.slow_after_boot_ms;
+            if close(row, true, false) && is_overdue {
+                row.state = State::Retired;
+            }
+        }
+    }
+
+    /// Returns `false` in a forked child, where the other methods do nothing. The child should drop the tally soon,
+    /// because its copy of the lock hides the death of the parent.
+    #[inline]
+    pub fn is_own(&self) -> bool {
+        self.forks == sys::forks()
+    }
+
+    /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call
+    /// it at the first read of a key of the release. A further call for the same step does nothing.
+    pub fn draw(&mut self, step: &OnHost, group: Group, began_boot_ms: u64) {
+        let id = StepId::from(step);
+        let is_open = |row: &Row| matches!(row.state, State::Open(_));
+        let known = (self.rows.iter()).position(|row| row.id == id && row.state != State::Retired);
+        // The open rows come first, so all are open if the last possible one is.
+        if !self.is_own() || self.rows.get(known.unwrap_or(ROWS - 1)).is_some_and(is_open) {
+            return;
+        }
+        let (series, ended) = match known.map(|at| self.rows.remove(at)) {
+            Some(row) => (row.series, row.ended),
+            None => {
+                self.rows.truncate(ROWS - 1);
+                self.last_series = self.last_series.wrapping_add(1);
+                (self.last_series, Default::default())
+            }
+        };
+        let row = Row {
+            series,
+            id,
+            state: State::Open(group),
+            slow_after_boot_ms: began_boot_ms.saturating_add(step.slow_ms),
+            ended,
+        };
+        self.rows.insert(0, row);
+        // The counters are totals, so the next write makes up for a failed one.
+        let _ = self.write();
+    }
+
+    /// Ends the running request in all steps for which it has drawn. Without a draw, this makes no system call.
+    #[inline]
+    pub fn end(&mut self, has_failed: bool) {
+        let is_open = (self.rows.first()).is_some_and(|row| matches!(row.state, State::Open(_)));
+        if is_open && self.is_own() {
+            self.end_at(has_failed, sys::boot_ms());
+        }
+    }
+
+    pub(super) fn end_at(&mut self, has_failed: bool, now_boot_ms: u64) {
+        for row in &mut self.rows {
+            close(row, has_failed, now_boot_ms > row.slow_after_boot_ms);
+        }
+        let _ = self.write();
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let mut slot = [0; SLOT_BYTES];
+        (self.file).write_all_at(format::encode(&self.rows, &mut slot), self.offset)
+    }
+}
+
+/// Counts the open request of a row, and returns whether there was one.
+fn close(row: &mut Row, has_failed: bool, is_slow: bool) -> bool {
+    let State::Open(group) = row.state else {
+        return false;
+    };
+    let counts = &mut row.ended[group as usize];
+    counts.requests = counts.requests.wrapping_add(1);
+    counts.failed = counts.failed.wrapping_add(has_failed.into());
+    counts.slow = counts.slow.wrapping_add(is_slow.into());
+    row.state = State::Idle;
+    true
+}
+
+fn open(mirror_dir: &Path) -> io::Result<File> {
+    // A write beyond this limit would raise `SIGXFSZ`.
+    if (getrlimit(Resource::Fsize).current).is_some_and(|limit| limit < PAGE_BYTES as u64) {
+        let reason = format!("the process may not write files of the size of {PAGE_NAME}");
+        return Err(io::Error::new(ErrorKind::FileTooLarge, reason));
+    }
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(mirror_dir.join(PAGE_NAME))?;
+    let metadata = file.metadata()?;
+    if !metadata.is_file() || metadata.uid() != mirror_dir.metadata()?.uid() {
+        let reason = format!("{PAGE_NAME} is not a file of the mirror's publisher");
+        return Err(io::Error::new(ErrorKind::InvalidData, reason));
+    }
+    Ok(file)
+}
