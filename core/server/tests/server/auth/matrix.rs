@@ -40,6 +40,9 @@ const fn change_set(hidden: &'static str, author: Option<&'static str>) -> Refus
 const HIDDEN_1: &str = "NotFound: cfgstore: there is no change set 1 whose keys you may read";
 const HIDDEN_3: &str = "NotFound: cfgstore: there is no change set 3 whose keys you may read";
 const OWN_CHANGE_SET: &str = "PermissionDenied: cfgstore: the author of a change set cannot review it; ask another user, or discard it";
+const PUBLISHED: &str =
+    "FailedPrecondition: cfgstore: change set 1 was published; for a further change, propose a new one";
+const NO_RELEASE: &str = "FailedPrecondition: cfgstore: change set 1 has no release; start one first";
 const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not enabled; start a member with \
                        --listen-zookeeper-urls";
 const NOT_LOCAL: &str = "FailedPrecondition: cfgstore: services belong to a host, so this call needs the unix socket of \
@@ -110,6 +113,11 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/List", "", ANY_USER, OK),
     ("ChangeSets/Review", "'id':1,'verdict':'APPROVE'", change_set(HIDDEN_1, Some(OWN_CHANGE_SET)), OK),
     ("ChangeSets/Publish", "'id':1", change_set(HIDDEN_1, None), OK),
+    ("Releases/Start", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
+    ("Releases/Status", "'id':1", change_set(HIDDEN_1, None), NO_RELEASE),
+    ("Releases/Advance", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
+    ("Releases/Pause", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
+    ("Releases/Withdraw", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),

@@ -8,5 +8,6 @@ mod gateway;
 mod lagging;
 mod matrix;
 mod permissions;
+mod releases;
 mod session;
 mod withdrawal;

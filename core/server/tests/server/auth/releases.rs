@@ -1,0 +1,394 @@
+//! Releases through the API. User `a` releases changes below `a/`, and hosts are played by their reports.
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
+use serde_json::Value;
+
+use super::session::*;
+use crate::common::{TestServer, eventually};
+
+const MANUAL: &str = "'steps':['10%','100%'],'manual':true";
+const FROZEN: &str = "FailedPrecondition: cfgstore: protected: a/k is frozen while release 1 runs";
+
+/// Change set 1 replaces the value 0 of `a/k` by 1, creates `a/new` and deletes `a/old`.
+async fn team() -> (TestServer, [Session; 3]) {
+    let (server, anonymous) = start(|_| {}).await;
+    let (a, b) = (anonymous.log_in("a").await, anonymous.log_in("b").await);
+    a.ok("KV/Put", "'key':<a/k>,'value':<0>").await;
+    a.ok("KV/Put", "'key':<a/old>,'value':<0>").await;
+    let entries = "'apply':{'entries':[{'key':<a/k>,'value':<1>},{'key':<a/new>,'value':<1>}]}";
+    let proposal = format!("'description':'why',{entries},'deletions':[{{'key':<a/old>}}]");
+    a.ok("ChangeSets/Propose", &proposal).await;
+    (server, [anonymous.log_in("root").await, a, b])
+}
+
+async fn release(session: &Session, method: &str, fields: &str) -> Value {
+    session.ok(&format!("Releases/{method}"), fields).await["changeSet"].take()
+}
+
+async fn begin(session: &Session, plan: &str) -> Value {
+    release(session, "Start", &format!("'id':1,'plan':{{{plan}}}")).await
+}
+
+async fn propose(session: &Session, key: &str) -> String {
+    let fields = format!("'description':'why','apply':{{'entries':[{{'key':<{key}>,'value':<2>}}]}}");
+    let response = session.ok("ChangeSets/Propose", &fields).await;
+    response["changeSet"]["id"].as_str().unwrap().to_owned()
+}
+
+/// Expects a refusal that changes nothing.
+async fn refused(root: &Session, session: &Session, name: &str, fields: &str, part: &str) {
+    let revision = async || root.ok("KV/Range", "'key':<k>").await["header"]["revision"].take();
+    let before = revision().await;
+    let outcome = outcome(session.call(name, fields).await);
+    assert!(outcome.contains(part), "{name} {fields}: {outcome}");
+    assert_eq!(revision().await, before, "{name} {fields}");
+}
+
+async fn keys(session: &Session, directory: &str) -> Vec<String> {
+    let range = format!("'key':<{directory}/>,'range_end':<{directory}0>");
+    let text =
+        |field: &Value| String::from_utf8(BASE64_STANDARD.decode(field.as_str().unwrap()).unwrap()).unwrap();
+    let found = session.ok("KV/Range", &range).await;
+    let kvs = found["kvs"].as_array().into_iter().flatten();
+    Vec::from_iter(kvs.map(|kv| format!("{}={}", text(&kv["key"]), text(&kv["value"]))))
+}
+
+/// Reports the requests and failures of both groups in a step of release 1.
+async fn report(session: &Session, host: u32, step: u32, [canary, stable]: [[u32; 2]; 2]) {
+    let counts = |[requests, failed]: [u32; 2]| format!("{{'requests':{requests},'failed':{failed}}}");
+    let counts = format!(
+        "'id':1,'step':{step},'canary':{},'stable':{}",
+        counts(canary),
+        counts(stable)
+    );
+    let fields = format!("'instance':{host},'identity':{host},'name':'web{host}','releases':[{{{counts}}}]");
+    session.ok("Hosts/Report", &fields).await;
+}
+
+async fn wait_for(session: &Session, what: &str, is_reached: impl Fn(&Value) -> bool) -> Value {
+    eventually(what, async || {
+        is_reached(&release(session, "Status", "'id':1").await)
+    })
+    .await;
+    release(session, "Status", "'id':1").await
+}
+
+fn step_of(set: &Value) -> usize {
+    set["release"]["steps"].as_array().unwrap().len()
+}
+
+#[tokio::test]
+async fn the_keys_are_frozen_and_change_only_at_the_publication() {
+    let (_server, [root, a, _]) = team().await;
+    let other = propose(&a, "a/k").await;
+    let started = begin(&a, MANUAL).await;
+    assert_eq!(begin(&a, MANUAL).await["revision"], started["revision"]);
+    assert_eq!(
+        (&started["state"], &started["release"]["verdict"]),
+        (&"RELEASING".into(), &"WAITING_FOR_TRAFFIC".into())
+    );
+    for (name, fields, part) in [
+        ("KV/Put", "'key':<a/k>", FROZEN),
+        ("KV/Put", "'key':<a/new>", "a/new is frozen"),
+        ("KV/DeleteRange", "'key':<a>,'range_end':<b>", FROZEN),
+        ("KV/Txn", "'success':[{'request_put':{'key':<a/k>}}]", FROZEN),
+        ("History/Rollback", "'key':<a/k>,'revision':1", FROZEN),
+        ("Schemas/Bind", "'schema':{'pattern':'a/k','schema':<{}>}", FROZEN),
+        (
+            "ChangeSets/Publish",
+            &format!("'id':{other},'emergency_reason':'now'"),
+            FROZEN,
+        ),
+        ("Releases/Start", &format!("'id':{other}"), FROZEN),
+        ("Releases/Start", "'id':1", "is being released"),
+        ("Releases/Advance", "'id':1,'step':2", "has not reached step 2"),
+        ("ChangeSets/Publish", "'id':1", "is being released"),
+        ("ChangeSets/Discard", "'id':1", "is being released"),
+        ("ChangeSets/Erase", "'id':1", "withdraw its release"),
+        ("KV/Put", "'key':</_cfgstore/canary/a/k>", "only the server"),
+    ] {
+        refused(&root, &root, name, fields, part).await;
+    }
+    a.ok("KV/Put", "'key':<a/other>,'value':<0>").await;
+    for _ in 0..2 {
+        assert_eq!(step_of(&release(&a, "Advance", "'id':1,'step':1").await), 2);
+    }
+    assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0", "a/other=0"]);
+    for _ in 0..2 {
+        assert_eq!(
+            release(&a, "Advance", "'id':1,'step':2").await["state"],
+            "PUBLISHED"
+        );
+    }
+    assert_eq!(keys(&a, "a").await, ["a/k=1", "a/new=1", "a/other=0"]);
+    assert!(
+        keys(&root, "/_cfgstore/canary").await.is_empty()
+            && keys(&root, "/_cfgstore/release").await.is_empty()
+    );
+    refused(&root, &a, "Releases/Withdraw", "'id':1", "was published").await;
+    a.ok("KV/Put", "'key':<a/k>").await;
+}
+
+#[tokio::test]
+async fn a_withdrawal_leaves_nothing_and_works_in_a_full_store() {
+    let (_server, [root, a, _]) = team().await;
+    begin(&a, MANUAL).await;
+    root.ok(
+        "Maintenance/Alarm",
+        "'action':'ACTIVATE','alarm':'NOSPACE','memberID':1",
+    )
+    .await;
+    refused(&root, &a, "Releases/Advance", "'id':1", "space exceeded").await;
+    for _ in 0..2 {
+        let set = release(&a, "Withdraw", "'id':1,'reason':'wrong prices'").await;
+        assert_eq!(
+            (&set["state"], &set["release"]["reason"]),
+            (&"WITHDRAWN".into(), &"wrong prices".into())
+        );
+    }
+    assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0"]);
+    assert!(keys(&root, "/_cfgstore/canary").await.is_empty());
+    refused(&root, &a, "Releases/Advance", "'id':1,'step':1", "was withdrawn").await;
+}
+
+#[tokio::test]
+async fn a_wrong_start_changes_nothing() {
+    let (_server, [root, a, b]) = team().await;
+    for (plan, part) in [
+        ("'steps':['10']", "is not a step"),
+        ("'steps':['50%','10%']", "cannot follow"),
+        ("'wait_ms':99999999999", "30 days"),
+        ("'min_requests':0", "at least 1 request"),
+        ("'slow_ms':0", "slow requests"),
+        ("'max_errors':'NaN'", "ceiling"),
+    ] {
+        refused(
+            &root,
+            &a,
+            "Releases/Start",
+            &format!("'id':1,'plan':{{{plan}}}"),
+            part,
+        )
+        .await;
+    }
+    refused(&root, &a, "Releases/Pause", "'id':1", "has no release").await;
+    refused(
+        &root,
+        &b,
+        "Releases/Start",
+        "'id':1",
+        "no change set 1 whose keys you may read",
+    )
+    .await;
+    root.grant("b", "READ", "a").await;
+    refused(
+        &root,
+        &b,
+        "Releases/Start",
+        "'id':1",
+        "needs the permission to write",
+    )
+    .await;
+    root.ok(
+        "Schemas/Bind",
+        "'schema':{'pattern':'a/new','schema':<{\"maximum\":0}>}",
+    )
+    .await;
+    refused(&root, &a, "Releases/Start", "'id':1", "schema of a/new").await;
+    a.ok("KV/Put", "'key':<a/k>").await;
+    refused(&root, &a, "Releases/Start", "'id':1", "changed since").await;
+    a.ok("Lease/LeaseGrant", "'ID':1,'TTL':3600").await;
+    a.ok("KV/Put", "'key':<a/leased>,'lease':1").await;
+    let leased = propose(&a, "a/leased").await;
+    refused(
+        &root,
+        &a,
+        "Releases/Start",
+        &format!("'id':{leased}"),
+        "has a lease",
+    )
+    .await;
+    // None of these has raised the feature level, from which on the candidates may be read.
+    a.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", DENIED)
+        .await;
+}
+
+#[tokio::test]
+async fn at_most_eight_releases_run_even_if_they_start_together() {
+    let (_server, [_, a, _]) = team().await;
+    let mut starts = Vec::new();
+    for number in 0..10 {
+        starts.push(format!("'id':{}", propose(&a, &format!("a/{number}")).await));
+    }
+    join_all(starts.iter().map(|fields| a.call("Releases/Start", fields))).await;
+    let mut outcomes = Vec::new();
+    for fields in &starts {
+        outcomes.push(outcome(a.call("Releases/Start", fields).await));
+    }
+    outcomes.retain(|outcome| outcome != OK);
+    assert!(
+        outcomes.len() == 2 && outcomes[0].contains("at most 8 releases"),
+        "{outcomes:?}"
+    );
+}
+
+#[tokio::test]
+async fn only_the_readers_of_a_key_read_its_candidate() {
+    let (_server, [root, a, b]) = team().await;
+    let grant = "'name':'b','perm':{'key':</_cfgstore/canary/>,'range_end':</_cfgstore/canary0>}";
+    root.ok("Auth/RoleGrantPermission", grant).await;
+    refused(&root, &a, "Releases/Start", "'id':1", "may read the candidates").await;
+    let revocation = "'role':'b','key':</_cfgstore/canary/>,'range_end':</_cfgstore/canary0>";
+    root.ok("Auth/RoleRevokePermission", revocation).await;
+    begin(&a, MANUAL).await;
+    refused(
+        &root,
+        &root,
+        "Auth/RoleGrantPermission",
+        grant,
+        "covers the candidates",
+    )
+    .await;
+    let candidates = keys(&a, "/_cfgstore/canary/a")
+        .await
+        .join(" ")
+        .replace("/_cfgstore/canary/", "");
+    assert_eq!(candidates, "a/k=1 put 1 a/new=1 put 1 a/old=1 delete");
+    b.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", DENIED)
+        .await;
+    assert_eq!(keys(&b, "/_cfgstore/release").await.len(), 1);
+    root.ok("Auth/RoleGrantPermission", "'name':'b','perm':{'key':<a/k>}")
+        .await;
+    b.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", OK).await;
+    b.expect("KV/Range", "'key':</_cfgstore/canary/a/new>", DENIED)
+        .await;
+}
+
+#[tokio::test]
+async fn a_rule_can_demand_approvals_and_a_release() {
+    let (_server, [root, a, b]) = team().await;
+    root.grant("b", "READ", "a").await;
+    let rule = "'rule':{'prefix':<a/>,'approvals':1,'role':'b','require_release':true}";
+    root.ok("Protection/Set", rule).await;
+    assert_eq!(
+        a.ok("Protection/List", "").await["rules"][0]["requireRelease"],
+        true
+    );
+    refused(&root, &a, "Releases/Start", "'id':1", "has 0 of 1 approvals").await;
+    b.ok("ChangeSets/Review", "'id':1,'verdict':'APPROVE'").await;
+    refused(
+        &root,
+        &a,
+        "ChangeSets/Publish",
+        "'id':1",
+        "only through a release",
+    )
+    .await;
+    refused(
+        &root,
+        &a,
+        "Releases/Start",
+        "'id':1,'plan':{'steps':['100%']}",
+        "less than 100%",
+    )
+    .await;
+    begin(&a, "'steps':['10%']").await;
+    assert_eq!(release(&a, "Advance", "'id':1").await["state"], "PUBLISHED");
+    let urgent = propose(&root, "a/k").await;
+    root.ok(
+        "ChangeSets/Publish",
+        &format!("'id':{urgent},'emergency_reason':'now'"),
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn the_judge_withdraws_on_the_counts_of_readers_only() {
+    let (_server, [_, a, b]) = team().await;
+    begin(&a, MANUAL).await;
+    release(&a, "Pause", "'id':1").await;
+    report(&b, 9, 1, [[50, 50], [0, 0]]).await;
+    report(&a, 1, 1, [[2, 2], [20, 0]]).await;
+    let status = release(&a, "Status", "'id':1").await;
+    assert_eq!(
+        (&status["state"], &status["release"]["hosts"]),
+        (&"RELEASING".into(), &1.into())
+    );
+    report(&a, 2, 1, [[2, 2], [17, 0]]).await;
+    let ended = wait_for(&a, "the withdrawal", |set| set["state"] == "WITHDRAWN").await;
+    let reason = ended["release"]["reason"].as_str().unwrap();
+    assert!(
+        reason.starts_with("4 of 4 requests with the change failed, and 0 of 37"),
+        "{reason}"
+    );
+    assert_eq!(ended["release"]["steps"][0]["canary"]["failed"], "4");
+}
+
+#[tokio::test]
+async fn the_judge_advances_only_with_the_counts_of_all_hosts_and_not_during_a_pause() {
+    let (_server, [root, a, _]) = team().await;
+    begin(&a, "'steps':['10%','100%'],'wait_ms':1000").await;
+    release(&a, "Pause", "'id':1").await;
+    report(&a, 2, 1, [[1, 0], [9, 0]]).await;
+    let wait_with_traffic = async |hosts: &[u32], step, what, is_reached: &dyn Fn(&Value) -> bool| {
+        eventually(what, async || {
+            join_all(
+                hosts
+                    .iter()
+                    .map(|host| report(&a, *host, step, [[100, 0], [900, 0]])),
+            )
+            .await;
+            is_reached(&release(&a, "Status", "'id':1").await)
+        })
+        .await;
+    };
+    let has_reason = |set: &Value, text| set["release"]["reason"].as_str().unwrap().contains(text);
+    wait_with_traffic(&[1], 1, "a missing host", &|set| {
+        has_reason(set, "the counts of host web2")
+    })
+    .await;
+    wait_with_traffic(&[1, 2], 1, "a pass", &|set| set["release"]["verdict"] == "PASSED").await;
+    assert_eq!(step_of(&release(&a, "Status", "'id':1").await), 1);
+    release(&a, "Pause", "'id':1,'resume':true").await;
+    wait_with_traffic(&[1, 2], 1, "the second step", &|set| step_of(set) == 2).await;
+    assert!(has_reason(
+        &release(&a, "Status", "'id':1").await,
+        "0 of the 100 requests"
+    ));
+    wait_with_traffic(&[1, 2], 2, "the publication", &|set| set["state"] == "PUBLISHED").await;
+    assert_eq!(keys(&a, "a").await, ["a/k=1", "a/new=1"]);
+    let history = root.ok("History/Changes", "'key':<a/new>").await.to_string();
+    assert!(
+        history.contains("change set 1: why") && history.contains("judge"),
+        "{history}"
+    );
+}
+
+#[tokio::test]
+async fn a_release_that_has_lost_its_approval_is_withdrawn_instead_of_published() {
+    let (_server, [root, a, b]) = team().await;
+    root.grant("b", "READ", "a").await;
+    root.ok(
+        "Protection/Set",
+        "'rule':{'prefix':<a/>,'approvals':1,'role':'b'}",
+    )
+    .await;
+    b.ok("ChangeSets/Review", "'id':1,'verdict':'APPROVE'").await;
+    begin(&a, "'steps':['10%'],'wait_ms':0").await;
+    root.ok("Auth/UserRevokeRole", "'name':'b','role':'b'").await;
+    eventually("the end", async || {
+        report(&a, 1, 1, [[100, 0], [900, 0]]).await;
+        release(&a, "Status", "'id':1").await["state"] != "RELEASING"
+    })
+    .await;
+    let ended = release(&a, "Status", "'id':1").await;
+    assert!(
+        ended["release"]["reason"]
+            .as_str()
+            .unwrap()
+            .contains("has 0 of 1 approvals"),
+        "{ended}"
+    );
+    assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0"]);
+}
