@@ -43,6 +43,8 @@ pub struct Host {
     pub is_stopped: bool,
     /// The name of each PHP pool, and the revision that it uses.
     pub pools: Vec<(String, i64)>,
+    /// The labels by which a release can select the host, each as `NAME=VALUE`.
+    pub labels: Vec<String>,
     instance: u64,
     uptime: Duration,
 }
@@ -75,6 +77,7 @@ impl Host {
             pools: pools
                 .map(|pool| (pool.name, of_this_store(pool.revision)))
                 .collect(),
+            labels: report.labels,
             instance: report.instance,
             uptime: Duration::from_millis(report.uptime_ms),
         }

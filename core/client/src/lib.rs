@@ -98,7 +98,10 @@ pub use apply::{Applied, Apply};
 pub use blame::{Blame, BlamedLeaf};
 pub use by_path::PathOptions;
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
-pub use change_sets::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
+pub use change_sets::{
+    ChangeSet, ChangeSetState, ProposedChange, ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict,
+    RequestCounts, Requirement, Review,
+};
 pub use client::Client;
 pub use cluster::{Member, Members};
 pub use comment::{MAX_COMMENT_BYTES, checked_comment};

@@ -21,11 +21,21 @@ pub enum NotificationKind {
     Emergency = 7,
     /// The protection of a prefix was set or removed. Every rule for one of its keys reports this.
     Protection = 8,
+    /// The release of a change set began.
+    Released = 9,
+    /// A release began its next step.
+    Advanced = 10,
+    /// A release was paused.
+    Paused = 11,
+    /// A paused release was resumed.
+    Resumed = 12,
+    /// A release was taken back.
+    Withdrawn = 13,
 }
 
 impl NotificationKind {
     /// All kinds, in numeric order.
-    pub const ALL: [NotificationKind; 9] = [
+    pub const ALL: [NotificationKind; 14] = [
         Self::Put,
         Self::Delete,
         Self::Proposed,
@@ -35,6 +45,11 @@ impl NotificationKind {
         Self::Discarded,
         Self::Emergency,
         Self::Protection,
+        Self::Released,
+        Self::Advanced,
+        Self::Paused,
+        Self::Resumed,
+        Self::Withdrawn,
     ];
 
     /// Returns the lowercase name.
@@ -49,6 +64,11 @@ impl NotificationKind {
             Self::Discarded => "discarded",
             Self::Emergency => "emergency",
             Self::Protection => "protection",
+            Self::Released => "released",
+            Self::Advanced => "advanced",
+            Self::Paused => "paused",
+            Self::Resumed => "resumed",
+            Self::Withdrawn => "withdrawn",
         }
     }
 

@@ -1,6 +1,7 @@
 //! Change sets: proposals that are reviewed and then published as one revision. These calls are cfgstore
 //! extensions, and fail with [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
 
+mod releases;
 mod types;
 
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -13,6 +14,7 @@ use crate::comment::checked_comment;
 use crate::error::{Error, Result};
 use crate::kv::Range;
 use crate::txn::Txn;
+pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
 pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
 
 impl Client {

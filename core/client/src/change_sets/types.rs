@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 pub use cfgstore_proto::cfgstore::v1::change_set::State as ChangeSetState;
 
+use super::ReleaseProgress;
 use crate::difference::KeyDifference;
 use crate::error::{Error, ErrorKind, Result};
 use crate::history::Author;
@@ -13,11 +14,11 @@ use crate::protection::ProtectionRule;
 use crate::schemas::Violations;
 
 /// A proposal and its reviews, at the moment of a call.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct ChangeSet {
     /// Counts from 1.
     pub id: i64,
-    /// Whether it is open, or how it was closed.
+    /// Whether it is open or being released, or how it was closed.
     pub state: ChangeSetState,
     /// The author's reason for the change.
     pub description: String,
@@ -41,9 +42,13 @@ pub struct ChangeSet {
     pub conflicts: u64,
     /// One for each rule that covers a key of an open change set.
     pub requirements: Vec<Requirement>,
+    /// Set from the start of a release on. Only the calls for releases have the counts and the verdict of a running step.
+    pub release: Option<ReleaseProgress>,
+    /// Whether the caller may start a release, or control the running one.
+    pub may_release: bool,
 }
 
-/// An approval, or the step that closed a change set.
+/// An approval, a step of a release, or the step that closed a change set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Review {
     /// What was done.
@@ -52,7 +57,7 @@ pub struct Review {
     pub author: Author,
     /// Milliseconds since the Unix epoch.
     pub time_unix_ms: i64,
-    /// The comment, or the reason for an emergency. May be empty.
+    /// The comment, or the reason for an emergency or for the judge's decision. May be empty.
     pub comment: String,
 }
 
@@ -115,6 +120,8 @@ impl ChangeSet {
             violations: Violations::of_wire(wire.violations.unwrap_or_default()),
             conflicts: wire.conflicts,
             requirements: wire.requirements.into_iter().map(requirement).collect(),
+            release: wire.release,
+            may_release: wire.may_release,
         })
     }
 }
