@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
+import { propose } from "./change-sets";
 import {
+  actions,
   answer,
   button,
   card,
@@ -16,13 +18,7 @@ import {
   setOffline,
   write,
 } from "./controls";
-import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until, type World } from "./harness";
-
-async function propose(world: World, description: string, values: Record<string, string>, deleted: string[] = []) {
-  const entries = Object.entries(values).map(([key, value]) => ({ key: base64(key), value: base64(value) }));
-  const request = { description, apply: { entries }, deletions: deleted.map((key) => ({ key: base64(key) })) };
-  return (await world.call("changesets/propose", request, { user: "author" })).change_set.id;
-}
+import { base64, go, logIn, OUTAGE, passwordOf, type Task, test, until } from "./harness";
 
 async function protect({ world, prefix, defer }: Task) {
   await world.call("protection/set", { rule: { prefix: base64(prefix), approvals: 1, role: "leads" } });
@@ -36,8 +32,6 @@ async function draftValue(page: Page, key: string, value: string) {
   await link(page, "Review and propose the draft").click();
   await page.getByRole("heading", { name: "Your draft", level: 1 }).waitFor();
 }
-
-const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
 
 test("one user proposes, and another approves while the leader is killed", { only: "cluster" }, async (task) => {
   const { world, prefix, open, inspect, allow } = task;
@@ -54,7 +48,7 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await inspect(author, "draft");
   await button(author, "Propose 1 change").click();
   await sees(author, "0 of 1 approval by the role leads");
-  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Publish"]);
+  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Release in steps", "Publish"]);
   assert.ok(await button(author, "Publish").isDisabled());
 
   await link(card(lead, "Awaiting your review"), title).waitFor();

@@ -1,25 +1,11 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import { link, MARKUP, row, sees, table } from "./controls";
+import { isDrawn, link, MARKUP, row, sees, table } from "./controls";
 import { base64, go, test, until } from "./harness";
 import { Cluster } from "./harness/cluster";
 import { Php } from "./harness/php";
 
 const follow = (page: Page, name: string) => link(page, name).press("Enter");
-
-/** Returns whether a chart has a pixel in a colour of the theme. */
-function isDrawn(page: Page, name: string, colour: string): Promise<boolean> {
-  return page
-    .getByRole("img", { name })
-    .locator("canvas")
-    .evaluate((canvas: HTMLCanvasElement, colour) => {
-      const wanted = Number.parseInt(`${getComputedStyle(canvas).getPropertyValue(colour).trim().slice(1)}ff`, 16);
-      const pixels = canvas.getContext("2d")?.getImageData(0, 0, canvas.width, canvas.height).data ?? [];
-      const view = new DataView(Uint8Array.from(pixels).buffer);
-      for (let at = 0; at < view.byteLength; at += 4) if (view.getUint32(at) === wanted) return true;
-      return false;
-    }, colour);
-}
 
 test("the charts show php-fpm's errors and the change that caused them", { world: "cluster" }, async (task) => {
   const { world, prefix, open, inspect, defer } = task;

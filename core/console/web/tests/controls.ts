@@ -16,6 +16,7 @@ export const editor = (page: Page) => page.getByRole("textbox", { name: "Value",
 export const card = (page: Page, name: string) => page.locator("section", { has: page.getByRole("heading", { name }) });
 export const table = (page: Page, name: string) => page.getByRole("table", { name });
 export const row = (area: Area, hasText: string) => area.locator("tbody tr").filter({ hasText });
+export const actions = (page: Page) => page.locator(".page-header").getByRole("button").allInnerTexts();
 export const storage = (page: Page) => page.evaluate(() => JSON.stringify([sessionStorage, localStorage]));
 
 export const sees = (area: Area, text: string | RegExp) =>
@@ -63,4 +64,18 @@ export async function write(page: Page, text: string, keys = ["Control+a"]): Pro
 export async function save(page: Page, name = "Save"): Promise<void> {
   await button(page, name).click();
   await gone(unsaved(page));
+}
+
+/** Returns whether a chart has a pixel in a colour of the theme. */
+export function isDrawn(page: Page, name: string, colour: string): Promise<boolean> {
+  return page
+    .getByRole("img", { name })
+    .locator("canvas")
+    .evaluate((canvas: HTMLCanvasElement, colour) => {
+      const wanted = Number.parseInt(`${getComputedStyle(canvas).getPropertyValue(colour).trim().slice(1)}ff`, 16);
+      const pixels = canvas.getContext("2d")?.getImageData(0, 0, canvas.width, canvas.height).data ?? [];
+      const view = new DataView(Uint8Array.from(pixels).buffer);
+      for (let at = 0; at < view.byteLength; at += 4) if (view.getUint32(at) === wanted) return true;
+      return false;
+    }, colour);
 }

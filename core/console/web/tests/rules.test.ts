@@ -116,10 +116,11 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
   await fill(page, { Name: "site", URL: `http://${hook.host}/hook?token=private`, Prefix: prefix });
   await field(page, "delete").uncheck();
   await field(page, "published").check();
+  await field(page, "withdrawn").check();
   assert.doesNotMatch(await storage(page), /private/);
   await inspect(page, "notification-dialog");
   await answer(page);
-  assert.deepEqual((await stored()).kinds, [0, 5]);
+  assert.deepEqual((await stored()).kinds, [0, 5, 13]);
   await button(page, "Edit site").click();
   await button(page, "Save").click();
   await sees(page, "Enter the whole URL again");
@@ -140,7 +141,7 @@ test("a notification rule takes each target, and keeps a hidden URL intact", { s
   await button(page, "Edit site").click();
   await field(page, "Target").selectOption("DogStatsD");
   await answer(page);
-  await sees(row(page, "put, published"), "DogStatsD");
+  await sees(row(page, "put, published, withdrawn"), "DogStatsD");
   await perform(page, "Remove the rule site");
   await sees(page, "No notification rules");
 });

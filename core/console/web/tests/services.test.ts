@@ -23,9 +23,10 @@ test("services and their instances are live, and stay text", async ({ world, ope
   await inspect(page, "services-empty");
 
   const check = { id: "service:a", kind: "http", status: "warning", notes: "Asks the bank" };
-  const details = { tags: ["v2", MARKUP], meta: { zone: "eu-1" }, weights: { passing: 10, warning: 2 } };
+  const tags = ["v2", MARKUP, `traefik.http.routers.payment.rule=Host(${"pay.".repeat(20)}example.com)`];
+  const details = { tags, meta: { zone: "eu-1", commit: "0f".repeat(32) }, weights: { passing: 10, warning: 2 } };
   await world.put(...stored("Payment", "a", { ...details, address: "fd00::7", status: "warning", checks: [check] }));
-  await world.put(...stored("Payment", MARKUP, { host: "web2" }));
+  await world.put(...stored("Payment", MARKUP, { host: "web2", address: `${"payment.".repeat(8)}example.com` }));
   await world.put(...stored(MARKUP, "a", { status: "critical" }));
   await card(page, "2 services").waitFor();
   const counts = await row(page, "Payment").locator("[data-kind=number]").allInnerTexts();

@@ -4,6 +4,10 @@ const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 export const formatNumber = (number: number | bigint): string => numbers.format(number);
 
+const percentages = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+
+export const formatPercent = (percent: number): string => `${percentages.format(percent)}%`;
+
 /** Returns, for example, "1 key" or "1,200 keys". */
 export function count(number: number | bigint, one: string, many = `${one}s`): string {
   return `${formatNumber(number)} ${Number(number) === 1 ? one : many}`;
@@ -15,5 +19,7 @@ export function formatSize(bytes: number | bigint): string {
 }
 
 export function authorName(author: Author | undefined): string {
+  // Every client has a user or an address, so none can pass for the leader's judge of releases.
+  if (author?.client === "judge" && !author.user && !author.address) return "the judge";
   return author?.user || (author?.client && `${author.client} (unverified)`) || author?.address || "unknown";
 }

@@ -7,6 +7,7 @@ import Cluster from "../screens/cluster";
 import Key from "../screens/key";
 import Keys from "../screens/keys";
 import Overview from "../screens/overview";
+import Release from "../screens/release";
 import Rules from "../screens/rules";
 import Services from "../screens/services";
 import { connection } from "../state/live";
@@ -22,6 +23,7 @@ const SCREENS = new Map<string, ComponentType>([
   ["keys", Keys],
   ["key", Key],
   ["changes", Changes],
+  ["release", Release],
   ["activity", Activity],
   ["services", Services],
   ["cluster", Cluster],

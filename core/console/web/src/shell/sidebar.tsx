@@ -18,12 +18,17 @@ const LINKS: [screen: string, label: string, icon: IconName][] = [
   ["rules", "Rules", "rules"],
   ["access", "Access", "access"],
 ];
+/** The screens that have no link of their own. */
+const PARENTS = new Map([
+  ["key", "keys"],
+  ["release", "changes"],
+]);
 const CONNECTION = { connecting: "Connecting", live: "Live", lost: "Offline" };
 
 export function Sidebar({ onSkip }: { onSkip: () => void }) {
   const { screen, query } = route.value;
   const drafted = draft.value.length;
-  const section = screen === "key" ? "keys" : drafted && query.view === "draft" ? "draft" : screen;
+  const section = PARENTS.get(screen) ?? (drafted && query.view === "draft" ? "draft" : screen);
   const current = (name: string) => (name === section ? "page" : undefined);
   return (
     <header class="sidebar">

@@ -21,6 +21,8 @@ export const loggedIn = computed(() => token.value === identifiedToken.value);
 export const wasLoggedIn = computed(() => identifiedToken.value !== undefined);
 
 export const mayRead = (key: Bytes): boolean => identity.value.readable.some((range) => contains(range, key));
+/** Every user may read the running steps of releases, so those do not count. */
+export const mayReadKeys = (): boolean => identity.value.readable.some(({ key }) => key !== "/_cfgstore/release/");
 export const mayWrite = (key: Bytes): boolean => identity.value.writable.some((range) => contains(range, key));
 
 export async function loadInfo(): Promise<void> {

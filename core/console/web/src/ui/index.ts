@@ -7,6 +7,7 @@ export * from "./form";
 export * from "./icon";
 export * from "./layout";
 export * from "./paged";
+export * from "./plot";
 export * from "./states";
 export * from "./time";
 export * from "./toast";

@@ -3,8 +3,9 @@ import { identity } from "../../state/session";
 import { Card, PageHeader } from "../../ui";
 import { showRange } from "./scope";
 
-/** Leaves out the rights on locks, which follow from those on keys. */
-const show = (ranges: Range[]) => ranges.filter(({ key }) => !key.startsWith("/_cfgstore/lock/")).map(showRange);
+/** The rights on locks and releases follow from those on keys. */
+const IMPLIED = /^\/_cfgstore\/(lock|canary|release)\//;
+const show = (ranges: Range[]) => ranges.filter(({ key }) => !IMPLIED.test(key)).map(showRange);
 
 export function OwnRights() {
   const { roles, readable, writable } = identity.value;

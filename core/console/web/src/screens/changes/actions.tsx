@@ -6,19 +6,25 @@ import { storedForm } from "../../state/form";
 import { href, navigate } from "../../state/router";
 import { identity, mayWrite } from "../../state/session";
 import { Button, Dialog } from "../../ui";
+import { NEW_PLAN, type PlanForm } from "../release/plan";
+import { StartDialog } from "../release/start-dialog";
 import { description } from "./draft";
 import { StepDialog, type StepForm } from "./step-dialog";
-import { isMet } from "./summary";
+import { demandsRelease, isMet } from "./summary";
 
 export function Actions({ set }: { set: ChangeSet }) {
   const [form, open] = storedForm<StepForm>(`step:${set.id}`);
+  const [plan, openPlan] = storedForm<PlanForm>(`plan:${set.id}`);
   const ask = (step: StepForm["step"]) => () => open({ step, comment: "" });
   const sound = !set.conflicts && !set.violations?.count;
   const approved = set.requirements.every(isMet);
   const ready = sound && approved;
+  const needsRelease = demandsRelease(set);
+  const isClosed = set.state !== "OPEN" && set.state !== "RELEASING";
+  const mayCopy = set.state !== "PUBLISHED" && set.state !== "RELEASING";
   return (
     <>
-      {set.state !== "PUBLISHED" && set.differences.every(({ key }) => mayWrite(key)) && <CopyToDraft set={set} />}
+      {mayCopy && set.differences.every(({ key }) => mayWrite(key)) && <CopyToDraft set={set} />}
       {set.may_discard && (
         <Button kind="danger" onClick={ask("discard")}>
           Discard
@@ -29,7 +35,7 @@ export function Actions({ set }: { set: ChangeSet }) {
           Reject
         </Button>
       )}
-      {identity.value.root && sound && !approved && (
+      {identity.value.root && sound && (!approved || needsRelease) && (
         <Button kind="danger" icon="alert" onClick={ask("emergency")}>
           Emergency
         </Button>
@@ -39,17 +45,23 @@ export function Actions({ set }: { set: ChangeSet }) {
           Approve
         </Button>
       )}
-      {set.may_publish && (
+      {set.may_release && set.state === "OPEN" && (
+        <Button kind={ready && needsRelease ? "primary" : undefined} disabled={!ready} onClick={() => openPlan(NEW_PLAN)}>
+          Release in steps
+        </Button>
+      )}
+      {set.may_publish && !needsRelease && (
         <Button kind={ready ? "primary" : undefined} disabled={!ready} onClick={ask("publish")}>
           Publish
         </Button>
       )}
-      {identity.value.root && set.state !== "OPEN" && (
+      {identity.value.root && isClosed && (
         <Button kind="danger" onClick={ask("erase")}>
           Erase
         </Button>
       )}
       {form && <StepDialog set={set} form={form} />}
+      {plan && <StartDialog set={set} form={plan} />}
     </>
   );
 }

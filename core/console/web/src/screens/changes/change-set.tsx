@@ -3,6 +3,7 @@ import { isSealed } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
 import { Card, Loaded, Notice, Paged, PageHeader } from "../../ui";
+import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
 import { DifferenceCard } from "./difference";
 import { Checks, Steps } from "./progress";
@@ -42,6 +43,7 @@ function Content({ set }: { set: ChangeSet }) {
   const details = description.startsWith(title) ? description.slice(title.length).trim() : description;
   return (
     <>
+      {isReleased(set) && <ReleaseNotice link set={set} />}
       {set.state === "PUBLISHED" && (
         <Notice tone="good">
           These changes took effect in{" "}
@@ -55,7 +57,7 @@ function Content({ set }: { set: ChangeSet }) {
       )}
       <div class="columns">
         {set.state === "OPEN" && <Checks set={set} />}
-        <Steps steps={set.steps} />
+        <Steps title="Steps" steps={set.steps} />
       </div>
       {set.differences.some(({ proposed }) => isSealed(proposed)) && (
         <Notice>

@@ -7,7 +7,8 @@ import { Pager } from "../activity/pager";
 import { ChangeSetRows, POLLED } from "./summary";
 
 const PAGE_SIZE = 25;
-const TABS = ["Open", "Published", "Rejected", "Discarded", "All"];
+const TABS = ["Open", "Releasing", "Published", "Withdrawn", "Rejected", "Discarded", "All"];
+const NONE: Record<string, string> = { All: "No change sets", Releasing: "Nothing is being released" };
 
 export function ListPage() {
   const { query } = route.value;
@@ -28,7 +29,7 @@ export function ListPage() {
   return (
     <>
       <PageHeader title="Change sets" actions={draftLink}>
-        Proposals that are reviewed, and then published as one revision.
+        Proposals that are reviewed, and then published as one revision, at once or after a release in steps.
       </PageHeader>
       <Tabs label="States" tabs={tabs} />
       <Loaded load={load}>
@@ -38,7 +39,7 @@ export function ListPage() {
               {change_sets.length ? (
                 <ChangeSetRows sets={change_sets} />
               ) : (
-                <Empty icon="changes" title={tab === "All" ? "No change sets" : `No ${tab.toLowerCase()} change sets`}>
+                <Empty icon="changes" title={NONE[tab] ?? `No ${tab.toLowerCase()} change sets`}>
                   A change set comes from a draft in this console, or from <code>cfgctl apply --propose</code>. You see
                   those whose keys you may read.
                 </Empty>

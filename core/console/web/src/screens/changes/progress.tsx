@@ -12,7 +12,12 @@ const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
   REJECTED: ["rejected", "bad", "alert"],
   PUBLISHED: ["published", "good", "changes"],
   DISCARDED: ["discarded", "neutral", "undo"],
-  EMERGENCY: ["published without the approvals", "warn", "alert"],
+  EMERGENCY: ["published in an emergency", "warn", "alert"],
+  RELEASED: ["started the release", "info", "play"],
+  ADVANCED: ["advanced the release", "info", "next"],
+  PAUSED: ["paused the release", "warn", "pause"],
+  RESUMED: ["resumed the release", "info", "play"],
+  WITHDRAWN: ["withdrew the release", "bad", "undo"],
 };
 
 interface ItemProps {
@@ -51,6 +56,7 @@ function Approvals({ requirement }: { requirement: Requirement }) {
 
 export function Checks({ set: { requirements, conflicts, violations } }: { set: ChangeSet }) {
   const demands = requirements.filter(({ rule }) => rule?.approvals);
+  const gradual = requirements.find(({ rule }) => rule?.require_release)?.rule;
   return (
     <Card title="Checks">
       <ul class="progress" aria-label="Checks" aria-live="polite">
@@ -58,6 +64,11 @@ export function Checks({ set: { requirements, conflicts, violations } }: { set: 
           <Approvals key={each.rule?.prefix} requirement={each} />
         ))}
         {!demands.length && <Item tone="good" title="No approval is required" />}
+        {gradual && (
+          <Item tone="info" icon="play" title="A release in steps is required">
+            Keys below <code>{showKey(gradual.prefix)}</code> are tried on a part of the requests first.
+          </Item>
+        )}
         {violations?.count ? (
           <Item tone="bad" title={count(violations.count, "schema violation")}>
             The values need a correction in a new draft, or the schema must change.
@@ -77,13 +88,13 @@ export function Checks({ set: { requirements, conflicts, violations } }: { set: 
   );
 }
 
-export function Steps({ steps }: { steps: ChangeSetStep[] }) {
+export function Steps({ title, steps }: { title: string; steps: ChangeSetStep[] }) {
   return (
-    <Card title="Steps">
-      <ol class="progress" aria-label="Steps">
+    <Card title={title}>
+      <ol class="progress" aria-label={title}>
         {steps.map(({ kind, author, user, time_unix_ms, comment }) => {
           const [verb, tone, icon] = STEPS[kind] ?? STEPS.UNSPECIFIED;
-          const title = (
+          const line = (
             <>
               <strong>{authorName(author)}</strong> {verb}{" "}
               <small>
@@ -92,7 +103,7 @@ export function Steps({ steps }: { steps: ChangeSetStep[] }) {
             </>
           );
           return (
-            <Item key={`${kind} ${user}`} tone={tone} icon={icon} title={title}>
+            <Item key={`${kind} ${user} ${time_unix_ms}`} tone={tone} icon={icon} title={line}>
               {comment}
             </Item>
           );

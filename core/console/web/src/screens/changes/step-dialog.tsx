@@ -50,7 +50,7 @@ const STEPS: Record<StepForm["step"], Step> = {
     done: "published",
     danger: true,
     effect:
-      "The changes take effect without the required approvals. Your name and reason are recorded, and sent to every notification rule that covers the keys.",
+      "The changes take effect at once, without the approvals or the release that the rules require. Your name and reason are recorded, and sent to every notification rule that covers the keys.",
     send: (id, emergency_reason) => call("changesets/publish", { id, emergency_reason }),
   },
   erase: {

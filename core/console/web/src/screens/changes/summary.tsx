@@ -10,6 +10,8 @@ const TITLE_LENGTH = 100;
 
 export const isMet = ({ rule, approved_by }: Requirement): boolean => approved_by.length >= (rule?.approvals ?? 0);
 
+export const demandsRelease = (set: ChangeSet): boolean => set.requirements.some(({ rule }) => rule?.require_release);
+
 export function titleOf({ description }: ChangeSet): string {
   const line = [...description.trim().replace(/\n.*/s, "")];
   return line.slice(0, TITLE_LENGTH).join("") + (line.length > TITLE_LENGTH ? "…" : "");
@@ -20,6 +22,9 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.state === "PUBLISHED") return <Badge tone="good">Published</Badge>;
   if (set.state === "REJECTED") return <Badge tone="bad">Rejected</Badge>;
   if (set.state === "DISCARDED") return <Badge>Discarded</Badge>;
+  if (set.state === "WITHDRAWN") return <Badge tone="bad">Withdrawn</Badge>;
+  if (set.release?.paused) return <Badge tone="warn">Paused</Badge>;
+  if (set.state === "RELEASING") return <Badge tone="info">Releasing</Badge>;
   if (set.conflicts) return <Badge tone="bad">In conflict</Badge>;
   if (!set.requirements.every(isMet)) return <Badge tone="warn">Needs approval</Badge>;
   return <Badge tone="info">{set.steps.some(({ kind }) => kind === "APPROVED") ? "Approved" : "Open"}</Badge>;

@@ -20,11 +20,18 @@ export function HostState({ host }: { host: Host }) {
 const COLUMNS: Column<Host>[] = [
   {
     title: "Host",
-    cell: ({ name, data_dir }) => (
+    cell: ({ name, data_dir, labels }) => (
       <>
         <strong>{name}</strong>
         <br />
         <small>{data_dir}</small>
+        {labels.length > 0 && (
+          <div class="badges">
+            {labels.map((label) => (
+              <Badge key={label}>{label}</Badge>
+            ))}
+          </div>
+        )}
       </>
     ),
   },

@@ -5,6 +5,7 @@ import { showKey } from "../../lib/bytes";
 import { addToDraft } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { Button, CommentField, Dialog, Diff, Loaded, toast } from "../../ui";
+import { FrozenNotice } from "./frozen";
 import type { Subject } from "./subject";
 
 interface ChangeDialogProps {
@@ -15,7 +16,7 @@ interface ChangeDialogProps {
 }
 
 export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
-  const { key, secret, rules } = subject;
+  const { key, secret, rules, frozenBy } = subject;
   // The base is what the user saw when the dialog opened, so a later change is never overwritten.
   const [seen] = useState(subject.stored);
   const [comment, setComment] = useState(restore ? `Restore revision ${restore.revision}` : "");
@@ -38,12 +39,13 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
       danger={!restore}
       title={restore ? `Restore revision ${restore.revision}?` : `Delete ${showKey(key)}?`}
       action={rules.length ? "Propose" : restore ? "Restore" : "Delete"}
-      disabled={!entry}
+      disabled={!entry || !!frozenBy}
       extra={entry && !seen?.lease && <Button onClick={keep}>Add to draft</Button>}
       onSubmit={() => entry && subject.submit(entry, comment)}
       onClose={onClose}
     >
       <p>{rules.length ? "The key is protected, so this becomes a change set." : "Programs see the change at once."}</p>
+      {frozenBy !== undefined && <FrozenNotice id={frozenBy} />}
       <CommentField proposal={rules.length > 0} value={comment} onChange={setComment} />
       <Loaded load={load}>{({ base, value }) => <Diff before={base} after={value} />}</Loaded>
     </Dialog>

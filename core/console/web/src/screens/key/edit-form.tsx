@@ -21,7 +21,7 @@ import { bytesOf, isJsonFormat } from "./text";
 import { type EditSource, useEdit } from "./use-edit";
 
 export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => void }) {
-  const { key, stored, rules, secret } = source.subject;
+  const { key, stored, rules, secret, frozenBy } = source.subject;
   const { edit, comment, change, discard, finish, error, conflict, unsaved, pending, check, fitsSchemas } =
     useEdit(source);
   const [comparing, setComparing] = useState(false);
@@ -94,7 +94,7 @@ export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => vo
               }}
             />
             <div class="row">
-              <Button submit kind="primary" disabled={!pending || blocked || !!check.data?.length}>
+              <Button submit kind="primary" disabled={!pending || blocked || !!frozenBy || !!check.data?.length}>
                 {rules.length ? "Propose" : "Save"}
               </Button>
               {/* A publication would drop the lease. */}

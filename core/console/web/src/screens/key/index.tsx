@@ -9,6 +9,7 @@ import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
 import { ChangeDialog } from "./change-dialog";
+import { FrozenNotice } from "./frozen";
 import { History } from "./history";
 import { KeyLayers } from "./layers";
 import { type Subject, useSubject } from "./subject";
@@ -52,7 +53,7 @@ function ReadableKey({ name }: { name: Bytes }) {
     current: each === chosen,
   }));
   const actions = load.data?.stored && mayWrite(name) && (
-    <Button kind="danger" onClick={() => setDeleting(true)}>
+    <Button kind="danger" disabled={!!load.data.frozenBy} onClick={() => setDeleting(true)}>
       Delete…
     </Button>
   );
@@ -61,6 +62,7 @@ function ReadableKey({ name }: { name: Bytes }) {
       <PageHeader title={showKey(name)} above={<Breadcrumbs name={name} />} actions={actions}>
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
       </PageHeader>
+      {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
       <Tabs label="Views of the key" tabs={tabs} />
       <Loaded load={load}>{(subject) => <chosen.View subject={subject} />}</Loaded>
       {deleting && load.data && <ChangeDialog subject={load.data} onClose={() => setDeleting(false)} />}

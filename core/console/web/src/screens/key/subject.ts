@@ -9,6 +9,7 @@ import { href, navigate } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { checkedComment, toast } from "../../ui";
 import { covering, loadProtection, RULES_POLL_MS } from "../keys/protection";
+import { useFrozenBy } from "./frozen";
 
 /** A key, and all that decides how it can be changed. */
 export interface Subject {
@@ -17,6 +18,8 @@ export interface Subject {
   stored?: KeyValue;
   rules: ProtectionRule[];
   schemas: Schema[];
+  /** The release that has frozen the key. */
+  frozenBy?: bigint;
   /** A new value must be sealed. */
   secret: boolean;
   /** Writes a change if its base is still current. For a protected key, it opens a new proposal instead. */
@@ -64,6 +67,7 @@ async function loadRules(key: Bytes, signal: AbortSignal) {
 export function useSubject(key: Bytes): Load<Subject> {
   const reading = useLoad((signal) => read(key, signal), [key], { live: (changed) => changed === key });
   const context = useLoad((signal) => loadRules(key, signal), [key], { live: false, pollMs: RULES_POLL_MS });
+  const frozenBy = useFrozenBy(key);
   // The user's own write shows at once, so that the next edit has it as its base.
   const [written, setWritten] = useState<Reading>();
   const error = reading.error ?? context.error;
@@ -77,5 +81,5 @@ export function useSubject(key: Bytes): Load<Subject> {
     setWritten(result);
     toast(`${result.stored ? "Saved as" : "Deleted in"} revision ${result.revision}`);
   }
-  return { error, data: { key, stored, rules, schemas, secret: secret || isSealed(stored?.value), submit } };
+  return { error, data: { key, stored, rules, schemas, frozenBy, secret: secret || isSealed(stored?.value), submit } };
 }

@@ -20,9 +20,10 @@ export const covering = (rules: ProtectionRule[], key: Bytes): ProtectionRule[] 
   rules.filter(({ prefix }) => key.startsWith(prefix));
 
 export function ProtectionBadges({ rules }: { rules: ProtectionRule[] }) {
-  return rules.map(({ prefix, approvals, role }) => (
+  return rules.map(({ prefix, approvals, role, require_release }) => (
     <Badge key={prefix} tone="warn">
       Protected{approvals > 0 && `: ${count(approvals, "approval")} by ${role}`}
+      {require_release && (approvals ? ", and a release" : ": a release")}
     </Badge>
   ));
 }

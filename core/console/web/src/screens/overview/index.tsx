@@ -5,13 +5,14 @@ import { rangesBelow } from "../../lib/ranges";
 import { draft } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
-import { identity } from "../../state/session";
+import { identity, mayReadKeys } from "../../state/session";
 import { Card, Empty, Loaded, Notice, PageHeader } from "../../ui";
 import { Feed } from "../activity/feed";
 import { useRevisions } from "../activity/revisions";
 import { Alarms } from "../cluster/alarms";
 import { HostsCard } from "./hosts";
 import { Proposals } from "./proposals";
+import { Releases } from "./releases";
 import { Start } from "./start";
 import "./overview.css";
 
@@ -24,7 +25,7 @@ async function countKeys(signal: AbortSignal) {
 }
 
 export default function Overview() {
-  const { root, readable } = identity.value;
+  const { root } = identity.value;
   const size = useLoad(countKeys, [identity.value]).data;
   const drafted = draft.value.length;
   return (
@@ -47,7 +48,8 @@ export default function Overview() {
         </Notice>
       )}
       {size?.keys === 0n && <Start />}
-      {readable.length > 0 && (
+      <Releases />
+      {mayReadKeys() && (
         <div class="overview">
           <div class="stack">
             <Proposals />

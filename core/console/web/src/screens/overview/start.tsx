@@ -1,16 +1,16 @@
 import { href } from "../../state/router";
-import { identity } from "../../state/session";
+import { identity, mayReadKeys } from "../../state/session";
 import { Card, Empty } from "../../ui";
 
 /** What to do while the user sees no key. */
 export function Start() {
-  const { root, readable } = identity.value;
+  const { root } = identity.value;
   if (!root) {
     return (
       <Card>
         <Empty
-          icon={readable.length ? "folder" : "lock"}
-          title={readable.length ? "No key exists where you may read" : "You may not read any key"}
+          icon={mayReadKeys() ? "folder" : "lock"}
+          title={mayReadKeys() ? "No key exists where you may read" : "You may not read any key"}
           actions={
             <a class="button" href={href("access")}>
               See your rights

@@ -12,6 +12,11 @@ export const KINDS = [
   "discarded",
   "emergency",
   "protection",
+  "released",
+  "advanced",
+  "paused",
+  "resumed",
+  "withdrawn",
 ];
 const DEFAULT_KINDS = [0, 1];
 

@@ -5,7 +5,7 @@ import { type OpenForm, storedForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { prefixHref } from "../../state/router";
 import { identity } from "../../state/session";
-import { type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
+import { Checkbox, type Column, Confirm, Dialog, Select, TextField, toast } from "../../ui";
 import { RoleSelect } from "../access/role-select";
 import { POLLED, RuleList, refuseOverwrite } from "./rule-list";
 
@@ -15,6 +15,7 @@ interface Values {
   prefix: string;
   approvals: string;
   role: string;
+  requireRelease: boolean;
 }
 
 const demand = (approvals: number) => (approvals ? count(approvals, "approval") : "A change set, without approvals");
@@ -28,7 +29,10 @@ const COLUMNS: Column<ProtectionRule>[] = [
       </a>
     ),
   },
-  { title: "Requires", cell: ({ approvals }) => demand(approvals) },
+  {
+    title: "Requires",
+    cell: ({ approvals, require_release }) => demand(approvals) + (require_release ? ", and a release" : ""),
+  },
   { title: "By the role", cell: ({ role }) => role },
 ];
 
@@ -44,14 +48,15 @@ export function Protection() {
         columns={COLUMNS}
         nameOf={({ prefix }) => showKey(prefix)}
         addLabel="Protect a prefix"
-        onAdd={() => open({ isNew: true, prefix: "", approvals: auth_enabled ? "1" : "0", role: "" })}
-        onEdit={({ prefix, approvals, role }) =>
+        onAdd={() => open({ isNew: true, prefix: "", approvals: auth_enabled ? "1" : "0", role: "", requireRelease: false })}
+        onEdit={(rule) =>
           open({
             isNew: false,
-            original: { prefix, approvals, role },
-            prefix: showKey(prefix),
-            approvals: String(approvals),
-            role,
+            original: rule,
+            prefix: showKey(rule.prefix),
+            approvals: String(rule.approvals),
+            role: rule.role,
+            requireRelease: rule.require_release,
           })
         }
         removal={({ prefix }) => (
@@ -74,7 +79,7 @@ export function Protection() {
 }
 
 function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
-  const { isNew, role } = form.values;
+  const { isNew, role, requireRelease } = form.values;
   const [prefix, approvals] = [parseKey(form.values.prefix), Number(form.values.approvals)];
   const { auth_enabled } = identity.value;
   const choices = [0, 1, 2, 3, 4, 5].filter((each) => auth_enabled || each === 0 || each === approvals);
@@ -84,7 +89,9 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
       form.values.original,
       rules.find((rule) => rule.prefix === prefix),
     );
-    await call("protection/set", { rule: { prefix, approvals, role: approvals ? role : "" } });
+    await call("protection/set", {
+      rule: { prefix, approvals, role: approvals ? role : "", require_release: requireRelease },
+    });
     toast("The prefix is protected.");
   }
   return (
@@ -114,6 +121,11 @@ function ProtectionDialog({ form }: { form: OpenForm<Values> }) {
         {...form.field("approvals")}
       />
       {approvals > 0 && <RoleSelect label="Role of the approvers" {...form.field("role")} />}
+      <Checkbox
+        label="Also require a release in steps"
+        checked={requireRelease}
+        onChange={form.field("requireRelease").onChange}
+      />
     </Dialog>
   );
 }

@@ -52,7 +52,9 @@ function Summaries({ instances }: { instances: Instance[] }) {
   return (
     <Card flush title={count(services.length, "service")} actions={<Pager total={services.length} />}>
       {services.length ? (
-        <Table label="Services" rows={pageOf(services)} rowKey={({ name }) => name} columns={COLUMNS} />
+        <div class="services-list">
+          <Table label="Services" rows={pageOf(services)} rowKey={({ name }) => name} columns={COLUMNS} />
+        </div>
       ) : (
         <NoMatch />
       )}

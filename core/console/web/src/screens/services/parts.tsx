@@ -1,4 +1,4 @@
-import type { ComponentChildren } from "preact";
+import { type ComponentChildren, h } from "preact";
 import { useLayoutEffect } from "preact/hooks";
 import { type Bytes, showKey, toBytes } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
@@ -12,6 +12,7 @@ export const TONES = { passing: "good", warning: "warn", critical: "bad" } as co
 export const LABELS: Record<State, string> = { passing: "Passing", warning: "Warning", critical: "Critical" };
 const STATE_OPTIONS: [string, string][] = [["", "Any"], ...Object.entries(LABELS)];
 const MAX_SHOWN_TAGS = 8;
+const MAX_UNBROKEN_LENGTH = 24;
 
 /** Makes invisible characters visible, so that one name cannot imitate another. */
 export const show = (text: string): string => showKey(toBytes(text));
@@ -79,7 +80,7 @@ function Filter() {
       <TextField
         type="search"
         label="Filter"
-        placeholder="Name, host, address or tag (press /)"
+        placeholder="Name, host or tag (press /)"
         value={q}
         onChange={(q) => setQuery({ q, page: "" })}
       />
@@ -108,13 +109,21 @@ export function NoMatch() {
   return <Empty icon="search" title="Nothing matches the filter" actions={clear} />;
 }
 
+/** Lets a long address or tag break after its punctuation instead of anywhere. Copied text stays the same. */
+export const breakable = (text: string): ComponentChildren =>
+  text.length <= MAX_UNBROKEN_LENGTH
+    ? show(text)
+    : show(text)
+        .split(/(?<=[./=,])/)
+        .flatMap((part) => [part, h("wbr", null)]);
+
 /** Returns null without tags, so that a phone omits the line. */
 export function tagList(tags: string[], limit = MAX_SHOWN_TAGS) {
   if (!tags.length) return null;
   return (
-    <div class="services-tags">
+    <div class="badges">
       {tags.slice(0, limit).map((tag) => (
-        <Badge key={tag}>{show(tag)}</Badge>
+        <Badge key={tag}>{breakable(tag)}</Badge>
       ))}
       {tags.length > limit && <small>and {formatNumber(tags.length - limit)} more</small>}
     </div>

@@ -3,7 +3,7 @@ import { href, keyHref } from "../../state/router";
 import { Badge, Card, type Column, Empty, PageHeader, Table } from "../../ui";
 import { Pager, pageOf } from "../cluster/parts";
 import { type Check, endpoint, type Instance, prefixOf, STATES } from "./instances";
-import { Instances, isWanted, LABELS, NoMatch, show, TONES, tagList } from "./parts";
+import { breakable, Instances, isWanted, LABELS, NoMatch, show, TONES, tagList } from "./parts";
 
 function CheckLine({ check: { id, name, kind, status, notes } }: { check: Check }) {
   return (
@@ -18,8 +18,8 @@ function CheckLine({ check: { id, name, kind, status, notes } }: { check: Check 
 
 function details({ tags, meta }: Instance) {
   const lines = Object.entries(meta).map(([name, value]) => (
-    <small key={name} class="services-line mono">
-      {show(name)}={show(value)}
+    <small key={name} class="services-line services-meta mono">
+      {show(name)}={breakable(value)}
     </small>
   ));
   if (!tags.length && !lines.length) return null;
@@ -44,7 +44,7 @@ const COLUMNS: Column<Instance>[] = [
     ),
   },
   { title: "State", cell: ({ status }) => <Badge tone={TONES[status]}>{LABELS[status]}</Badge> },
-  { title: "Address", cell: (instance) => <code>{show(endpoint(instance))}</code> },
+  { title: "Address", cell: (instance) => <code class="services-address">{breakable(endpoint(instance))}</code> },
   {
     title: "Checks",
     cell: ({ checks }) =>
@@ -58,7 +58,7 @@ function Rows({ instances }: { instances: Instance[] }) {
   // The worst come first, because the visitor usually looks for them.
   const groups = STATES.map((state) => instances.filter((instance) => instance.status === state && isWanted(instance)));
   const rows = [...groups].reverse().flat();
-  const counts = STATES.map((state, at) => `${formatNumber(groups[at]?.length ?? 0)} ${state}`).join(", ");
+  const counts = STATES.map((state, at) => `${formatNumber(groups[at]?.length ?? 0)}\u00a0${state}`).join(", ");
   return (
     <>
       <Card flush title={`${count(rows.length, "instance")}: ${counts}`} actions={<Pager total={rows.length} />}>

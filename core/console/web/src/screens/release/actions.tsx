@@ -1,0 +1,90 @@
+import { call } from "../../api";
+import { count } from "../../lib/format";
+import { type OpenForm, storedForm } from "../../state/form";
+import type { Action } from "../../state/load";
+import { Button, Dialog, Notice, TextField, toast } from "../../ui";
+import { audienceOf } from "./plan";
+import type { Released } from "./status";
+
+/** The controls stay mounted after the end, so that an open dialog can say what has happened. */
+export function Actions({ set, pause }: { set: Released; pause: Action<[resume: boolean]> }) {
+  const { id, release } = set;
+  const [advancing, advance] = storedForm<{ step: number }>(`advance:${id}`);
+  const [withdrawing, withdraw] = storedForm<{ reason: string }>(`withdraw:${id}`);
+  const step = release.steps.length;
+  return (
+    <>
+      {set.state === "RELEASING" && set.may_release && (
+        <>
+          <Button kind="danger" icon="undo" onClick={() => withdraw({ reason: "" })}>
+            Withdraw
+          </Button>
+          {(release.paused || !release.plan?.manual) && (
+            <Button onClick={() => pause.run(release.paused)}>{release.paused ? "Resume" : "Pause"}</Button>
+          )}
+          <Button kind={release.verdict === "PASSED" ? "primary" : undefined} onClick={() => advance({ step })}>
+            {step === release.plan?.steps.length ? "Publish" : "Advance"}
+          </Button>
+        </>
+      )}
+      {advancing && <AdvanceDialog set={set} form={advancing} />}
+      {withdrawing && <WithdrawDialog set={set} form={withdrawing} />}
+    </>
+  );
+}
+
+/** The call names the step that the user saw. It therefore never skips one, whoever else advances meanwhile. */
+function AdvanceDialog({ set: { id, state, release }, form }: { set: Released; form: OpenForm<{ step: number }> }) {
+  const { step } = form.values;
+  const next = release.plan?.steps[step];
+  const hasEnded = state !== "RELEASING" || release.steps.length !== step;
+  async function submit() {
+    await call("releases/advance", { id, step });
+    toast(next ? `Step ${step} has ended.` : `Change set ${id} is published.`);
+  }
+  return (
+    <Dialog
+      title={next ? `End step ${step}?` : `End step ${step}, and publish?`}
+      action={next ? "Advance" : "Publish"}
+      disabled={hasEnded}
+      onSubmit={submit}
+      onClose={form.close}
+    >
+      <p>
+        {next
+          ? `Step ${step + 1} gives the change to ${audienceOf(next)}.${release.paused ? " The pause ends." : ""}`
+          : "All changes take effect in one revision, for every reader. They can then no longer be withdrawn."}
+      </p>
+      {hasEnded ? (
+        <Notice>{state === "RELEASING" ? `Step ${step}` : "The release"} has ended in the meantime.</Notice>
+      ) : (
+        release.verdict !== "PASSED" && <Notice tone="warn">The judge has not passed this step.</Notice>
+      )}
+    </Dialog>
+  );
+}
+
+function WithdrawDialog({ set: { id, state, keys }, form }: { set: Released; form: OpenForm<{ reason: string }> }) {
+  const hasEnded = state !== "RELEASING";
+  async function submit() {
+    await call("releases/withdraw", { id, reason: form.values.reason.trim() });
+    toast(`Release ${id} is withdrawn.`);
+  }
+  return (
+    <Dialog
+      danger
+      title={`Withdraw release ${id}?`}
+      action="Withdraw"
+      disabled={hasEnded}
+      onSubmit={submit}
+      onClose={form.close}
+    >
+      <p>
+        All requests return to the stored state of <strong>{count(keys, "key")}</strong>. This closes the change set for
+        good, but it can still be copied to a new draft.
+      </p>
+      <TextField label="Reason (optional)" {...form.field("reason")} />
+      {hasEnded && <Notice>The release was {state.toLowerCase()} in the meantime.</Notice>}
+    </Dialog>
+  );
+}

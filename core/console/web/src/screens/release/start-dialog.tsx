@@ -1,0 +1,49 @@
+import { type ChangeSet, call } from "../../api";
+import { count } from "../../lib/format";
+import type { OpenForm } from "../../state/form";
+import { navigate } from "../../state/router";
+import { Checkbox, Dialog, TextField } from "../../ui";
+import { type PlanForm, planOf } from "./plan";
+import { releaseHref } from "./status";
+
+/** Starting the same plan again does nothing, so the user can submit again after an outage. */
+export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form: OpenForm<PlanForm> }) {
+  const { values, field } = form;
+  async function start() {
+    await call("releases/start", { id, plan: planOf(values) });
+    navigate(releaseHref(id));
+  }
+  return (
+    <Dialog title={`Release change set ${id} in steps?`} action="Start" onSubmit={start} onClose={form.close}>
+      <p>
+        A growing part of the requests gets the change, which is withdrawn if they fail or slow down. After the last
+        step, it is published. Until then, nobody can write its <strong>{count(keys, "key")}</strong>.
+      </p>
+      <TextField
+        mono
+        required
+        label="Steps"
+        hint="Each is a share of the requests (10%), a share of the hosts (hosts:10%), or a label (label:ring=0)."
+        {...field("steps")}
+      />
+      <TextField required label="Time for each step" hint="Such as 30s, 5m or 2h." {...field("wait")} />
+      <Checkbox label="Advance only by hand" checked={values.manual} onChange={field("manual").onChange} />
+      <details class="release-more">
+        <summary>More limits</summary>
+        <div class="stack">
+          <TextField
+            label="Requests for each step"
+            hint="A step waits until so many requests have used the change."
+            {...field("minRequests")}
+          />
+          <TextField label="Slow after" hint="A request that takes longer counts as slow." {...field("slow")} />
+          <TextField
+            label="Ceiling for failures"
+            hint="The release is withdrawn if a larger share of either group fails in a minute, and at least 20 requests."
+            {...field("maxErrors")}
+          />
+        </div>
+      </details>
+    </Dialog>
+  );
+}
