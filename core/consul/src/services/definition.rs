@@ -29,10 +29,8 @@ pub(super) fn registration(mut fields: Fields) -> Result<Registration, Refusal> 
     for name in ["Kind", "Proxy"] {
         fields.refuse(name, NO_MESH)?;
     }
-    fields.refuse(
-        "EnableTagOverride",
-        "only an instance's own host can change its tags",
-    )?;
+    // Patroni always sets it. It only lets `catalog/register` change the tags, and that call is refused.
+    fields.take::<bool>("EnableTagOverride")?;
     fields.refuse(
         "TaggedAddresses",
         "an instance has one address; keep others in Meta",
@@ -189,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_registration_in_patronis_spelling_is_read() {
-        let json = r#"{"name":"pg","id":"pg/a","port":5432,"tags":["master"],"enabletagoverride":false,
+        let json = r#"{"name":"pg","id":"pg/a","port":5432,"tags":["master"],"enable_tag_override":true,
             "check":{"http":"http://127.0.0.1:8008/master","interval":"0.5s","DeregisterCriticalServiceAfter":"15.0s"}}"#;
         let check = read(json).unwrap().checks.remove(0);
         assert_eq!((&*check.id, check.kind()), ("service:pg/a", "http"));
@@ -211,7 +209,7 @@ mod tests {
         for (fields, expected) in [
             (r#""Kind":"connect-proxy""#, "service mesh"),
             (r#""Connect":{"SidecarService":{}}"#, "service mesh"),
-            (r#""enable_tag_override":true"#, "EnableTagOverride"),
+            (r#""tagged_addresses":{"wan":{"Port":1}}"#, "TaggedAddresses"),
             (r#""Namespace":"b""#, "namespaces"),
             (r#""Prot":80"#, "Prot"),
             (r#""Port":65536"#, "Port"),
