@@ -28,6 +28,7 @@ INSTANCES_PER_SERVICE = 10
 OWN_INSTANCES = 20
 VALUE_BYTES = 256
 CONNECTIONS = 8
+IDLE_SECS = 5
 DNS_TYPES = {"A": 1, "SRV": 33}
 EDNS_4096 = b"\0" + struct.pack(">HHIH", 41, 4096, 0, 0)
 
@@ -107,8 +108,8 @@ class Http:
             while size := int(self.input.readline(), 16):
                 body += self.input.read(size + 2)[:-2]
             self.input.readline()
-        is_whole = body.count(b'"Port":8080') == INSTANCES_PER_SERVICE or body.count(b'"Value":"') == 1
-        assert head.startswith(b"http/1.1 200") and is_whole, head + body
+        is_whole = body.count(b'"Checks":') == INSTANCES_PER_SERVICE or body.count(b'"Value":"') == 1
+        assert head.startswith(b"http/1.1 200") and is_whole, head + body[:300]
 
 
 def cpu_micros(system, protocol, questions, requests):
@@ -178,6 +179,15 @@ def measure_row(systems, options, name, protocol, questions, target):
     return row_of_rounds(name, *zip(*rounds[1:]), "µs", target)
 
 
+def measure_idle(systems):
+    """The other figures include this work, for as long as their requests take."""
+    before = [system.cpu_secs() for system in systems]
+    time.sleep(IDLE_SECS)
+    heading("CPU time per second", "cfgstore", "Consul")
+    millis = [(system.cpu_secs() - secs) * 1000 / IDLE_SECS for system, secs in zip(systems, before)]
+    row("without requests", *millis, "ms")
+
+
 def measure_memory(systems):
     heading("the agent's memory, afterwards", "cfgstore", "Consul")
     yield row("resident", *(system.agent_mib("VmRSS") for system in systems), "MiB", 0.33)
@@ -204,6 +214,7 @@ def main():
         for system in systems:
             system.load(options.services)
         verdicts = [*measure_php(systems[0].agent, options.rounds), *measure_cpu(systems, options)]
+        measure_idle(systems)
         verdicts += measure_memory(systems)
         measure_cache(systems, options)
     return 0 if all(verdicts) else 1

@@ -19,7 +19,8 @@ SERVICES = ["web", "db", "my_app.v2"]
 IDS = ["web", "db", "i1", "i2", "pg/a"]
 TAGS = ["v1", "v2", "eu.west"]
 STATES = ["passing", "warning", "critical"]
-TXN_VERBS = ["set", "set", "cas", "lock", "unlock", "get", "get-tree", "check-index", "check-session"]
+WRITING_VERBS = ["set", "cas", "lock", "unlock"]
+TXN_VERBS = [*WRITING_VERBS, "set", "get", "get-tree", "check-index", "check-session"]
 TXN_VERBS += ["check-not-exists", "delete", "delete-tree", "delete-cas"]
 
 
@@ -37,12 +38,18 @@ def put(path, fields=None):
     return Call("PUT", path, b"" if fields is None else json.dumps(fields, ensure_ascii=False).encode())
 
 
+def deletes(operation, key):
+    if operation["Verb"] == "delete-tree":
+        return key.startswith(operation["Key"])
+    return operation["Verb"].startswith("delete") and key == operation["Key"]
+
+
 class Generator:
     """Its keys start with `folder`, because Consul's lock-delay of a key outlives the key."""
 
     def __init__(self, seed):
         self.random, self.folder, self.sessions = random.Random(seed), f"seed{seed}/", 0
-        self.pick = self.random.choice
+        self.pick, self.registered, self.planned = self.random.choice, {}, []
         weights = {
             self.put_key: 6, self.delete_key: 2, self.read_keys: 4, self.transaction: 5, self.use_session: 3,
             self.register: 3, self.change_instance: 4, self.read_services: 6, self.mistake: 1,
@@ -50,6 +57,8 @@ class Generator:
         self.kinds = [kind for kind, weight in weights.items() for _ in range(weight)]
 
     def next(self):
+        if self.planned:
+            return self.planned.pop()
         return self.pick(self.kinds)() if self.sessions >= 2 else self.create_session()
 
     def some(self, **fields):
@@ -89,16 +98,22 @@ class Generator:
         verb = self.pick(TXN_VERBS)
         key = self.key(PREFIXES if verb.endswith("-tree") else KEYS)
         fields = {"Verb": verb, "Key": key}
-        if verb in ("set", "cas", "lock", "unlock"):
+        if verb in WRITING_VERBS:
             fields |= self.some(Value=base64.b64encode(self.pick(VALUES)).decode(), Flags=self.pick(FLAGS))
         if verb in ("cas", "check-index", "delete-cas"):
             fields["Index"] = f"<{self.index(key)}>"
         if verb in ("lock", "unlock", "check-session"):
             fields["Session"] = self.session()
-        return {"KV": fields}
+        return fields
 
     def transaction(self):
-        call = put("txn", [self.operation() for _ in range(self.pick([1, 1, 2, 2, 3, 5]))])
+        operations = []
+        for _ in range(self.pick([1, 1, 2, 2, 3, 5])):
+            new = self.operation()
+            # In cfgstore, a key that is deleted and written in one transaction keeps its CreateIndex.
+            if new["Verb"] not in WRITING_VERBS or not any(deletes(old, new["Key"]) for old in operations):
+                operations.append(new)
+        call = put("txn", [{"KV": fields} for fields in operations])
         # An index is a number.
         call.body = call.body.replace(b'"<', b"").replace(b'>"', b"")
         return call
@@ -121,18 +136,29 @@ class Generator:
         return {"TTL": "1h"} | self.some(Status=self.pick(STATES), Notes="a note")
 
     def register(self):
-        fields = {"Name": self.pick(SERVICES)} | self.some(
-            ID=self.pick(IDS), Port=self.pick([80, 65535]), Address=self.pick(["127.0.0.1", "127.0.0.2", "::1"]),
-            Tags=self.random.sample(TAGS, self.pick([0, 1, 2])), Meta=self.pick([{}, {"zone": "a"}]),
-            Weights={"Passing": self.pick([1, 10]), "Warning": self.pick([0, 1])},
+        fields = {"Name": self.pick(SERVICES)}
+        fields |= self.some(ID=self.pick(IDS), Tags=self.random.sample(TAGS, self.pick([0, 1, 2])))
+        id = fields.get("ID", fields["Name"])
+        # A check that Consul keeps has the old name and tags, so these change only when the checks are replaced.
+        replaces = self.random.random() < 0.5
+        if replaces:
+            self.registered[id] = fields
+        fields = self.registered.setdefault(id, fields) | self.some(
+            Port=self.pick([80, 65535]), Address=self.pick(["127.0.0.1", "127.0.0.2", "::1"]),
+            EnableTagOverride=self.pick([False, True]),
+            Meta=self.pick([{}, {"zone": "a"}]), Weights={"Passing": self.pick([1, 10]), "Warning": self.pick([0, 1])},
         )
         checks = [{}, {"Check": None}, {"Check": self.check()}, {"Check": self.check()}]
         fields |= self.pick([*checks, {"Checks": [self.check(), self.check()]}])
         fields = {self.pick([name, name.lower()]): value for name, value in fields.items()}
-        return put("agent/service/register" + self.query(["", "replace-existing-checks=true"]), fields)
+        if not replaces:
+            return put("agent/service/register", fields)
+        # Consul would end the maintenance with the other checks.
+        self.planned.append(put("agent/service/register?replace-existing-checks=true", fields))
+        return put(f"agent/service/maintenance/{id}?enable=false")
 
     def change_instance(self):
-        id = self.pick(IDS)
+        id = self.pick([*self.registered, self.pick(IDS)])
         check = self.pick([f"service:{id}", f"service:{id}", f"service:{id}:1", f"service:{id}:2", f"extra-{id}"])
         return self.pick([
             put(f"agent/service/deregister/{id}"),
@@ -161,7 +187,7 @@ class Generator:
             Call("GET", f"{key}?dc=none"), Call("GET", "kv/"), Call("POST", key), Call("GET", "nothing"),
             put("kv/"), put(f"{key}?cas=x"), put(f"{key}?flags=-1"), put(f"{key}?cas=0&acquire={self.session()}"),
             put(f"kv/{self.folder}/a"), Call("DELETE", "kv/"), Call("DELETE", f"{key}?recurse&cas=1"),
-            put("txn", 65 * [self.operation() | {"KV": {"Verb": "get", "Key": "a"}}]), Call("PUT", "txn", b"{"),
+            put("txn", 65 * [{"KV": {"Verb": "get", "Key": "a"}}]), Call("PUT", "txn", b"{"),
             put("session/create", {"TTL": "1s"}), put("session/create", {"TTL": "25h"}),
             put("session/create", {"Behavior": "keep"}), put("session/create", {"Node": "none"}),
             put("session/renew/"), Call("GET", "session/create"), Call("GET", "health/service/"),

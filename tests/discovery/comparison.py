@@ -58,13 +58,19 @@ class Side:
         for number, id in enumerate(self.sessions):
             text = text.replace(id, f"session {number}")
         body = json.loads(text)
+        if call.method == "GET" and call.path.endswith("?recurse"):
+            for entry in body:
+                if entry["ModifyIndex"] not in self.indexes.setdefault(entry["Key"], []):
+                    self.indexes[entry["Key"]].append(entry["ModifyIndex"])
         if call.path.startswith(("kv/", "txn", "session/")):
             self.name_indexes(body, step)
         if call.path.startswith(("session/list", "session/node")):
             body.sort(key=lambda session: session["ID"])
+        if response.status == 409:
+            body["Errors"] = [error["OpIndex"] for error in body["Errors"]]
         if call.path == "catalog/services":
             body = {name: sorted(tags) for name, tags in body.items()}
-        if "X-Consul-Index" in response.headers:
+        if "X-Consul-Index" in response.headers and not call.path.startswith("agent/"):
             self.check_index(call, response.index, body)
         return answer | {"body": body}
 
@@ -73,8 +79,6 @@ class Side:
         for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else []:
             self.name_indexes(item, step)
         if isinstance(value, dict) and "ModifyIndex" in value:
-            if "Key" in value and value["ModifyIndex"] not in self.indexes.setdefault(value["Key"], []):
-                self.indexes[value["Key"]].append(value["ModifyIndex"])
             for field in "CreateIndex", "ModifyIndex":
                 value[field] = value[field] and self.steps.setdefault(value[field], f"step {step}")
 

@@ -42,6 +42,7 @@ func transactions(client *api.Client) {
 	}, nil)
 	equal(must(ok, err), true)
 	equal(len(response.Results), 3)
+	equal(response.Results[0].ModifyIndex, result(client.KV().Get("txn/a", nil)).ModifyIndex)
 	equal(response.Results[1].Session, session)
 	equal(string(response.Results[2].Value), "1")
 
