@@ -32,14 +32,14 @@ impl Client {
         let request = pb::RegisterServiceRequest {
             registration: registration.clone().completed()?.to_json(),
         };
-        let call = Call::write("registration of", registration.name.as_bytes());
+        let call = Call::write("registration", registration.name.as_bytes());
         self.call(call, attempt!(ServicesClient, register, request)).await
     }
 
     /// Removes an instance of this host. Fails with [`ErrorKind::NotFound`] if there is none.
     pub async fn deregister_service(&self, id: &str) -> Result<ServiceChange> {
         let request = pb::DeregisterServiceRequest { id: id.to_owned() };
-        let call = Call::write("deregistration of", id.as_bytes());
+        let call = Call::write("deregistration", id.as_bytes());
         self.call(call, attempt!(ServicesClient, deregister, request))
             .await
     }
@@ -59,7 +59,7 @@ impl Client {
             note: note.to_owned(),
         };
         // Repeating it does no harm.
-        let call = Call::read("heartbeat of", id.as_bytes());
+        let call = Call::read("heartbeat", id.as_bytes());
         self.call(call, attempt!(ServicesClient, heartbeat, request))
             .await
     }
@@ -71,7 +71,7 @@ impl Client {
             enable: reason.is_some(),
             reason: reason.unwrap_or_default().to_owned(),
         };
-        let call = Call::write("maintenance of", id.as_bytes());
+        let call = Call::write("maintenance", id.as_bytes());
         self.call(call, attempt!(ServicesClient, maintain, request)).await
     }
 
@@ -97,7 +97,7 @@ impl Client {
             fallback: query.fallback,
             all: query.all,
         };
-        let call = Call::read("look-up of", query.name.as_bytes());
+        let call = Call::read("look-up", query.name.as_bytes());
         let response = self.call(call, attempt!(ServicesClient, find, request)).await?;
         read_all(&response.instances)
     }
