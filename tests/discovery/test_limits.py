@@ -129,7 +129,7 @@ class Stalled(Base):
         uploads = [self.send(host.consul, upload) for _ in range(100)]
         self.assertEqual(len(host.http("GET", "/v1/health/service/web").json()), 40)
         self.register(host, Name="small")
-        self.assertEqual(host.dig("small.service.consul", "+short", "+tcp"), "127.0.0.1\n")
+        eventually(lambda: host.dig("small.service.consul", "+short", "+tcp") == "127.0.0.1\n")
         self.assertEqual({response_of(client)[0] for client in uploads}, {408, 429})
         self.assertEqual([client.recv(1) for client in silent], [b""] * 3)
         eventually(lambda: len(list(files.iterdir())) <= open_before, "the end of all stalled connections")

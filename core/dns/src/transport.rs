@@ -70,6 +70,8 @@ impl Dns {
             if !matches!(timeout(PATIENCE, stream.write_all(&framed)).await, Ok(Ok(()))) {
                 return;
             }
+            // The server has one thread, which a client that sends many questions at once must share.
+            tokio::task::yield_now().await;
         }
     }
 
