@@ -236,5 +236,5 @@ class Settings(Base):
             ("--listen-consul-urls", "https://127.0.0.1:0"),
         ]:
             with self.subTest(f"{flag} {value}"):
-                done = harness.run(harness.BUILD / "cfgstored", "--data-dir", self.world.dir / "a", flag, value, check=False)
-                self.refused(done, f"cfgstored: {flag}: ")
+                command = harness.BUILD / "cfgstored", "--data-dir", self.world.dir / "a", flag, value
+                self.refused(harness.run(*command, check=False), f"cfgstored: {flag}: ")
