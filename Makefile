@@ -12,8 +12,8 @@ LTO ?= yes
 PGO ?= no
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-upgrade freeze-release soak fuzz
-.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery fmt clean
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-upgrade freeze-release soak fuzz
+.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
 
 help:
@@ -38,6 +38,7 @@ help:
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
+	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
@@ -49,6 +50,7 @@ help:
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
 	@echo "make bench-discovery    Measures look-ups in PHP, and DNS and Consul's API beside Consul (needs micromamba)."
+	@echo "make bench-releases     Measures how long a harmful release lasts under php-fpm."
 	@echo "make bench-console      Measures the console on 100,000 keys."
 	@echo "make screenshot         Writes docs/console.png, the picture in the README."
 
@@ -140,6 +142,9 @@ test-consul: setup-test build
 	@tests/foreign/consul/fetch.sh $(FOREIGN) --full
 	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/run.py --full
 
+test-releases: setup-test build
+	@CFGSTORE_BUILD_DIR=$(BUILD) tests/releases/run.py --full
+
 test-upgrade: setup-test build
 	@scripts/test-upgrade.sh $(OLD)
 
@@ -166,6 +171,9 @@ bench-cfgctl: build
 bench-discovery: build
 	@tests/foreign/consul/fetch.sh $(FOREIGN) --server
 	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/bench.py
+
+bench-releases: setup-test build
+	@CFGSTORE_BUILD_DIR=$(BUILD) tests/releases/bench.py
 
 bench-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench

@@ -9,6 +9,7 @@ printed=$(examples/shop/demo.sh start)
 shop=$(awk '$1 == "Open:" { print $2 }' <<<"$printed")
 
 fail() { echo "$*" >&2 && exit 1; }
+[[ $printed == *'requests with the change failed'* ]] || fail "the judge has not withdrawn the release: $printed"
 fetch() { curl --silent --show-error --fail --noproxy '*' --max-time 60 "$@"; }
 # change_banner OUTPUT TEXT: makes the calls of the console's page, at the address in the last line of OUTPUT
 change_banner() {

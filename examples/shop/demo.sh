@@ -84,6 +84,29 @@ console() {
     fi
 }
 
+# The page passes the limit to number_format(), which throws for a text.
+break_the_shop() {
+    local proposal id follower requests=0 failures=0 status=0
+    local propose=("$build/cfgctl" set /shop/payment/limits.per_order '"unlimited"' --propose --comment 'No order limit')
+    proposal=$(show "${propose[@]}")
+    echo "$proposal"
+    id=$(sed -n '2s/[^0-9]*\([0-9]*\).*/\1/p' <<<"$proposal")
+    # An interrupted demo must not leave the key frozen.
+    # shellcheck disable=SC2064
+    trap "'$build/cfgctl' release withdraw $id >/dev/null 2>&1" EXIT
+    show "$build/cfgctl" release start "$id" --steps 10%,100% --follow 2>&1 & follower=$!
+    while kill -0 $follower 2>/dev/null && [ $((++requests)) -le 5000 ]; do
+        page >/dev/null || failures=$((failures + 1))
+        sleep 0.02
+    done
+    [ $requests -le 5000 ] || { echo "demo: the release was not withdrawn" >&2; exit 1; }
+    wait $follower || status=$?
+    trap - EXIT
+    [ $status -eq 11 ] || { echo "demo: cfgctl release ended with $status, not with a withdrawal" >&2; exit 1; }
+    echo "  $failures of $requests requests failed; the stored value has never changed"
+    page_contains 'id="limit"' || { echo "demo: the shop is still broken" >&2; exit 1; }
+}
+
 start() {
     stop
     version=$("${PHP_CONFIG:-php-config}" --version | cut -d. -f1,2)    # that of the extension
@@ -145,6 +168,11 @@ INI
     say "5. The host reports requests, errors and the revision in use. The shop has no code for that."
     until_true link_metrics || { echo "demo: the metrics page does not show the shop's requests" >&2; exit 1; }
     page metrics | grep -E '^cfgstore_(php_(requests_total|request_errors_total|revision).*"shop"|locks_acquired)' | sed 's/^/  /'
+
+    if [ -z "$endpoints" ]; then
+        say "6. Release a change that breaks the shop to 10 % of the requests. It takes itself back."
+        break_the_shop
+    fi
 
     say "Done. The page reads its configuration from shared memory, and sees every change on the next request."
     cat <<END
