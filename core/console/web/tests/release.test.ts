@@ -23,6 +23,7 @@ import {
   write,
 } from "./controls";
 import { base64, go, hold, test, until, type World } from "./harness";
+import { Php } from "./harness/php";
 
 type Counts = [requests: number, failed: number, slow: number];
 
@@ -40,11 +41,17 @@ function reporter(world: World, id: string) {
 const status = async (world: World, id: string) => (await world.call("releases/status", { id })).change_set;
 
 async function cells(page: Page, step: number): Promise<string> {
-  const text = await table(page, "Counts").locator("tbody").nth(step - 1).innerText();
+  const text = await table(page, "Counts")
+    .locator("tbody")
+    .nth(step - 1)
+    .innerText();
   return text.replace(/\s+/g, " ").trim();
 }
 
-test("a release starts, shows both groups, and is withdrawn by the judge", { only: "embedded", fresh: true }, async (task) => {
+test("a release starts, shows both groups, and is withdrawn by the judge", {
+  only: "embedded",
+  fresh: true,
+}, async (task) => {
   const { world, prefix, open, inspect, allow } = task;
   const [key, title] = [`${prefix}${MARKUP}`, `Move to db2 ${MARKUP}`];
   await world.put(key, '"db1"');
@@ -126,7 +133,10 @@ test("a rule demands a release, which is paused and advanced by hand", { world: 
   const id = await propose(world, "Add a banner", { [key]: "true" });
   await go(page, `/changes?id=${id}`);
   await sees(page, "A release in steps is required");
-  assert.deepEqual((await actions(page)).filter((name) => /Emergency|Release|Publish/.test(name)), ["Emergency", "Release in steps"]);
+  assert.deepEqual(
+    (await actions(page)).filter((name) => /Emergency|Release|Publish/.test(name)),
+    ["Emergency", "Release in steps"],
+  );
   await inspect(page, "change-set-gradual");
   await perform(page, "Release in steps", { Steps: "1% 10% 50%" });
   await button(page, "Pause").press("Enter");
@@ -180,12 +190,33 @@ test("a viewer only watches, and a writer withdraws with a reason", { only: "clu
   assert.doesNotMatch(await field(viewer, "You may read").innerText(), /_cfgstore/);
 });
 
+test("the screen counts php-fpm's requests until the judge withdraws", {
+  only: "embedded",
+  slow: true,
+}, async (task) => {
+  const { world, prefix, open, inspect, defer } = task;
+  const key = `${prefix}status`;
+  await world.put(key, "200");
+  const php = new Php(world.server, "checkout", `http_response_code($config->get('${key}'));`);
+  defer(php.stop);
+  const id = await propose(world, "Break the checkout", { [key]: "500" });
+  const page = await open(`/changes?id=${id}`);
+  await perform(page, "Release in steps", { Steps: "10%" });
+  await page.getByRole("img", { name: /^Failed requests/ }).waitFor();
+  await until(async () => (await php.request()) && (await status(world, id)).state === "WITHDRAWN");
+  await sees(page.getByRole("status"), /requests with the change failed, and 0 of \d+ without it/);
+  await page.getByRole("img", { name: /^Failed requests.*with the change: 100%.*without it: 0%/ }).waitFor();
+  await until(() => isDrawn(page, "Failed requests", "--accent"));
+  await inspect(page, "release-php");
+});
+
 test("a plan is read as people write it", { only: "embedded" }, async () => {
   const plan = planOf({ ...NEW_PLAN, steps: " 0.5 %,hosts:10%  100%,", wait: "0", slow: "1.5 s", maxErrors: "0.5%" });
   const steps = ["0.5%", "hosts:10%", "100%"];
   assert.deepEqual(plan, { steps, wait_ms: 0n, manual: false, min_requests: 100n, slow_ms: 1500n, max_errors: 0.005 });
   const wrong = { steps: " , ", wait: "5", minRequests: "1e3", slow: "1constructor", maxErrors: "0.05" };
-  for (const [name, text] of Object.entries(wrong)) assert.throws(() => planOf({ ...NEW_PLAN, [name]: text }), /is not/);
+  for (const [name, text] of Object.entries(wrong))
+    assert.throws(() => planOf({ ...NEW_PLAN, [name]: text }), /is not/);
   assert.deepEqual([0, 250, 250_000, 3_601_000].map(showDuration), ["0 s", "250 ms", "4 min 10 s", "1 h"]);
 });
 

@@ -46,7 +46,11 @@ export function Actions({ set }: { set: ChangeSet }) {
         </Button>
       )}
       {set.may_release && set.state === "OPEN" && (
-        <Button kind={ready && needsRelease ? "primary" : undefined} disabled={!ready} onClick={() => openPlan(NEW_PLAN)}>
+        <Button
+          kind={ready && needsRelease ? "primary" : undefined}
+          disabled={!ready}
+          onClick={() => openPlan(NEW_PLAN)}
+        >
           Release in steps
         </Button>
       )}

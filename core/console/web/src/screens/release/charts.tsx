@@ -8,10 +8,22 @@ const MIN_SPAN_SECS = 30;
 
 export const GROUP_NAMES: Record<Group, string> = { canary: "With the change", stable: "Without it" };
 
+/** A value between two gaps has no line, and with little traffic it may be the one that causes a withdrawal. */
+function isolated(plot: Plot, series: number): number[] {
+  const values = Array.from(plot.data[series] ?? []);
+  const has = (at: number) => typeof values[at] === "number";
+  return [...values.keys()].filter((at) => has(at) && !has(at - 1) && !has(at + 1));
+}
+
+function seriesOf(colour: string, line: Plot.Series): Plot.Series {
+  const stroke = () => token(colour);
+  return { ...line, stroke, points: { show: false, filter: isolated, size: 7, fill: stroke } };
+}
+
 /** In the order of the groups. The dashes tell them apart without colour, and where they coincide. */
 const SERIES: Plot.Series[] = [
-  { stroke: () => token("accent"), width: 2.5 },
-  { stroke: () => token("muted"), width: 1.5, dash: [5 * devicePixelRatio, 4 * devicePixelRatio] },
+  seriesOf("accent", { width: 2.5 }),
+  seriesOf("muted", { width: 1.5, dash: [5 * devicePixelRatio, 4 * devicePixelRatio] }),
 ];
 
 const TITLES: Record<keyof Rates, string> = {

@@ -45,7 +45,8 @@ function useRelease(id: bigint) {
     if (last.current && last.current.set.state !== "RELEASING") return last.current;
     const set = await loadStatus(id, signal);
     const [earlier, hasEnded] = [last.current?.samples ?? [], set.state !== "RELEASING"];
-    const samples = hasEnded && !earlier.length ? [] : withSample(earlier, set.release.steps, Date.now() / 1000, hasEnded);
+    const samples =
+      hasEnded && !earlier.length ? [] : withSample(earlier, set.release.steps, Date.now() / 1000, hasEnded);
     last.current = { set, samples };
     return last.current;
   }

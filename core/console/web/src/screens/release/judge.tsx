@@ -8,13 +8,11 @@ const ENOUGH_EVIDENCE = 1000;
 
 /** Each bad request multiplies the evidence, so the bar is logarithmic. It begins at 1, where every release begins. */
 function Evidence({ label, evidence }: { label: string; evidence: number }) {
-  const text =
-    evidence >= ENOUGH_EVIDENCE
-      ? `${formatNumber(ENOUGH_EVIDENCE)} reached`
-      : `${evidence < 0.1 ? "under 0.1" : formatNumber(Math.floor(10 * evidence) / 10)} of ${formatNumber(ENOUGH_EVIDENCE)}`;
+  const enough = formatNumber(ENOUGH_EVIDENCE);
+  const amount = evidence < 0.1 ? "under 0.1" : formatNumber(Math.floor(10 * evidence) / 10);
   return (
     <Meter danger label={label} part={Math.log(evidence) / Math.log(ENOUGH_EVIDENCE)}>
-      {text}
+      {evidence < ENOUGH_EVIDENCE ? `${amount} of ${enough}` : `${enough} reached`}
     </Meter>
   );
 }
@@ -34,10 +32,12 @@ export function Judge({ set: { state, release } }: { set: Released }) {
       <Evidence label="Evidence of more failures" evidence={release.evidence_of_failures} />
       <Evidence label="Evidence of more slow requests" evidence={release.evidence_of_slowness} />
       <small>
-        The judge withdraws when an evidence reaches {formatNumber(ENOUGH_EVIDENCE)}, or when more than{" "}
-        {formatPercent(100 * (plan?.max_errors ?? 0))} of either group fail in a minute, and at least 20 requests. A
-        request is slow after {showDuration(Number(plan?.slow_ms))}.
-        {isRunning && !hasLot(steps.at(-1)?.target) && " This step adds no evidence, because chance does not decide its groups."}
+        The judge withdraws when a bar is full, or when at least 20 requests and more than{" "}
+        {formatPercent(100 * (plan?.max_errors ?? 0))} of either group fail in a minute. A request is slow after{" "}
+        {showDuration(Number(plan?.slow_ms))}.
+        {isRunning &&
+          !hasLot(steps.at(-1)?.target) &&
+          " This step adds no evidence, because chance does not decide its groups."}
         {isRunning && ` So far, ${count(hosts, "host has", "hosts have")} counted requests in this step.`}
       </small>
     </Card>

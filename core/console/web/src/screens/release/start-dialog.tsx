@@ -39,7 +39,7 @@ export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form:
           <TextField label="Slow after" hint="A request that takes longer counts as slow." {...field("slow")} />
           <TextField
             label="Ceiling for failures"
-            hint="The release is withdrawn if a larger share of either group fails in a minute, and at least 20 requests."
+            hint="The release is withdrawn if at least 20 requests and a larger share of either group fail in a minute."
             {...field("maxErrors")}
           />
         </div>

@@ -11,7 +11,9 @@ function CheckLine({ check: { id, name, kind, status, notes } }: { check: Check 
       <Badge tone={TONES[status]}>
         {show(kind)}: {status}
       </Badge>
-      <small class="services-line">{[kind === "maintenance" ? "" : name || id, notes].filter(Boolean).join(": ")}</small>
+      <small class="services-line">
+        {[kind === "maintenance" ? "" : name || id, notes].filter(Boolean).join(": ")}
+      </small>
     </div>
   );
 }
@@ -48,7 +50,11 @@ const COLUMNS: Column<Instance>[] = [
   {
     title: "Checks",
     cell: ({ checks }) =>
-      checks.length ? checks.map((check) => <CheckLine key={check.id} check={check} />) : <span class="muted">None</span>,
+      checks.length ? (
+        checks.map((check) => <CheckLine key={check.id} check={check} />)
+      ) : (
+        <span class="muted">None</span>
+      ),
   },
   { title: "Tags, meta", cell: details },
   { title: "Weights", kind: "number", cell: ({ weights }) => `${weights.passing} / ${weights.warning}` },
