@@ -85,6 +85,11 @@ impl Page {
         Ok(records)
     }
 
+    /// Returns whether a worker has ever written to the page. This costs one system call for each file.
+    pub fn is_used(&self) -> bool {
+        (self.files.iter()).any(|file| rustix::fs::seek(file, rustix::fs::SeekFrom::Data(0)).is_ok())
+    }
+
     /// Returns whether a living worker owns the slot. The cost grows with the number of locks on the file.
     pub fn is_owned(&self, slot: usize) -> bool {
         sys::is_byte_locked(&self.files[slot / SLOTS], offset_of(slot % SLOTS)).unwrap_or(false)

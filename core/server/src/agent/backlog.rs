@@ -4,7 +4,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind};
 use cfgstore_mirror::{Change, Entry, Origin};
 
 use super::load::Loaded;
-use crate::host::mirror_writer::is_public;
+use crate::host::mirror_writer::is_mirrored;
 use crate::host::mirrors::Mirrors;
 
 /// Maximum size of the keys and values that are buffered while publishing fails.
@@ -36,7 +36,7 @@ impl Backlog {
     }
 }
 
-pub(super) fn publish_copy(mirrors: &mut Mirrors, loaded: &Loaded) -> bool {
+pub(super) fn publish_copy(mirrors: &mut Mirrors, loaded: &Loaded, has_releases: bool) -> bool {
     let served = mirrors.main.current().map(|served| served.cluster_id());
     if served.is_some_and(|cluster_id| cluster_id != 0 && cluster_id != loaded.cluster_id) {
         tracing::warn!(
@@ -50,7 +50,7 @@ pub(super) fn publish_copy(mirrors: &mut Mirrors, loaded: &Loaded) -> bool {
         revision: loaded.revision,
         restored: false,
     };
-    let entries = loaded.configuration().map(|kv| Entry {
+    let entries = loaded.mirrored(has_releases).map(|kv| Entry {
         key: &kv.key,
         value: &kv.value,
         create_revision: kv.create_revision,
@@ -60,25 +60,27 @@ pub(super) fn publish_copy(mirrors: &mut Mirrors, loaded: &Loaded) -> bool {
     mirrors.publish_full(origin, &loaded.ranges, &Vec::from_iter(entries))
 }
 
-pub(super) fn publish_changes(mirrors: &mut Mirrors, batches: &[ChangeBatch]) -> bool {
+pub(super) fn publish_changes(mirrors: &mut Mirrors, batches: &[ChangeBatch], has_releases: bool) -> bool {
     let Some(revision) = batches.last().map(|batch| batch.revision) else {
         return true;
     };
     let all = batches.iter().flat_map(|batch| &batch.changes);
-    let changes = all.filter(|change| is_public(&change.key)).map(|change| {
-        if change.kind == ChangeKind::Delete {
-            return Change::Delete {
+    let changes = all
+        .filter(|change| is_mirrored(&change.key, has_releases))
+        .map(|change| {
+            if change.kind == ChangeKind::Delete {
+                return Change::Delete {
+                    key: &change.key,
+                    mod_revision: change.revision,
+                };
+            }
+            Change::Put(Entry {
                 key: &change.key,
+                value: &change.value,
+                create_revision: change.create_revision,
                 mod_revision: change.revision,
-            };
-        }
-        Change::Put(Entry {
-            key: &change.key,
-            value: &change.value,
-            create_revision: change.create_revision,
-            mod_revision: change.revision,
-            version: change.version,
-        })
-    });
+                version: change.version,
+            })
+        });
     mirrors.publish_changes(revision, &Vec::from_iter(changes))
 }

@@ -10,7 +10,7 @@ use cfgstore_client::{ChangeBatch, ChangeKind, Client, ErrorKind};
 use tokio::sync::Semaphore;
 
 use crate::host::metrics::HostMetrics;
-use crate::host::mirror_writer::is_public;
+use crate::host::mirror_writer::is_mirrored;
 
 /// Minimum time between two requests.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -34,8 +34,9 @@ impl ChangeLag {
         };
         // The history omits leased keys, and a delete does not show whether its key had a lease.
         let mut changes = published.iter().flat_map(|batch| &batch.changes);
-        let logged = changes
-            .find(|change| change.kind == ChangeKind::Put && change.lease == 0 && is_public(&change.key));
+        let logged = changes.find(|change| {
+            change.kind == ChangeKind::Put && change.lease == 0 && is_mirrored(&change.key, false)
+        });
         let Some(change) = logged else { return };
         let (key, revision, now) = (
             Bytes::copy_from_slice(&change.key),

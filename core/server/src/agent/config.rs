@@ -25,6 +25,8 @@ pub struct AgentConfig {
     pub credentials: Option<Credentials>,
     /// Rules that give roles to local processes, in the syntax of `--local-access`.
     pub local_access: Vec<String>,
+    /// See [`Config::labels`].
+    pub labels: Vec<String>,
     /// The data directory. It is created with mode 0700 if missing. Only one process may use it at a time,
     /// and it must not contain a member's data.
     pub data_dir: PathBuf,
@@ -69,6 +71,7 @@ impl AgentConfig {
             tls: TlsOptions::default(),
             credentials: None,
             local_access: Vec::new(),
+            labels: Vec::new(),
             data_dir: data_dir.into(),
             socket: None,
             mirror_dir: None,
@@ -134,6 +137,7 @@ impl AgentConfig {
     pub(super) fn listening(&self) -> Config {
         Config {
             socket: self.socket.clone(),
+            labels: self.labels.clone(),
             listen_metrics: self.listen_metrics.clone(),
             client_tls: self.metrics_tls.clone(),
             host_whitelist: self.host_whitelist.clone(),

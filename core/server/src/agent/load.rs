@@ -15,7 +15,7 @@ use cfgstore_proto::mvccpb::KeyValue;
 use cfgstore_store::{jobs_prefix, prefix_range_end};
 use tokio::sync::Notify;
 
-use crate::host::mirror_writer::is_public;
+use crate::host::mirror_writer::is_mirrored;
 
 /// Target size of a page. A page can be larger, because its key limit is estimated from the previous page.
 const PAGE_BYTES: usize = 2 << 20;
@@ -38,9 +38,11 @@ impl Loaded {
         self.kvs.contains_key(key)
     }
 
-    /// Iterates in key order over all keys that are not reserved.
-    pub fn configuration(&self) -> impl Iterator<Item = &KeyValue> {
-        self.kvs.values().filter(|kv| is_public(&kv.key))
+    /// Iterates in key order over the keys that belong in the mirror.
+    pub fn mirrored(&self, has_releases: bool) -> impl Iterator<Item = &KeyValue> {
+        self.kvs
+            .values()
+            .filter(move |kv| is_mirrored(&kv.key, has_releases))
     }
 }
 
@@ -175,11 +177,11 @@ impl Pages {
         }
     }
 
-    /// Stores a copy of `kv`, because a slice would keep the whole response in memory. Values of reserved
-    /// keys are not needed.
+    /// Stores a copy of `kv`, because a slice would keep the whole response in memory. Only the values
+    /// that a mirror can hold are needed.
     fn put(&mut self, kv: KeyValue) {
         let key = Bytes::copy_from_slice(&kv.key);
-        let value = match is_public(&key) {
+        let value = match is_mirrored(&key, true) {
             true => Bytes::copy_from_slice(&kv.value),
             false => Bytes::new(),
         };

@@ -106,6 +106,7 @@ pub(super) async fn start(
         &config.socket_path(),
         config.mirror_dir.as_deref(),
         rules,
+        &config.labels,
     );
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
@@ -446,6 +447,10 @@ impl RemoteSource {
             self.stored.last_copy.limit_to(&rights.readable);
             self.reload();
         }
+        // The changes that were received so far lack the records of releases, or have ones that do not count.
+        if rights.has_releases != self.rights.has_releases {
+            self.reload();
+        }
         self.rights = rights;
     }
 
@@ -481,9 +486,11 @@ impl RemoteSource {
             return Ok(());
         }
         let copy = self.backlog.copy.as_ref();
-        if copy.is_none_or(|copy| publish_copy(mirrors, copy)) {
+        // The rights may still be those of a store that etcd has replaced.
+        let has_releases = self.rights.has_releases && !self.follows_etcd;
+        if copy.is_none_or(|copy| publish_copy(mirrors, copy, has_releases)) {
             let is_new = self.backlog.copy.take().is_some();
-            if publish_changes(mirrors, &self.backlog.changes) {
+            if publish_changes(mirrors, &self.backlog.changes, has_releases) {
                 self.change_lag
                     .sample(&self.backlog.changes, &self.client, &mirrors.metrics);
                 self.backlog = Backlog::default();

@@ -1,6 +1,7 @@
 //! Reports the host's revision to a member.
 //!
-//! A write causes no report unless a client waits for it, so the cost does not depend on the write rate.
+//! A write causes no report unless a client waits for it, so the cost does not depend on the write rate. While a
+//! release runs, the host reports its counts at least every second.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use cfgstore_client::fleet::{REPORT_INTERVAL, ReportStream};
 use cfgstore_client::{Client, ErrorKind};
 use cfgstore_proto::cfgstore::v1::HostReport;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -80,7 +81,7 @@ impl Reporter {
     }
 
     async fn stay_connected(&self, stream: &mut Option<ReportStream>, attempted: &Notify) {
-        let mut standing = self.shared.standing.subscribe();
+        let (mut standing, mut news) = (self.shared.standing.subscribe(), self.mirror.news());
         // Without this condition, a refused agent would cause further logins.
         while standing
             .wait_for(|now| matches!(now, Standing::Admitted(_)))
@@ -91,7 +92,7 @@ impl Reporter {
             attempted.notify_one();
             let mut delay = RETRY_DELAY;
             match opened {
-                Ok(opened) => self.keep_reporting(stream.insert(opened)).await,
+                Ok(opened) => self.keep_reporting(stream.insert(opened), &mut news).await,
                 // The member may be upgraded later.
                 Err(error) if error.kind == ErrorKind::Unsupported => delay = REPORT_INTERVAL,
                 Err(error) => tracing::debug!(%error, "the host's revision was not reported"),
@@ -102,7 +103,7 @@ impl Reporter {
     }
 
     /// Returns when the stream ends.
-    async fn keep_reporting(&self, stream: &mut ReportStream) {
+    async fn keep_reporting(&self, stream: &mut ReportStream, news: &mut watch::Receiver<()>) {
         // The lowest and the highest revision that a client still waits for.
         let mut awaited: Option<(i64, i64)> = None;
         let mut due = std::pin::pin!(sleep(REPORT_INTERVAL));
@@ -121,6 +122,7 @@ impl Reporter {
                     let highest = awaited.map_or(0, |(_, highest)| highest);
                     awaited = (self.mirror.revision() < highest).then_some((highest, highest));
                 }
+                Ok(()) = news.changed() => {}
                 () = &mut due => {}
             }
             due.set(sleep(REPORT_INTERVAL));

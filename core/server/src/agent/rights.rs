@@ -79,6 +79,7 @@ fn from_wire(response: WatchAccessResponse) -> Rights {
             .map(|role| (role.role, ranges(role.readable)))
             .collect(),
         auth_enabled: response.auth_enabled,
+        has_releases: response.has_releases,
     }
 }
 
@@ -95,6 +96,7 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         readable: rights.readable.pairs().map(range).collect(),
         roles: roles.collect(),
         auth_enabled: rights.auth_enabled,
+        has_releases: rights.has_releases,
         ..Default::default()
     }
 }

@@ -8,6 +8,7 @@ mod address;
 pub(crate) mod compaction;
 pub(crate) mod discovery;
 mod exposure;
+mod labels;
 mod services;
 mod tls;
 mod zookeeper;
@@ -27,6 +28,7 @@ use crate::start_error::{StartError, check_socket_path};
 pub use address::ListenAddress;
 pub(crate) use address::{host_of, without_port};
 pub use compaction::{AutoCompaction, BOUNDED_REVISIONS};
+pub(crate) use labels::MAX_LABELS;
 pub use services::ServicesConfig;
 pub use tls::TlsConfig;
 pub use zookeeper::ZooKeeperConfig;
@@ -78,6 +80,8 @@ pub struct Config {
     pub mirror_use: MirrorUse,
     /// Rules that give roles to local processes, in the syntax of `--local-access`.
     pub local_access: Vec<String>,
+    /// The labels by which releases choose this host: at most 32, each `NAME=VALUE`.
+    pub labels: Vec<String>,
 
     /// Additional addresses that serve only metrics and health checks. Empty by default.
     pub listen_metrics: Vec<ListenAddress>,
@@ -200,6 +204,7 @@ impl Config {
             mirror_dir: None,
             otlp: OtlpConfig::default(),
             local_access: Vec::new(),
+            labels: Vec::new(),
             mirror_use: MirrorUse::Always,
             listen_metrics: Vec::new(),
             listen_http: Vec::new(),
@@ -259,6 +264,7 @@ impl Config {
             );
         }
         self.auth.validate()?;
+        labels::validate(&self.labels)?;
         self.zookeeper.validate(self.max_request_bytes)?;
         if self.max_txn_ops == 0 {
             return refuse("--max-txn-ops", "must be at least 1".into());

@@ -98,6 +98,10 @@ pub struct Flags {
     /// flag for more rules. Other users are then refused, except root and the user of cfgstored
     #[arg(long, value_name = "RULE")]
     local_access: Vec<String>,
+    /// Give this host a label, which the step label:NAME=VALUE of a release selects. Repeat the flag, or use
+    /// commas, for up to 32 labels
+    #[arg(long, value_delimiter = ',', value_name = "NAME=VALUE")]
+    label: Vec<String>,
     #[command(flatten)]
     agent: agent::AgentFlags,
 
@@ -295,6 +299,7 @@ impl Flags {
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.upstream = socket.unwrap_or(config.upstream);
         config.local_access = self.local_access.clone();
+        config.labels = listed(&self.label);
         config.tls = tls;
         config.credentials = self.agent.credentials()?;
         config.services = self.services.read(&config.options())?;
@@ -357,6 +362,7 @@ impl Flags {
         config.advertise_client_urls.retain(|url| !url.is_empty());
         config.socket = self.socket;
         config.local_access = self.local_access;
+        config.labels = listed(&self.label);
         config.mirror_dir = self.mirror_dir;
         config.max_request_bytes = self.max_request_bytes;
         config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;

@@ -332,6 +332,31 @@ fn the_environment_supplies_missing_flags() {
 }
 
 #[test]
+fn labels_come_from_every_source_and_are_checked() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("etcd.conf.yml");
+    std::fs::write(&path, "label: [ring=0, zone=a]\n").unwrap();
+    for given in [
+        config(&["--label", "ring=0", "--label=zone=a"]),
+        config(&[&format!("--config-file={}", path.display())]),
+        config_with(&[], &[("ETCD_LABEL", "ring=0, zone=a")]),
+    ] {
+        assert_eq!(given.unwrap().labels, ["ring=0", "zone=a"]);
+    }
+    let agent = ["cfgstored", "--endpoints=http://127.0.0.1:1", "--label=ring=0"].map(Into::into);
+    let agent = Flags::read(agent.into(), Vec::new()).unwrap().agent_config();
+    assert_eq!(agent.unwrap().unwrap().labels, ["ring=0"]);
+    config(&["--label=a=b"; 32]).unwrap();
+    for (arguments, part) in [
+        (&["--label=ring"][..], "\"ring\" is not a label"),
+        (&["--label=a=b"; 33], "at most 32"),
+    ] {
+        let error = config(arguments).unwrap_err();
+        assert!(error.starts_with("--label") && error.contains(part), "{error}");
+    }
+}
+
+#[test]
 fn a_config_file_overrides_all_other_sources() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.conf.yml");

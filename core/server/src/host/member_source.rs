@@ -33,7 +33,13 @@ pub(crate) async fn start(
         && config.mirror_dir.is_none()
         && rules.is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
-    let layout = Layout::new(paths, &config.socket_path(), config.mirror_dir.as_deref(), rules);
+    let layout = Layout::new(
+        paths,
+        &config.socket_path(),
+        config.mirror_dir.as_deref(),
+        rules,
+        &config.labels,
+    );
     let roles = rules.roles();
     MirrorThread::start(layout, on_demand, |mirrors| {
         MemberSource::new(member, roles, mirrors)
@@ -144,6 +150,7 @@ impl MemberSource {
             readable: KeyRanges::all(),
             roles: self.roles.iter().filter_map(readable).collect(),
             auth_enabled: auth.is_enabled(),
+            has_releases: auth.has_releases(),
         };
         mirrors.set_rights(&rights, is_open);
         self.auth = Some((auth.clone(), is_open));
@@ -239,7 +246,7 @@ fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
     };
     let entries: Vec<Entry<'_>> = records
         .iter()
-        .filter(|record| is_public(record))
+        .filter(|record| is_mirrored(state, record))
         .map(entry)
         .collect();
     mirrors.publish_full(origin, &KeyRanges::all(), &entries);
@@ -248,11 +255,11 @@ fn publish_full(mirrors: &mut Mirrors, cluster_id: u64, state: &State) {
 /// Returns the changes after `revision`, oldest first, or `None` if they were compacted.
 fn changed_records(state: &State, revision: i64) -> Option<Vec<Record>> {
     let changes = state.changes(revision + 1).ok()?;
-    Some(changes.filter(is_public).collect())
+    Some(changes.filter(|record| is_mirrored(state, record)).collect())
 }
 
-fn is_public(record: &Record) -> bool {
-    mirror_writer::is_public(record.key())
+fn is_mirrored(state: &State, record: &Record) -> bool {
+    mirror_writer::is_mirrored(record.key(), state.auth().has_releases())
 }
 
 fn change(record: &Record) -> Change<'_> {
@@ -307,6 +314,7 @@ mod tests {
             &paths.socket(),
             Some(&paths.mirror_link()),
             &Rules::default(),
+            &[],
         );
         let mut mirrors = Mirrors::open(&layout).unwrap();
         let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));

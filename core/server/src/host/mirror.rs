@@ -10,9 +10,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{PublishError, Reader};
-use cfgstore_proto::cfgstore::v1::StatusResponse;
+use cfgstore_proto::cfgstore::v1::{ReleaseCounts, StatusResponse};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_releases::Host;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
@@ -21,6 +23,7 @@ use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::{Layout, Mirrors};
 use super::pools::{self, PoolStatus};
+use super::releases;
 use super::rules::{LocalAccess, NO_RULE};
 use crate::metrics::Registry;
 use crate::start_error::StartError;
@@ -82,6 +85,21 @@ impl Mirror {
     /// Returns the recent requests of the PHP pools, if there were any. This does no I/O.
     pub fn traffic(&self) -> Option<cfgstore_proto::cfgstore::v1::Traffic> {
         pools::traffic(&self.layout)
+    }
+
+    /// Returns what distinguishes this host in a release.
+    pub fn host(&self) -> &Host {
+        &self.layout.host
+    }
+
+    /// Returns the requests in the running releases. This does no I/O.
+    pub fn release_counts(&self) -> Vec<ReleaseCounts> {
+        self.layout.release_counts.lock().ignore_poison().clone()
+    }
+
+    /// Returns a channel that signals when a report should not wait for the next regular one. It never closes.
+    pub fn news(&self) -> watch::Receiver<()> {
+        self.layout.news.subscribe()
     }
 
     /// Returns the published revision, or 0 before the first.
@@ -253,6 +271,7 @@ impl MirrorThread {
                 Err(error) => return drop(started.send(Err(failed(error)))),
             };
             runtime.spawn(pools::scan_periodically(opened.clone()));
+            runtime.spawn(releases::count_requests(opened.clone()));
             let open = || Mirrors::open(&opened);
             let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::placed::Placed;
 use super::pools::Pools;
+use super::releases::Releases;
 
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ pub(crate) struct Reports {
     /// Why the readers of a rule's mirror may read nothing.
     pub refusal: watch::Sender<Option<String>>,
     pub pools: Arc<Pools>,
+    pub releases: Arc<Releases>,
 }
 
 /// The state of the mirror as other threads see it.
@@ -101,9 +103,10 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     options
 }
 
-/// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not.
-pub(crate) fn is_public(key: &[u8]) -> bool {
-    !is_reserved(key)
+/// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not. The records of
+/// releases do if the store `has_releases`. In any other store, a client may have written them.
+pub(crate) fn is_mirrored(key: &[u8], has_releases: bool) -> bool {
+    !is_reserved(key) || has_releases && cfgstore_mirror::releases::is_record(key)
 }
 
 /// The write side of the mirror. Only the mirror thread uses it.
@@ -161,6 +164,8 @@ impl MirrorWriter {
             tracing::warn!(%damage, "the mirror left by the last process is unreadable, it is replaced");
         }
         self.reports.pools.open(publisher.dir(), &self.options);
+        self.reports.releases.open(publisher.dir(), &self.options);
+        self.reports.releases.show(publisher.current());
         self.reports
             .directory
             .send_replace(Some(publisher.dir().to_path_buf()));
@@ -247,6 +252,7 @@ impl MirrorWriter {
         if let Some(Err(error)) = self.publisher.as_mut().map(|publisher| publisher.withdraw(kept)) {
             self.note_failure(error);
         }
+        self.reports.releases.show(self.current());
     }
 
     /// Publishes changes on top of the current generation, and returns whether that succeeded.
@@ -295,6 +301,7 @@ impl MirrorWriter {
         if done.rewrite_deferred {
             tracing::warn!("the mirror's file system is short of space, only a delta was published");
         }
+        self.reports.releases.show(publisher.current());
         let progress = publisher.current().map(|published| MirrorProgress::of(published));
         self.reports.progress.send_replace(progress.unwrap_or_default());
         Ok(())

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::host::HostPaths;
@@ -14,10 +14,15 @@ use cfgstore_mirror::{
     Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
     boot_ms,
 };
+use cfgstore_proto::cfgstore::v1::ReleaseCounts;
+use cfgstore_releases::Host;
+use tokio::sync::{Notify, watch};
 
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
 use super::placed::Placed;
+use super::releases::HostSteps;
+use super::report::{data_dir_name, host_name};
 use super::rules::{Rule, Rules};
 
 /// What the readers of a host may read. By default, that is nothing.
@@ -29,6 +34,8 @@ pub(crate) struct Rights {
     pub roles: BTreeMap<String, KeyRanges>,
     /// Whether the store has authentication enabled.
     pub auth_enabled: bool,
+    /// Whether only the server can have written the records of releases.
+    pub has_releases: bool,
 }
 
 impl Rights {
@@ -67,11 +74,28 @@ pub(crate) struct Layout {
     pub main: Reports,
     pub rules: Vec<(Arc<Rule>, Reports)>,
     pub metrics: Arc<HostMetrics>,
+    pub host: Host,
+    /// The requests in the running releases, as of the last scan.
+    pub release_counts: Mutex<Vec<ReleaseCounts>>,
+    /// Signals that the members should get a report before the next regular one.
+    pub news: watch::Sender<()>,
+    /// Signals that a mirror has its first PHP worker.
+    pub first_worker: Arc<Notify>,
 }
 
 impl Layout {
-    pub fn new(paths: HostPaths, socket: &Path, mirror_dir: Option<&Path>, rules: &Rules) -> Layout {
+    pub fn new(
+        paths: HostPaths,
+        socket: &Path,
+        mirror_dir: Option<&Path>,
+        rules: &Rules,
+        labels: &[String],
+    ) -> Layout {
         Layout {
+            host: Host::new(&host_name(), &data_dir_name(paths.data_dir()), labels.to_vec()),
+            release_counts: Mutex::default(),
+            news: watch::Sender::default(),
+            first_worker: Arc::default(),
             options: mirror_writer::publisher_options(&paths, mirror_dir),
             lock: Placed::at(paths.lock()),
             paths,
@@ -89,10 +113,14 @@ impl Layout {
         }
     }
 
+    /// Returns the channels of every mirror.
+    pub fn mirrors(&self) -> impl Iterator<Item = &Reports> {
+        self.rules.iter().map(|(_, reports)| reports).chain([&self.main])
+    }
+
     /// Returns the progress of every mirror.
     pub fn progress(&self) -> impl Iterator<Item = MirrorProgress> {
-        let all = self.rules.iter().map(|(_, reports)| reports).chain([&self.main]);
-        all.map(|reports| *reports.progress.borrow())
+        self.mirrors().map(|reports| *reports.progress.borrow())
     }
 
     /// Returns when a process last confirmed the main mirror, so that a restart does not reset its age.
@@ -136,6 +164,8 @@ pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
+    host: Host,
+    first_worker: Arc<Notify>,
     lock: Placed,
     group: GroupAccess,
     /// Whether the store lets an admitted group read. `None` until the rights are known.
@@ -186,6 +216,8 @@ impl Mirrors {
             main,
             metrics: layout.metrics.clone(),
             rules,
+            host: layout.host.clone(),
+            first_worker: layout.first_worker.clone(),
             lock: layout.lock.clone(),
             group: layout.group.clone(),
             group_may_read: None,
@@ -224,8 +256,10 @@ impl Mirrors {
     pub fn publish_full(&mut self, origin: Origin, ranges: &KeyRanges, entries: &[Entry<'_>]) -> bool {
         let began = Instant::now();
         self.metrics.known_revision.store(origin.revision, Relaxed);
+        let steps = HostSteps::new(&self.host, origin.cluster_id, entries.iter().copied());
         let publish = |writer: &mut MirrorWriter, ranges: &KeyRanges| {
-            writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries.iter().copied()))
+            let entries = entries.iter().filter_map(|entry| steps.entry(*entry));
+            writer.publish(|publisher| publisher.publish_ranges(origin, ranges, entries))
         };
         for mirror in &mut self.rules {
             if let Some(readable) = &mirror.readable {
@@ -244,6 +278,12 @@ impl Mirrors {
     /// Publishes the changes since the main mirror's revision. Returns whether that succeeded for it.
     pub fn publish_changes(&mut self, revision: i64, changes: &[Change<'_>]) -> bool {
         let began = Instant::now();
+        let puts = changes.iter().filter_map(|change| match change {
+            Change::Put(entry) => Some(*entry),
+            Change::Delete { .. } => None,
+        });
+        let steps = HostSteps::new(&self.host, self.main.progress().borrow().cluster_id, puts);
+        let changes = &Vec::from_iter(changes.iter().map(|change| steps.change(*change)));
         for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
             mirror.is_synced = mirror.writer.publish_changes(revision, changes);
         }
@@ -285,6 +325,10 @@ impl Mirrors {
             mirror.is_synced &= mirror.writer.heartbeat(is_current && mirror.is_synced);
         }
         self.sync_rules();
+        let has_first_worker = |writer: &MirrorWriter| writer.reports().pools.has_first_worker();
+        if has_first_worker(&self.main) || self.rules.iter().any(|mirror| has_first_worker(&mirror.writer)) {
+            self.first_worker.notify_one();
+        }
         self.main.heartbeat(is_current)
     }
 

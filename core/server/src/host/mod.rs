@@ -6,6 +6,7 @@
 //! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
 //! - [`report`] describes the host for `cfgctl hosts`.
 //! - [`pools`] adds up what the PHP workers of each mirror count.
+//! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
 //! - [`hold`] serves the streams that tie a lock to the lifetime of a client process.
 //!
@@ -23,5 +24,6 @@ pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;
 pub(crate) mod placed;
 pub(crate) mod pools;
+pub(crate) mod releases;
 pub(crate) mod report;
 pub(crate) mod rules;

@@ -1,4 +1,4 @@
-//! Describes this host for `cfgctl hosts` and `--wait`.
+//! Describes this host for `cfgctl hosts`, `--wait` and the judge of releases.
 
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
@@ -19,6 +19,14 @@ pub(crate) fn host_name() -> String {
     name.unwrap_or_default().trim().to_owned()
 }
 
+/// Returns the absolute path of a data directory as text.
+pub(super) fn data_dir_name(data_dir: &Path) -> String {
+    std::path::absolute(data_dir)
+        .unwrap_or_default()
+        .display()
+        .to_string()
+}
+
 /// The parts of a report that do not change while the process runs.
 pub(crate) struct HostIdentity {
     pub instance: u64,
@@ -32,10 +40,7 @@ impl HostIdentity {
         HostIdentity {
             instance: rand::random(),
             name: host_name(),
-            data_dir: std::path::absolute(data_dir)
-                .unwrap_or_default()
-                .display()
-                .to_string(),
+            data_dir: data_dir_name(data_dir),
             started_boot_ms: boot_ms(),
         }
     }
@@ -54,9 +59,9 @@ impl HostIdentity {
             revision,
             mirror_age_ms: boot_ms().saturating_sub(mirror.metrics().confirmed_boot_ms.load(Relaxed)),
             stopped: false,
-            identity: 0,
-            labels: Vec::new(),
-            releases: Vec::new(),
+            identity: mirror.host().identity,
+            labels: mirror.host().labels.clone(),
+            releases: mirror.release_counts(),
             traffic: mirror.traffic(),
             pools: pools
                 .map(|pool| PoolReport {

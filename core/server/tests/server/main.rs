@@ -34,6 +34,7 @@ mod minor_services;
 mod mirror;
 mod misbehaving_clients;
 mod order;
+mod release_hosts;
 mod remote;
 mod remote_failures;
 mod schemas;

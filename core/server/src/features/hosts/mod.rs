@@ -9,14 +9,16 @@ mod table;
 mod traffic;
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{AuthError, Caller, KeyRange, State};
+use cfgstore_store::{AuthError, Caller, KeyRange, State, prefix_range_end};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tonic::{Response, Status};
 
 use crate::admission::Guard;
@@ -30,6 +32,7 @@ use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
 use crate::tasks::Tasks;
 use availability::Availability;
+use roster::Urgent;
 pub(super) use table::Entry;
 use table::Table;
 use traffic::Traffic;
@@ -46,8 +49,7 @@ pub(crate) struct Hosts {
     own: HostIdentity,
     table: Mutex<Table>,
     traffic: Mutex<Traffic>,
-    /// Signals a new stream, whose host the other members may not know.
-    connected: Notify,
+    urgent: Urgent,
     /// The highest revision that a client has waited for.
     awaited: watch::Sender<i64>,
     availability: Mutex<Availability>,
@@ -60,7 +62,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         own: HostIdentity::new(&ctx.config.data_dir),
         table: Mutex::default(),
         traffic: Mutex::new(Traffic::new(last_step())),
-        connected: Notify::new(),
+        urgent: Urgent::default(),
         awaited: watch::Sender::new(0),
         availability: Mutex::default(),
     });
@@ -84,10 +86,10 @@ impl Hosts {
             hosts: self.clone(),
             user: call.caller.user.clone(),
             reports: request.into_inner(),
+            had_pools: None,
         };
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
-        self.connected.notify_one();
         let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
             let next = session.next_prompt(last).await;
             next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
@@ -135,7 +137,7 @@ impl Hosts {
             let is_reader = readers
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
-            is_reader.then(|| entry.without_pools())
+            is_reader.then(|| entry.summary())
         })
         .await
     }
@@ -225,11 +227,25 @@ fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool
         .is_none_or(|is_visible| is_visible(keys))
 }
 
+fn has_running_release(state: &State) -> bool {
+    let mut is_found = false;
+    if state.auth().has_releases() {
+        let end = prefix_range_end(RELEASE_PREFIX);
+        state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |_| {
+            is_found = true;
+            ControlFlow::Break(())
+        });
+    }
+    is_found
+}
+
 /// The stream of one agent.
 struct Session {
     hosts: Arc<Hosts>,
     user: Option<String>,
     reports: Streaming<pb::HostReport>,
+    /// Whether the last report named a pool. `None` before the first.
+    had_pools: Option<bool>,
 }
 
 impl Session {
@@ -240,10 +256,16 @@ impl Session {
             () = self.hosts.ctx.stop.stopped() => return Err(errors::stopped()),
         };
         let Some(report) = report else { return Ok(false) };
-        let is_running = !report.stopped;
+        let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
+        // The other members may not know this host, or that it runs PHP. The leader needs its counts.
+        let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
+            || has_running_release(&self.hosts.ctx.member.state());
         let entry = Entry::new(self.user.clone(), report, Instant::now());
         self.hosts.count(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;
+        if is_urgent {
+            self.hosts.urgent.add(self.user.clone(), instance);
+        }
         Ok(is_running)
     }
 

@@ -3,9 +3,10 @@
 //! The *roster* is the recent part of a member's table. A member sends it to the others and saves it in a file.
 //! It includes what the member has received from others, so a new member learns everything.
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -13,21 +14,65 @@ use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::cfgstore::v1 as pb;
 use prost::Message;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::Hosts;
-use super::table::{Entry, MAX_AWAITED_AGE};
+use super::table::{Entry, MAX_AWAITED_AGE, MAX_HOSTS};
 use crate::runtime::ticks;
 use crate::workers::Workers;
 
 const FILE_NAME: &str = "hosts";
 /// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
 const MAX_DETAILED_BYTES: usize = 4 << 20;
-/// Limits the notices that connecting agents can cause.
+/// Likewise for the labels and the counts of the other reports.
+const MAX_RELEASE_BYTES: usize = 4 << 20;
+/// Limits the notices that urgent reports can cause.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The time by which the last notice may delay a shutdown.
 const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The agents whose last reports should reach the other members before the next roster.
+#[derive(Default)]
+pub(super) struct Urgent {
+    agents: Mutex<HashSet<(Option<String>, u64)>>,
+    added: Notify,
+}
+
+impl Urgent {
+    pub fn add(&self, user: Option<String>, instance: u64) {
+        let mut agents = self.agents.lock().ignore_poison();
+        if agents.len() < MAX_HOSTS {
+            agents.insert((user, instance));
+        }
+        self.added.notify_one();
+    }
+}
+
+/// What the reports of one notice have used of its room.
+#[derive(Default)]
+struct Budget {
+    detailed_bytes: usize,
+    release_bytes: usize,
+}
+
+impl Budget {
+    /// Returns as much of a report as is worth sending and fits.
+    fn part_of(&mut self, entry: &Entry, now: Instant) -> pb::HostReport {
+        if now - entry.received <= 2 * REPORT_INTERVAL && self.detailed_bytes < MAX_DETAILED_BYTES {
+            self.detailed_bytes += entry.report.encoded_len();
+            return entry.report.clone();
+        }
+        let mut report = entry.summary();
+        if self.release_bytes < MAX_RELEASE_BYTES {
+            let summary_bytes = report.encoded_len();
+            (report.labels, report.releases) = (entry.report.labels.clone(), entry.report.releases.clone());
+            self.release_bytes += report.encoded_len() - summary_bytes;
+        }
+        report
+    }
+}
 
 #[derive(Clone)]
 struct Roster {
@@ -71,18 +116,18 @@ impl Roster {
     }
 
     async fn send(&self) {
-        let (mut due, mut last) = (ticks(REPORT_INTERVAL), Instant::now());
+        let (mut due, mut own_news) = (ticks(REPORT_INTERVAL), self.hosts.mirror.news());
         loop {
-            let is_due = tokio::select! {
-                _ = due.tick() => true,
-                () = self.hosts.connected.notified() => false,
+            let (is_due, has_own_news) = tokio::select! {
+                _ = due.tick() => (true, false),
+                Ok(()) = own_news.changed() => (false, true),
+                () = self.hosts.urgent.added.notified() => (false, false),
             };
-            let since = std::mem::replace(&mut last, Instant::now());
             self.on_worker(move |roster| {
                 if is_due {
                     roster.publish(false);
                 } else {
-                    roster.post(&roster.reports(|entry| entry.received >= since));
+                    roster.forward(has_own_news);
                 }
             })
             .await;
@@ -90,21 +135,23 @@ impl Roster {
         }
     }
 
-    fn reports(&self, select: impl Fn(&Entry) -> bool) -> pb::HostsResponse {
-        let now = Instant::now();
-        let entries = self.hosts.table.lock().ignore_poison().entries(now);
-        let hosts = entries.iter().filter(|entry| select(entry));
-        let mut detailed_bytes = 0;
-        let to_wire = |entry: &Arc<Entry>| {
-            if now - entry.received <= 2 * REPORT_INTERVAL && detailed_bytes < MAX_DETAILED_BYTES {
-                detailed_bytes += entry.report.encoded_len();
-                return entry.to_wire(entry.report.clone(), now);
-            }
-            entry.to_wire(entry.without_pools(), now)
-        };
+    /// Sends only the urgent reports. Each goes once to each member, however many members and hosts there are.
+    fn forward(&self, with_own: bool) {
+        let (hosts, now) = (&self.hosts, Instant::now());
+        let urgent = std::mem::take(&mut *hosts.urgent.agents.lock().ignore_poison());
+        let mut entries = Vec::from_iter(with_own.then(|| hosts.own_entry(now)).flatten().map(Arc::new));
+        for (user, instance) in urgent {
+            entries.extend(hosts.table.lock().ignore_poison().get(&user, instance).cloned());
+        }
+        self.post(&self.reports(entries));
+    }
+
+    fn reports(&self, entries: Vec<Arc<Entry>>) -> pb::HostsResponse {
+        let (now, mut budget) = (Instant::now(), Budget::default());
+        let to_wire = |entry: &Arc<Entry>| entry.to_wire(budget.part_of(entry, now), now);
         pb::HostsResponse {
             cluster_id: self.hosts.ctx.cluster_id(),
-            hosts: hosts.map(to_wire).collect(),
+            hosts: entries.iter().map(to_wire).collect(),
             ..Default::default()
         }
     }
@@ -112,7 +159,9 @@ impl Roster {
     /// Saves and sends the whole roster. Only other members need to remember this member's own host.
     fn publish(&self, stopped: bool) -> Option<JoinHandle<()>> {
         let now = Instant::now();
-        let mut roster = self.reports(|entry| now - entry.received <= MAX_AWAITED_AGE);
+        let mut entries = self.hosts.table.lock().ignore_poison().entries(now);
+        entries.retain(|entry| now - entry.received <= MAX_AWAITED_AGE);
+        let mut roster = self.reports(entries);
         if !roster.hosts.is_empty()
             && let Err(error) = self.save(&roster)
         {
@@ -190,5 +239,30 @@ impl Roster {
             // The serving runtime needs this lock too, so it is released after each entry.
             hosts.table.lock().ignore_poison().record_copy(entry);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_reports_of_a_full_table_fit_into_a_notice() {
+        let report = pb::HostReport {
+            data_dir: "d".repeat(256),
+            labels: vec!["l".repeat(127); 32],
+            releases: vec![Default::default(); 8],
+            pools: vec![Default::default(); 256],
+            ..Default::default()
+        };
+        let (now, mut budget) = (Instant::now(), Budget::default());
+        let entry = Entry::new(None, report, now);
+        let silent = budget.part_of(&entry, now + 3 * REPORT_INTERVAL);
+        assert_eq!(
+            (silent.pools.len(), silent.labels.len(), silent.releases.len()),
+            (0, 32, 8)
+        );
+        let sizes = (0..MAX_HOSTS).map(|_| budget.part_of(&entry, now).encoded_len());
+        assert!(sizes.sum::<usize>() < 12 << 20);
     }
 }

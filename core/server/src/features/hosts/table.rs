@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_proto::cfgstore::v1::{HostReport, KnownHost};
+use cfgstore_releases::MAX_RELEASES;
 use prost::Message;
 use tonic::Status;
 
+use crate::config::MAX_LABELS;
 use crate::host::pools::series::MAX_SERIES;
 use crate::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 
@@ -53,15 +55,16 @@ impl Entry {
         }
     }
 
-    pub fn without_pools(&self) -> HostReport {
+    /// Returns the parts of the report that have a small bound: no pools, traffic, labels or releases.
+    pub fn summary(&self) -> HostReport {
         HostReport {
             name: self.report.name.clone(),
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             pools: Vec::new(),
             traffic: None,
-            labels: self.report.labels.clone(),
-            releases: self.report.releases.clone(),
+            labels: Vec::new(),
+            releases: Vec::new(),
             ..self.report
         }
     }
@@ -124,6 +127,11 @@ impl Table {
         if report.pools.len() > MAX_REPORTED_POOLS || report.encoded_len() > MAX_REPORT_BYTES {
             return Err(Status::invalid_argument(format!(
                 "cfgstore: the report of a host has at most {MAX_REPORTED_POOLS} pools and {MAX_REPORT_BYTES} bytes"
+            )));
+        }
+        if report.labels.len() > MAX_LABELS || report.releases.len() > MAX_RELEASES {
+            return Err(Status::invalid_argument(format!(
+                "cfgstore: the report of a host has at most {MAX_LABELS} labels and {MAX_RELEASES} releases"
             )));
         }
         // Authentication may have been enabled or disabled since the agent's last report.
@@ -229,6 +237,11 @@ impl Table {
                 .retain(|_, entry| now - entry.received < retention);
             !share.by_instance.is_empty() || share.missing_at(now).is_some()
         });
+    }
+
+    /// Returns the last report of an agent.
+    pub fn get(&self, user: &Option<String>, instance: u64) -> Option<&Arc<Entry>> {
+        self.shares.get(user)?.by_instance.get(&instance)
     }
 
     pub fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
@@ -337,10 +350,13 @@ mod tests {
 
     #[test]
     fn a_report_is_bounded() {
-        let [mut long, mut many] = [1, 2].map(|instance| entry("a", instance, 0, Instant::now()));
+        let [mut long, mut many, mut labelled, mut busy] =
+            [1, 2, 3, 4].map(|instance| entry("a", instance, 0, Instant::now()));
         long.report.name = "x".repeat(MAX_REPORT_BYTES);
         many.report.pools = vec![Default::default(); MAX_REPORTED_POOLS + 1];
-        for entry in [long, many] {
+        labelled.report.labels = vec![String::new(); MAX_LABELS + 1];
+        busy.report.releases = vec![Default::default(); MAX_RELEASES + 1];
+        for entry in [long, many, labelled, busy] {
             Table::default().record(entry).unwrap_err();
         }
     }

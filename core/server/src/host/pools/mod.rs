@@ -54,12 +54,20 @@ impl Pools {
             Err(error) => tracing::warn!(%error, "the PHP pools that read this mirror will have no metrics"),
         }
     }
+
+    /// Returns whether a scan would find the first pool. This never waits.
+    pub(super) fn has_first_worker(&self) -> bool {
+        self.totals
+            .try_lock()
+            .is_ok_and(|totals| totals.has_first_worker())
+    }
 }
 
 /// A mirror and the name of its rule.
 struct Scope<'a> {
     rule: Option<&'a str>,
     reports: &'a Reports,
+    layout: &'a Layout,
 }
 
 impl Scope<'_> {
@@ -70,7 +78,11 @@ impl Scope<'_> {
             .map(|(rule, reports)| (Some(rule.name.as_str()), reports));
         std::iter::once((None, &layout.main))
             .chain(rules)
-            .map(|(rule, reports)| Scope { rule, reports })
+            .map(move |(rule, reports)| Scope {
+                rule,
+                reports,
+                layout,
+            })
     }
 
     fn full_name(&self, pool: &str) -> String {
@@ -90,7 +102,12 @@ impl Scope<'_> {
                 name: self.full_name(name),
             })
         });
-        *self.reports.pools.status.lock().ignore_poison() = status.collect();
+        let status = Vec::from_iter(status);
+        let has_pools = !status.is_empty();
+        let before = std::mem::replace(&mut *self.reports.pools.status.lock().ignore_poison(), status);
+        if has_pools && before.is_empty() {
+            self.layout.news.send_replace(());
+        }
         totals
     }
 }
@@ -124,6 +141,22 @@ fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
 pub(super) async fn scan_periodically(layout: Arc<Layout>) {
     // A member may never open its mirror.
     let _ = layout.main.directory.subscribe().wait_for(Option::is_some).await;
+    tokio::join!(end_steps(&layout), find_first_pools(&layout));
+}
+
+/// A release ranks the hosts that run PHP, so the members should soon learn that this is one.
+async fn find_first_pools(layout: &Arc<Layout>) {
+    loop {
+        layout.first_worker.notified().await;
+        let layout = layout.clone();
+        let scan = move || Scope::all(&layout).for_each(|scope| drop(scope.scan()));
+        if tokio::task::spawn_blocking(scan).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn end_steps(layout: &Arc<Layout>) {
     let mut series = Series::default();
     loop {
         let (now_ms, step_ms) = (cfgstore_os::now_unix_ms(), STEP_SECS * 1000);

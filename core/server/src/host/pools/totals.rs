@@ -67,6 +67,11 @@ impl Totals {
         self.page = Some(page);
     }
 
+    /// Returns whether the page has been used, although no scan has found a pool.
+    pub fn has_first_worker(&self) -> bool {
+        self.pools.is_empty() && self.page.as_ref().is_some_and(Page::is_used)
+    }
+
     /// Adds what the slots have gained since the last scan, and determines the usage of each pool.
     pub fn scan(&mut self, mirror: &MirrorProgress, max_pools: usize) {
         let Some(page) = &mut self.page else { return };

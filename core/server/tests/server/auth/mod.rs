@@ -8,6 +8,7 @@ mod gateway;
 mod lagging;
 mod matrix;
 mod permissions;
+mod release_mirrors;
 mod releases;
 mod session;
 mod withdrawal;
