@@ -12,7 +12,7 @@ use crate::api::{self, lock::RequestLocks};
 use crate::engine::sys::{self, SUCCESS};
 use crate::failure::ignore_panic;
 use crate::interrupts::InterruptState;
-use crate::read::{Registry, find_clock};
+use crate::read::{Lottery, Registry, find_clock};
 use crate::settings::{self, Settings};
 use crate::stats::RequestStats;
 use crate::trace::TraceState;
@@ -23,6 +23,7 @@ use crate::unit::{self, Unit};
 pub struct Globals {
     pub settings: Settings,
     pub registry: Registry,
+    pub lottery: Lottery,
     pub locks: RequestLocks,
     pub interrupts: InterruptState,
     pub stats: RequestStats,
@@ -106,6 +107,7 @@ extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
 extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
     sys::cfg_reset_exit_status();
     globals().unit.php_request_begins();
+    globals().lottery.begin();
     ignore_panic(|| globals().stats.begin());
     ignore_panic(|| globals().settings.begin_request());
     ignore_panic(|| globals().settings.security.hide_passwords());
@@ -124,6 +126,7 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
     globals().unit.php_request_ends();
+    ignore_panic(|| globals().lottery.end(globals().stats.has_failed()));
     ignore_panic(|| globals().stats.end());
     ignore_panic(|| globals().registry.end_request());
     SUCCESS

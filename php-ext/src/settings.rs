@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_client::Selection;
+use cfgstore_local::releases::ReleaseMode;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::flags::IniEntryPermission as Permission;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -19,7 +20,7 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<24> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<25> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
     entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
@@ -32,6 +33,7 @@ static ENTRIES: IniEntryDefs<24> = IniEntryDefs::new([
     entry(c"cfgstore.timeout", c"5", Permission::All),
     entry(c"cfgstore.value_mode", c"auto", Permission::System),
     entry(c"cfgstore.consistency", c"auto", Permission::All),
+    entry(c"cfgstore.release", c"auto", Permission::All),
     entry(c"cfgstore.stale_after", c"30", Permission::All),
     entry(c"cfgstore.on_stale", c"serve", Permission::All),
     entry(c"cfgstore.trace", c"1", Permission::All),
@@ -68,6 +70,8 @@ pub struct Settings {
     /// Whether each request decides `revision_per_request`, because php-cgi also runs scripts, and
     /// FrankenPHP's workers run between requests.
     consistency_follows_request: Cell<bool>,
+    /// `None` stands for "auto", which depends on the unit of work.
+    pub release: Cell<Option<ReleaseMode>>,
     /// Zero means that the mirror never counts as stale.
     pub stale_after: Cell<Duration>,
     pub throw_on_stale: Cell<bool>,
@@ -143,6 +147,14 @@ impl Settings {
                 self.consistency_follows_request
                     .set(value == b"auto" && matches!(engine::sapi_name(), "cgi-fcgi" | "frankenphp"));
             }
+            b"cfgstore.release" => self.release.set(match value {
+                b"auto" => None,
+                // php.ini turns the word off into an empty text.
+                b"" => Some(ReleaseMode::Off),
+                _ => {
+                    Some(ReleaseMode::parse(value).ok_or(r#""auto", "off", "request", "host" or "canary""#)?)
+                }
+            }),
             b"cfgstore.stale_after" => self.stale_after.set(parse_seconds(value)?),
             b"cfgstore.on_stale" => self.throw_on_stale.set(match value {
                 b"serve" => false,

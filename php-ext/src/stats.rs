@@ -34,6 +34,10 @@ impl RequestStats {
         self.has_failed.set(has_failed);
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.get()
+    }
+
     /// Leaves the running request uncounted.
     pub fn forget(&self) {
         self.began_ns.set(None);

@@ -8,6 +8,7 @@ use std::ffi::c_int;
 use std::sync::Mutex;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_local::releases::ReleaseMode;
 use ext_php_rs::ffi;
 
 use crate::engine::{sapi_name, sys};
@@ -48,6 +49,26 @@ impl Unit {
         globals().settings.revision_per_request.get() || self.0.get() == State::Called
     }
 
+    /// Returns `cfgstore.release`, with "auto" resolved.
+    pub fn release_mode(&self) -> ReleaseMode {
+        let automatic = || match self.stays_at_revision() {
+            true => ReleaseMode::Request,
+            false => ReleaseMode::Off,
+        };
+        globals().settings.release.get().unwrap_or_else(automatic)
+    }
+
+    /// Returns whether something runs that keeps its lots to its end, and whose result is counted.
+    pub fn draws_lots(&self) -> bool {
+        match self.0.get() {
+            State::Idle | State::Between => false,
+            State::Called | State::Served => true,
+            State::Request => {
+                is_web_request() || self.stays_at_revision() || self.release_mode() == ReleaseMode::Request
+            }
+        }
+    }
+
     /// Implements `beginRequest()`. Frameworks call it under every server, so it leaves a web request whole.
     pub fn begin(&self) {
         match self.0.get() {
@@ -67,12 +88,14 @@ impl Unit {
     fn open(&self, state: State) {
         self.close(false);
         self.0.set(state);
+        globals().lottery.begin();
         globals().stats.begin();
         globals().locks.begin_unit();
     }
 
     fn close(&self, has_failed: bool) {
         let globals = globals();
+        globals.lottery.end(has_failed);
         if matches!(self.0.replace(State::Between), State::Called | State::Served) {
             globals.stats.set_outcome(has_failed);
             globals.stats.end();

@@ -40,6 +40,7 @@ cfgstore.autostart => 1 => 1
 cfgstore.timeout => 5 => 5
 cfgstore.value_mode => immutable => immutable
 cfgstore.consistency => auto => auto
+cfgstore.release => auto => auto
 cfgstore.stale_after => 30 => 30
 cfgstore.on_stale => serve => serve
 cfgstore.trace => 1 => 1

@@ -55,6 +55,9 @@ namespace Cfgstore {
         public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
 
         public function revision(): int {}
+
+        /** See Client::cacheKey(). A view has the lots of the request that took it. */
+        public function cacheKey(): string {}
     }
 
     /**
@@ -290,6 +293,19 @@ namespace Cfgstore {
         case Published = 'published';
         case Rejected = 'rejected';
         case Discarded = 'discarded';
+        case Releasing = 'releasing';
+        case Withdrawn = 'withdrawn';
+    }
+
+    /** The judge's opinion of the running step of a release. */
+    enum ReleaseVerdict: string
+    {
+        case Ended = 'ended';
+        case WaitingForTraffic = 'waiting for traffic';
+        case WaitingForTime = 'waiting for time';
+        case WaitingForHosts = 'waiting for hosts';
+        case Passed = 'passed';
+        case Failed = 'failed';
     }
 
     /** A step of a change set, or a change of protection. `Emergency` is a publication without the approvals. */
@@ -302,6 +318,11 @@ namespace Cfgstore {
         case Discarded = 'discarded';
         case Emergency = 'emergency';
         case Protection = 'protection';
+        case Released = 'released';
+        case Advanced = 'advanced';
+        case Paused = 'paused';
+        case Resumed = 'resumed';
+        case Withdrawn = 'withdrawn';
     }
 
     /**
@@ -333,6 +354,8 @@ namespace Cfgstore {
         public readonly array $differences;
         /** @var list<array{key: string, path: string, message: string}> Not initialised by Client::changeSets(). Empty unless open. */
         public readonly array $violations;
+        /** Null until a release starts. Client::changeSets() omits the counts and the verdict of a running step. */
+        public readonly ?Release $release;
 
         private function __construct() {}
 
@@ -368,6 +391,106 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface        See Client::put().
          */
         public function publish(?string $emergency = null): int {}
+
+        /**
+         * Starts a release, which freezes the keys, tries the values in steps, and then publishes them. A judge
+         * withdraws it if requests fail or become slow; see docs/releases.md.
+         *
+         * This method and the four below return the change set in its new state, without $differences and $violations.
+         *
+         * @param list<string> $steps       Each is like '10%', 'hosts:10%' or 'label:ring=0'. By default 1%, 10%, 50%, 100%.
+         * @param ?float       $wait        The least seconds of each step. By default 300.
+         * @param bool         $manual      Whether only advance() ends a step. The judge still withdraws.
+         * @param ?int         $minRequests The least number of requests with the candidates in each step. By default 100.
+         * @param ?float       $slow        The seconds after which a request counts as slow. By default 1.
+         * @param ?float       $maxErrors   The share of requests that may fail in one minute. By default 0.05.
+         *
+         * @throws Exception\InvalidArgumentException  The plan is invalid, or the change set is closed.
+         * @throws Exception\ProtectedException        Approvals are missing, or another release has frozen a key.
+         * @throws Exception\ExceptionInterface        See publish().
+         */
+        public function release(
+            array $steps = [],
+            ?float $wait = null,
+            bool $manual = false,
+            ?int $minRequests = null,
+            ?float $slow = null,
+            ?float $maxErrors = null,
+        ): ChangeSet {}
+
+        /**
+         * Ends a step without waiting for the judge, and publishes the change set after the last one. It ends the step
+         * that $release shows, and does nothing if that is over. If $release is null, it ends the running step.
+         *
+         * @throws Exception\InvalidArgumentException  No release runs.
+         * @throws Exception\ExceptionInterface        See publish().
+         */
+        public function advance(): ChangeSet {}
+
+        /** Keeps the release at its step. The judge may still withdraw it. It throws like advance(). */
+        public function pause(): ChangeSet {}
+
+        /** Lets a paused release go on. It throws like advance(). */
+        public function resume(): ChangeSet {}
+
+        /**
+         * Takes the candidates back, and closes the change set. It needs no approval, and throws like advance().
+         *
+         * @param string $reason One line of at most 1,024 bytes.
+         */
+        public function withdraw(string $reason = ''): ChangeSet {}
+    }
+
+    /**
+     * The progress of a release at the moment at which its change set was read.
+     */
+    final class Release
+    {
+        /** @var list<string> All steps, such as '10%'. */
+        public readonly array $plan;
+        /** Number of the running or last step, from 1. */
+        public readonly int $step;
+        /** @var list<ReleaseStep> The steps that have begun, oldest first. */
+        public readonly array $steps;
+        public readonly bool $paused;
+        public readonly ReleaseVerdict $verdict;
+        /** The reason for the verdict, or why the release ended, as a sentence. */
+        public readonly string $reason;
+        /** Number of hosts that have counted requests in the running step. */
+        public readonly int $hosts;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A step of a release, with the requests that read one of its keys.
+     */
+    final class ReleaseStep
+    {
+        /** As in the plan. */
+        public readonly string $target;
+        /** Unix time of its start in seconds. */
+        public readonly float $time;
+        /** The requests that read the stored values. */
+        public readonly RequestCounts $stable;
+        /** The requests that read the candidates. */
+        public readonly RequestCounts $canary;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The requests of one group in one step of a release.
+     */
+    final class RequestCounts
+    {
+        /** Those that have ended, or whose worker has died. */
+        public readonly int $requests;
+        public readonly int $failed;
+        /** A request counts as soon as it has taken too long, even if it has not ended. */
+        public readonly int $slow;
+
+        private function __construct() {}
     }
 
     /**
@@ -392,7 +515,7 @@ namespace Cfgstore {
     }
 
     /**
-     * An approval, or the step that closed a change set.
+     * An approval, a step of a release, or the step that closed a change set.
      */
     final class Review
     {
@@ -422,6 +545,8 @@ namespace Cfgstore {
         public readonly string $role;
         /** @var list<string> The users whose approvals count now. */
         public readonly array $approvedBy;
+        /** Whether the change set must be released, and cannot be published at once. */
+        public readonly bool $requireRelease;
 
         private function __construct() {}
     }
@@ -437,6 +562,8 @@ namespace Cfgstore {
         public readonly int $approvals;
         /** The role that they must have. */
         public readonly string $role;
+        /** Whether a change set must be released, and cannot be published at once. */
+        public readonly bool $requireRelease;
 
         private function __construct() {}
     }
@@ -1358,13 +1485,14 @@ namespace Cfgstore {
          * @param string $prefix    Key prefix, relative to the client's prefix.
          * @param int    $approvals From 0 to 5. With 0, a change needs a change set but no second person.
          * @param string $role      The role that the approvers must have. It is required unless $approvals is 0.
+         * @param bool   $requireRelease Whether a change set must be released in steps, and cannot be published at once.
          *
          * @throws Exception\InvalidArgumentException  The rule is invalid, it demands approvals while authentication
          *                                             is disabled, or the prefix has a key that expires.
          * @throws Exception\UnsupportedException      The server is etcd, or an older cfgstored.
          * @throws Exception\ExceptionInterface        See put().
          */
-        public function protect(string $prefix, int $approvals, string $role = ''): void {}
+        public function protect(string $prefix, int $approvals, string $role = '', bool $requireRelease = false): void {}
 
         /**
          * Removes the protection rule of a prefix.
@@ -1578,6 +1706,17 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface  See get(). A missing key is not an error.
          */
         public function revision(): int {}
+
+        /**
+         * Returns a text that identifies the values below the client's prefix, for caching what is derived from them.
+         * It is the revision, followed by the releases whose candidates this request reads; see docs/releases.md.
+         *
+         * The call draws the request's lots in the releases below the prefix, as a read of their keys does. The fake
+         * has this method too, but the interfaces lack it.
+         *
+         * @throws Exception\ExceptionInterface  See revision().
+         */
+        public function cacheKey(): string {}
 
         /**
          * Moves the reads of this process to the newest revision on this host, and returns it.

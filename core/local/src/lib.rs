@@ -9,6 +9,7 @@
 
 mod error;
 mod min_revision;
+pub mod releases;
 pub mod services;
 mod source;
 mod store;

@@ -97,6 +97,8 @@ pub struct View {
     /// Milliseconds since the snapshot was last known to be current, as of the last check. It is `u64::MAX`
     /// if that was never known.
     pub stale_ms: u64,
+    /// Whether the withdrawal of a release would have reached this view. Otherwise reads must not use candidates.
+    pub is_confirmed: bool,
 }
 
 /// The last heartbeat of a mirror's publisher.

@@ -1,25 +1,34 @@
 //! `Cfgstore\ChangeSet`. Its properties are readonly, so each step returns a new object.
 
-mod parts;
+#![expect(
+    non_snake_case,
+    reason = "PHP's named arguments use the names of the Rust parameters"
+)]
 
-use cfgstore_client::ChangeSetState::{self, Discarded, Open, Published, Rejected};
+mod parts;
+mod release;
+
+use cfgstore_client::ChangeSetState::{self, Discarded, Open, Published, Rejected, Releasing, Withdrawn};
 use cfgstore_client::{self as client, Violation, checked_comment};
 use ext_php_rs::{php_class, php_impl};
 
 use super::history::check_limit;
 use super::session::Session;
-use crate::engine::arguments::{EMPTY, List, Nullable, Optional};
+use crate::engine::arguments::{EMPTY, EMPTY_LIST, List, Nullable, Optional};
 use crate::engine::class::{Class, Object, init_properties, register_enum};
 use crate::engine::convert::{Return, ToPhp, method};
 use crate::engine::{protect, zval};
 use crate::failure::{Failure, Result};
 use parts::{ProposedChange, Requirement, Review};
+use release::{Plan, Release};
 
 #[php_class]
 #[php(name = "Cfgstore\\ChangeSet")]
 #[derive(Default)]
 pub struct ChangeSet {
     session_and_id: Option<(Session, i64)>,
+    /// The step that its release had reached, or 0 if it had none.
+    release_step: u32,
 }
 
 pub fn register() -> ext_php_rs::error::Result<()> {
@@ -27,6 +36,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     ProposedChange::register()?;
     Requirement::register()?;
     Review::register()?;
+    release::register()?;
     let class = Class::register_native::<ChangeSet>(|_| ())?;
     class.declare_readonly::<i64>("id");
     class.declare_readonly::<ChangeSetState>("state");
@@ -41,16 +51,22 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     class.declare_readonly::<Vec<Requirement>>("requirements");
     class.declare_readonly::<Vec<ProposedChange>>("differences");
     class.declare_readonly::<Vec<Violation>>("violations");
+    class.declare_readonly::<Option<Release>>("release");
     Ok(())
 }
 
-/// Without details, the last two properties stay uninitialized, because empty lists would look like a harmless change.
+/// Without details, `differences` and `violations` stay uninitialized, because empty lists would look like a harmless change.
 fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Result<Object<ChangeSet>> {
     let reviews = Vec::from_iter(set.reviews.into_iter().map(Review::from));
     let requirements = Vec::from_iter(set.requirements.into_iter().map(Requirement::from));
     let differences = Vec::from_iter(set.differences.into_iter().map(ProposedChange::from));
     let session_and_id = Some((session.clone(), set.id));
-    let object = Object::new(ChangeSet { session_and_id })?;
+    let release = set.release.map(Release::from);
+    let release_step = release.as_ref().map_or(0, |release| release.step as u32);
+    let object = Object::new(ChangeSet {
+        session_and_id,
+        release_step,
+    })?;
     protect(|| {
         let (differences, violations) = match has_details {
             true => (differences.to_php(), set.violations.list.to_php()),
@@ -70,6 +86,7 @@ fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Re
             requirements.to_php(),
             differences,
             violations,
+            release.to_php(),
         ];
         init_properties(&object.0, properties);
     })?;
@@ -77,17 +94,24 @@ fn to_object(session: &Session, set: client::ChangeSet, has_details: bool) -> Re
 }
 
 pub fn get(session: &Session, id: i64) -> Result<Object<ChangeSet>> {
-    to_object(
-        session,
-        session.run(async |client| client.change_set(id).await)?,
-        true,
-    )
+    let set = session.run(async |client| {
+        let set = client.change_set(id).await?;
+        if set.state != Releasing {
+            return Ok(set);
+        }
+        // Only this call has the counts of the running step. It lacks the differences, which never change.
+        Ok(client::ChangeSet {
+            differences: set.differences,
+            ..client.release_status(id).await?
+        })
+    })?;
+    to_object(session, set, true)
 }
 
 pub fn list(session: &Session, states: &List, limit: i64) -> Result<Vec<Object<ChangeSet>>> {
     let states = states.cases(
         "states",
-        &[Open, Published, Rejected, Discarded],
+        &[Open, Published, Rejected, Discarded, Releasing, Withdrawn],
         r"Cfgstore\ChangeSetState",
     )?;
     let limit = check_limit(limit)?.try_into().unwrap_or(usize::MAX);
@@ -111,6 +135,16 @@ impl ChangeSet {
         let ((session, id), comment) = (self.session_and_id()?, checked_comment(comment)?);
         let set = session.run(async |client| call(&client, *id, comment).await)?;
         to_object(session, set, true)
+    }
+
+    /// Makes a call that controls the release. Later reads see its result.
+    fn control(
+        &self,
+        call: impl AsyncFnOnce(client::Client, i64) -> client::Result<client::ChangeSet>,
+    ) -> Result<Object<ChangeSet>> {
+        let ((session, id), mut set) = (self.session_and_id()?, None);
+        session.write(async |client| Ok(set.insert(call(client, *id).await?).revision))?;
+        to_object(session, set.expect("the call has succeeded"), false)
     }
 }
 
@@ -136,6 +170,50 @@ impl ChangeSet {
             let (session, id) = self.session_and_id()?;
             let emergency = emergency.0.map(checked_comment).transpose()?;
             session.write(async |client| Ok(client.publish(*id, emergency).await?.revision))
+        })
+    }
+
+    #[php(defaults(steps = EMPTY_LIST, manual = false))]
+    fn release(
+        &self,
+        steps: Optional<List>,
+        wait: Nullable<f64>,
+        manual: Optional<bool>,
+        minRequests: Nullable<i64>,
+        slow: Nullable<f64>,
+        maxErrors: Nullable<f64>,
+    ) -> Return<Object<ChangeSet>> {
+        method(|| {
+            let plan = Plan {
+                steps: steps.0,
+                wait_secs: wait.0,
+                is_manual: manual.0,
+                min_requests: minRequests.0,
+                slow_secs: slow.0,
+                max_errors: maxErrors.0,
+            };
+            let plan = plan.convert()?;
+            self.control(async |client, id| client.start_release(id, plan).await)
+        })
+    }
+
+    fn advance(&self) -> Return<Object<ChangeSet>> {
+        method(|| self.control(async |client, id| client.advance_release(id, self.release_step).await))
+    }
+
+    fn pause(&self) -> Return<Object<ChangeSet>> {
+        method(|| self.control(async |client, id| client.pause_release(id, false).await))
+    }
+
+    fn resume(&self) -> Return<Object<ChangeSet>> {
+        method(|| self.control(async |client, id| client.pause_release(id, true).await))
+    }
+
+    #[php(defaults(reason = EMPTY))]
+    fn withdraw(&self, reason: Optional<&[u8]>) -> Return<Object<ChangeSet>> {
+        method(|| {
+            let reason = checked_comment(reason.0)?;
+            self.control(async |client, id| client.withdraw_release(id, reason).await)
         })
     }
 }

@@ -133,6 +133,10 @@ impl Client {
         method(|| Entry::read(&self.reader()?, key.0))
     }
 
+    fn cache_key(&self) -> Return<String> {
+        method(|| self.reader()?.cache_key())
+    }
+
     fn view(&self) -> Return<Object<View>> {
         method(|| {
             let frozen = Some(Frozen::new(self.scope()?)?);
@@ -340,9 +344,15 @@ impl Client {
         method(|| change_set::list(&self.session()?, &states.0, limit.0))
     }
 
-    #[php(defaults(role = EMPTY))]
-    fn protect(&self, prefix: Text, approvals: Required<i64>, role: Optional<&[u8]>) -> Return {
-        method(|| protection::set(&self.session()?, prefix.0, approvals.0, role.0))
+    #[php(defaults(role = EMPTY, requireRelease = false))]
+    fn protect(
+        &self,
+        prefix: Text,
+        approvals: Required<i64>,
+        role: Optional<&[u8]>,
+        requireRelease: Optional<bool>,
+    ) -> Return {
+        method(|| protection::set(&self.session()?, prefix.0, approvals.0, role.0, requireRelease.0))
     }
 
     fn unprotect(&self, prefix: Text) -> Return {

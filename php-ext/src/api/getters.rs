@@ -44,6 +44,12 @@ pub trait Origin: 'static {
         scope.store.is_fixed_at(view)
     }
 
+    /// Returns whether the slot of a released key, which has this stamp, holds the value for this origin.
+    #[inline(always)]
+    fn has_chosen(&self, scope: &Scope, stamp: u64) -> bool {
+        scope.store.has_chosen(stamp)
+    }
+
     fn reader(&self) -> Result<Reader>;
 }
 
@@ -169,7 +175,22 @@ pub fn with_fixed<T>(
         .then(|| deliver(scope, slot, present, absent))?
 }
 
-/// Like [`with_fixed`], for an existing name while reads follow the newest revision.
+/// Like [`with_fixed`], for a name whose value the request's lot has chosen.
+#[inline(always)]
+pub fn with_chosen<T>(
+    origin: &impl Origin,
+    name: &Zval,
+    present: impl FnOnce(&Zval) -> Option<T>,
+    absent: impl FnOnce() -> Option<T>,
+) -> Option<T> {
+    // SAFETY: nothing that could change the scope runs before the callback returns.
+    let (scope, slot) = unsafe { cached(origin, name) }?;
+    origin
+        .has_chosen(scope, slot.view.get())
+        .then(|| deliver(scope, slot, present, absent))?
+}
+
+/// Like [`with_fixed`], for an existing name while reads follow the newest revision, or that is released.
 #[inline(always)]
 pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval)) -> Option<()> {
     // SAFETY: nothing that could change the scope runs before the callback returns.
@@ -178,9 +199,7 @@ pub fn with_newest(origin: &impl Origin, name: &Zval, present: impl FnOnce(&Zval
         present(value);
         Some(())
     };
-    scope
-        .store
-        .is_newest(slot.view.get())
+    (scope.store.is_newest(slot.view.get()) || origin.has_chosen(scope, slot.view.get()))
         .then(|| deliver(scope, slot, present, || None))?
 }
 
@@ -212,7 +231,10 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
     ) {
         // SAFETY: `get` passes what it has found, and has run nothing since.
         let (scope, slot) = unsafe { (&*scope.cast::<Scope>(), &*slot.cast::<Slot>()) };
-        if !scope.store.is_newest(slot.view.get()) || answer::<TYPE>(scope, slot, frame, result).is_none() {
+        let view = slot.view.get();
+        let is_current =
+            (O::FOLLOWS && scope.store.is_newest(view)) || origin::<O>(frame).has_chosen(scope, view);
+        if !is_current || answer::<TYPE>(scope, slot, frame, result).is_none() {
             read::<O, TYPE>(frame, result);
         }
     }
@@ -225,7 +247,7 @@ extern "C" fn get<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: &
             if answer::<TYPE>(scope, slot, frame, result).is_some() {
                 return;
             }
-        } else if O::FOLLOWS {
+        } else {
             return unless_fixed::<O, TYPE>(
                 frame,
                 result,
@@ -303,6 +325,11 @@ extern "C" fn has<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
     #[inline(never)]
     fn uncached<O: Origin>(frame: &mut ExecuteData) -> Option<bool> {
         let origin = origin::<O>(frame);
+        if let [key] = arguments::of_frame(frame)
+            && let Some(exists) = with_chosen(origin, key, |_| Some(true), || Some(false))
+        {
+            return Some(exists);
+        }
         let (name, _) = parse(frame, None)?;
         boundary(|| Ok(origin.reader()?.read(name)?.value.is_some()))
     }

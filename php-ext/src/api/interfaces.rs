@@ -20,6 +20,22 @@ const CLIENT: &str = r"Cfgstore\ClientInterface";
 pub const LOCK: &str = r"Cfgstore\LockInterface";
 const TRANSACTION: &str = r"Cfgstore\TransactionInterface";
 
+/// A further method, such as `cacheKey`, would break the classes with which applications implement the interface.
+const READER_METHODS: [&str; 12] = [
+    "get",
+    "getInt",
+    "getFloat",
+    "getBool",
+    "getString",
+    "getArray",
+    "getBytes",
+    "revision",
+    "has",
+    "all",
+    "tree",
+    "entry",
+];
+
 /// The methods that `ClientInterface` adds. A fake cannot return the final classes, so those get a wider type.
 const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
     ("withPrefix", Some(Type::class(CLIENT))),
@@ -73,7 +89,11 @@ pub fn register() -> Result<()> {
             .chain(methods::<View>())
             .collect()
     };
-    getters::complete(interface::register(READER, reads, None)?);
+    getters::complete(interface::register(
+        READER,
+        reads,
+        Some(&READER_METHODS.map(|name| (name, None))),
+    )?);
     interface::register(LOCK, methods::<Lock>, None)?;
     interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
     interface::register(CLIENT, methods::<Client>, Some(&CLIENT_METHODS))?;

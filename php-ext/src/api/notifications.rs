@@ -33,6 +33,16 @@ pub enum EventType {
     Emergency,
     #[php(value = "protection")]
     Protection,
+    #[php(value = "released")]
+    Released,
+    #[php(value = "advanced")]
+    Advanced,
+    #[php(value = "paused")]
+    Paused,
+    #[php(value = "resumed")]
+    Resumed,
+    #[php(value = "withdrawn")]
+    Withdrawn,
 }
 
 impl ToPhp for NotificationKind {
@@ -50,6 +60,11 @@ impl ToPhp for NotificationKind {
             Self::Discarded => plain(EventType::Discarded),
             Self::Emergency => plain(EventType::Emergency),
             Self::Protection => plain(EventType::Protection),
+            Self::Released => plain(EventType::Released),
+            Self::Advanced => plain(EventType::Advanced),
+            Self::Paused => plain(EventType::Paused),
+            Self::Resumed => plain(EventType::Resumed),
+            Self::Withdrawn => plain(EventType::Withdrawn),
         }
     }
 }

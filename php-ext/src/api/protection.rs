@@ -13,12 +13,13 @@ data_class! {
         prefix: Bytes,
         approvals: u64,
         role: String,
+        require_release: bool,
     }
 }
 
-pub fn set(session: &Session, prefix: &[u8], approvals: i64, role: &[u8]) -> Result {
+pub fn set(session: &Session, prefix: &[u8], approvals: i64, role: &[u8], require_release: bool) -> Result {
     let rule = ProtectionRule {
-        require_release: false,
+        require_release,
         prefix: session.scope.prefixed(prefix).into(),
         approvals: u32::try_from(approvals)
             .map_err(|_| invalid(format!("approvals is {approvals}; expected 0 to 5")))?,
@@ -39,6 +40,7 @@ pub fn list(session: &Session) -> Result<Vec<Protection>> {
         prefix: session.relative(&rule.prefix),
         approvals: rule.approvals.into(),
         role: rule.role,
+        require_release: rule.require_release,
     });
     Ok(rules.collect())
 }

@@ -48,6 +48,13 @@ impl Origin for View {
         self.frozen.as_ref().is_some_and(|frozen| frozen.is_at(view))
     }
 
+    #[inline(always)]
+    fn has_chosen(&self, _: &Scope, stamp: u64) -> bool {
+        self.frozen
+            .as_ref()
+            .is_some_and(|frozen| frozen.has_chosen(stamp))
+    }
+
     fn reader(&self) -> Result<Reader> {
         let message = r"The Cfgstore\View was not created by Cfgstore\Client::view()";
         self.frozen
@@ -71,5 +78,9 @@ impl View {
 
     fn entry(&self, key: Text) -> Return<Entry> {
         method(|| Entry::read(&self.reader()?, key.0))
+    }
+
+    fn cache_key(&self) -> Return<String> {
+        method(|| self.reader()?.cache_key())
     }
 }

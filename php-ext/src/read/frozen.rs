@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use cfgstore_client::ErrorKind;
 use cfgstore_mirror::Snapshot;
 
+use super::lottery::Choice;
+use super::store::NO_VIEW;
 use super::{Reader, Scope};
 use crate::failure::{Failure, Result};
 
@@ -16,6 +18,9 @@ pub struct Frozen {
     pub scope: Rc<Scope>,
     view: u64,
     snapshot: Arc<Snapshot>,
+    /// It has the lots of the request that took the view.
+    choice: Option<Rc<Choice>>,
+    stamp: u64,
     /// Copied from the snapshot, which keeps the word mapped, so that the fast path is short.
     validity: (*const AtomicU64, u64),
     /// The slots for later reads, which must not replace the newer values of the store's view.
@@ -26,11 +31,13 @@ impl Frozen {
     /// Keeps the view that the scope's reads see now.
     pub fn new(scope: Rc<Scope>) -> Result<Frozen> {
         scope.store.ensure_view()?;
-        let snapshot = scope.store.snapshot();
+        let (snapshot, choice) = (scope.store.snapshot(), scope.store.choice());
         Ok(Frozen {
             view: scope.store.view(),
             validity: (snapshot.withdrawn_before(), snapshot.generation()),
             snapshot,
+            stamp: choice.as_ref().map_or(NO_VIEW, |choice| choice.stamp),
+            choice,
             scope,
             left_behind: OnceCell::new(),
         })
@@ -42,6 +49,12 @@ impl Frozen {
         let (withdrawn_before, generation) = self.validity;
         // SAFETY: the snapshot lives as long as `self`.
         view == self.view && unsafe { &*withdrawn_before }.load(Ordering::Relaxed) <= generation
+    }
+
+    /// Returns whether the slot of a released key with this stamp may be used.
+    #[inline(always)]
+    pub fn has_chosen(&self, stamp: u64) -> bool {
+        stamp == self.stamp && self.is_at(self.view)
     }
 
     pub fn reader(&self) -> Result<Reader> {
@@ -57,6 +70,11 @@ impl Frozen {
             self.left_behind
                 .get_or_init(|| Rc::new(Scope::new(store.clone(), layers.clone(), false)))
         };
-        Ok(Reader::at(scope.clone(), self.view, self.snapshot.clone()))
+        Ok(Reader::at(
+            scope.clone(),
+            self.view,
+            self.snapshot.clone(),
+            self.choice.clone(),
+        ))
     }
 }

@@ -5,6 +5,7 @@ use cfgstore_local::from_mirror;
 use ext_php_rs::types::{ZendHashTable, Zval};
 
 use super::Reader;
+use super::reader::Content;
 use super::scope::denied;
 use crate::engine::convert::{Map, convert, plain};
 use crate::engine::zval::{self, Shared};
@@ -34,23 +35,42 @@ impl Reader {
         prefix: &[u8],
         body: impl FnOnce(Vec<(&[u8], Shared)>) -> Result<T>,
     ) -> Result<T> {
-        let (snapshot, layers) = (self.snapshot(), self.scope.layers.prefixes());
+        let (Content { snapshot, choice }, layers) = (self.content(), self.scope.layers.prefixes());
         let starts = self.scope.layers.below(prefix);
         let (mut values, mut layered_keys) = (Vec::new(), Vec::new());
         for (layer, start) in layers.chunks(1).zip(starts.prefixes()) {
             if !snapshot.covers_prefix(start) {
                 return Err(denied(layer, "all keys that start with", prefix));
             }
+            let candidates = match &choice {
+                Some(choice) => choice.candidates(&snapshot, start)?,
+                None => Vec::new(),
+            };
             for entry in snapshot.iter_prefix(start) {
                 let entry = entry.map_err(|error| from_mirror(&error))?;
                 match &entry.key[layer[0].len()..] {
-                    key if layers.len() == 1 => values.push((key, self.value_in(&snapshot, &entry)?)),
-                    // The empty key cannot be read from layers.
-                    [] => {}
-                    key => layered_keys.push(key),
+                    key if layers.len() > 1 => layered_keys.push(key),
+                    _ if (candidates.binary_search_by_key(&entry.key, |found| found.key)).is_ok() => {}
+                    key => values.push((key, self.value_in(&snapshot, &entry, self.view)?)),
                 }
             }
+            for candidate in &candidates {
+                let key = &candidate.key[layer[0].len()..];
+                let Some(choice) = choice.as_ref().filter(|_| layers.len() == 1) else {
+                    layered_keys.push(key);
+                    continue;
+                };
+                let stored = snapshot.get(candidate.key).map_err(|error| from_mirror(&error))?;
+                if let Some(entry) = choice.choose(candidate, stored) {
+                    values.push((key, self.value_in(&snapshot, &entry, choice.stamp)?));
+                }
+            }
+            if !candidates.is_empty() {
+                values.sort_by_key(|(key, _)| *key);
+            }
         }
+        // The empty key cannot be read from layers.
+        layered_keys.retain(|key| !key.is_empty());
         layered_keys.sort_unstable();
         layered_keys.dedup();
         for key in layered_keys {

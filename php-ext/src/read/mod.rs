@@ -3,13 +3,16 @@
 //! A [`Store`] decides which snapshot of the mirror reads see (its *view*). A [`Scope`] is a key prefix in a
 //! store, or several layers, with one cache *slot* for each key and path that was read. A slot records the last
 //! view in which its value was current. After a change, a [`Reader`] checks each slot on its next read, and only
-//! changed values are decoded again. The [`Registry`] keeps stores and scopes across requests.
+//! changed values are decoded again. The [`Registry`] keeps stores and scopes across requests. While a release
+//! runs, the [`Lottery`] decides which of its two values a key has for the request.
 
 mod clock;
 mod frozen;
 mod list;
+mod lottery;
 mod reader;
 mod registry;
+mod released;
 mod scope;
 mod services;
 mod slots;
@@ -19,6 +22,7 @@ mod version;
 
 pub use clock::{find_clock, now_ms, now_ns};
 pub use frozen::Frozen;
+pub use lottery::Lottery;
 pub use reader::{Found, Reader};
 pub use registry::Registry;
 pub use scope::{Scope, describe};

@@ -13,8 +13,10 @@ use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
 use super::Scope;
+use super::lottery::Choice;
 use super::scope::{check_key, denied, describe};
-use super::slots::{Slot, Slots};
+use super::slots::{Slot, Slots, Validity};
+use super::store::NO_VIEW;
 use super::value::Value;
 use super::version::Version;
 use crate::engine::zval::{self, Shared};
@@ -24,9 +26,16 @@ use crate::module::globals;
 /// The reads of one call.
 pub struct Reader {
     pub scope: Rc<Scope>,
-    view: u64,
+    pub(super) view: u64,
     /// If `None`, the view is that of the store, whose snapshot is fetched only when a slot is outdated.
-    snapshot: Option<Arc<Snapshot>>,
+    frozen: Option<(Arc<Snapshot>, Option<Rc<Choice>>)>,
+}
+
+/// What one read looks its keys up in.
+pub(super) struct Content {
+    pub snapshot: Arc<Snapshot>,
+    /// `None` if no release runs.
+    pub choice: Option<Rc<Choice>>,
 }
 
 /// The result of reading a name, which is a key or a path.
@@ -44,30 +53,54 @@ impl Reader {
         Ok(Reader {
             view: scope.store.view(),
             scope,
-            snapshot: None,
+            frozen: None,
         })
     }
 
-    pub(super) fn at(scope: Rc<Scope>, view: u64, snapshot: Arc<Snapshot>) -> Reader {
-        let snapshot = Some(snapshot);
-        Reader {
-            scope,
-            view,
-            snapshot,
-        }
+    pub(super) fn at(
+        scope: Rc<Scope>,
+        view: u64,
+        snapshot: Arc<Snapshot>,
+        choice: Option<Rc<Choice>>,
+    ) -> Reader {
+        let frozen = Some((snapshot, choice));
+        Reader { scope, view, frozen }
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
-        self.snapshot
-            .clone()
-            .unwrap_or_else(|| self.scope.store.snapshot())
+        match &self.frozen {
+            Some((snapshot, _)) => snapshot.clone(),
+            None => self.scope.store.snapshot(),
+        }
+    }
+
+    pub(super) fn choice(&self) -> Option<Rc<Choice>> {
+        match &self.frozen {
+            Some((_, choice)) => choice.clone(),
+            None => self.scope.store.choice(),
+        }
+    }
+
+    pub(super) fn content(&self) -> Content {
+        Content {
+            snapshot: self.snapshot(),
+            choice: self.choice(),
+        }
+    }
+
+    fn stamp(&self) -> u64 {
+        match &self.frozen {
+            Some((_, choice)) => choice.as_ref().map_or(NO_VIEW, |choice| choice.stamp),
+            None => self.scope.store.stamp(),
+        }
     }
 
     #[inline(always)]
     pub fn revision(&self) -> i64 {
-        self.snapshot
-            .as_ref()
-            .map_or_else(|| self.scope.store.revision(), |snapshot| snapshot.revision())
+        self.frozen.as_ref().map_or_else(
+            || self.scope.store.revision(),
+            |(snapshot, _)| snapshot.revision(),
+        )
     }
 
     /// Reads a key or a path. The hash of `name` should be computed already.
@@ -87,8 +120,17 @@ impl Reader {
     /// The read is refused if neither the name nor any possible document may be read.
     #[inline(never)]
     fn resolve(&self, name: &[u8]) -> Result<Ref<'_, Slot>> {
-        let mut is_readable = false;
-        if let Some(slot) = self.key_slot(name)? {
+        let (mut is_readable, mut stamp) = (false, self.view);
+        // The result depends on a lot if any key on the way does. Stamps are higher than the numbers of views.
+        let mut key_slot = |key| {
+            let slot = self.key_slot(key)?;
+            stamp = stamp.max(match &slot {
+                Some(slot) => slot.view.get(),
+                None => self.choice().map_or(0, |choice| choice.stamp),
+            });
+            Result::Ok(slot)
+        };
+        if let Some(slot) = key_slot(name)? {
             if !slot.may_be_path {
                 return Ok(slot);
             }
@@ -96,7 +138,7 @@ impl Reader {
         }
         let (mut value, mut key_length) = (Value::absent(), 0);
         for (key, path) in path::documents(name) {
-            let Some(slot) = self.key_slot(key)? else { continue };
+            let Some(slot) = key_slot(key)? else { continue };
             is_readable = true;
             if let Some(document) = slot.value_of_key() {
                 let step =
@@ -115,15 +157,22 @@ impl Reader {
         self.scope
             .slots
             .borrow_mut()
-            .set_path(name, hash, self.view, value, key_length);
-        Ok(self
-            .current(|slots| slots.get(name, hash))
-            .expect("the slot was just set"))
+            .set_path(name, hash, self.validity(stamp), value, key_length);
+        Ok(Ref::map(self.scope.slots.borrow(), |slots| {
+            slots.get(name, hash).expect("the slot was just set")
+        }))
+    }
+
+    fn validity(&self, stamp: u64) -> Validity {
+        Validity {
+            view: self.view,
+            stamp,
+        }
     }
 
     #[inline(always)]
     fn current(&self, find: impl FnOnce(&Slots) -> Option<&Slot>) -> Option<Ref<'_, Slot>> {
-        let is_current = |slot: &&Slot| slot.view.get() == self.view;
+        let is_current = |slot: &&Slot| slot.view.get() == self.view || slot.view.get() == self.stamp();
         Ref::filter_map(self.scope.slots.borrow(), |slots| find(slots).filter(is_current)).ok()
     }
 
@@ -134,72 +183,90 @@ impl Reader {
         if let Some(slot) = self.current(|slots| slots.get(key, hash)) {
             return Ok(Some(slot));
         }
-        let (snapshot, layers) = (self.snapshot(), &self.scope.layers);
+        let (content, layers, mut stamp) = (self.content(), &self.scope.layers, self.view);
         let mut entries = ArrayVec::<_, MAX_LAYERS>::new();
-        let read = |layer: &'a [Vec<u8>], _| {
-            self.look_up(&snapshot, &layer[0], key)
+        let read = |layer: &'a [Vec<u8>], is_needed: bool| {
+            // A candidate that an earlier layer hides cannot affect the request, so it draws no lot.
+            let choice = content.choice.as_deref().filter(|_| is_needed);
+            self.look_up(&content.snapshot, choice, &layer[0], key, &mut stamp)
                 .map(|entry| entry.ok_or(layer))
         };
         match search(layers.prefixes().chunks(1), layers.merges(), &mut entries, read)? {
-            None => self.update_slot(&snapshot, key, hash, &entries).map(Some),
+            None => self
+                .update_slot(&content.snapshot, key, hash, &entries, stamp)
+                .map(Some),
             Some(Unreadable::Skippable(_)) => Ok(None),
             Some(Unreadable::Final(layer)) => Err(denied(layer, "key", key)),
         }
     }
 
-    /// Returns `None` if the key may not be read.
+    /// Returns `None` if the key may not be read. Sets `stamp` if the key is released.
     fn look_up<'a>(
         &self,
         snapshot: &'a Snapshot,
+        choice: Option<&'a Choice>,
         prefix: &[u8],
         key: &[u8],
+        stamp: &mut u64,
     ) -> Result<Option<Option<Entry<'a>>>> {
         check_key(key)?;
         let mut full_key = self.scope.key_buffer.take();
         prefix.clone_into(&mut full_key);
         full_key.extend_from_slice(key);
         let entry = snapshot.covers(&full_key).then(|| snapshot.get(&full_key));
+        let mut entry = entry.transpose().map_err(|error| from_mirror(&error))?;
+        if let (Some(choice), Some(entry)) = (choice, &mut entry)
+            && let Some(candidate) = choice.candidate(snapshot, &full_key)?
+        {
+            (*entry, *stamp) = (choice.choose(&candidate, *entry), choice.stamp);
+        }
         self.scope.key_buffer.set(full_key);
-        Ok(entry.transpose().map_err(|error| from_mirror(&error))?)
+        Ok(entry)
     }
 
     /// Looks up a key in the first layer.
     pub fn with_entry<T>(&self, key: &[u8], body: impl FnOnce(Option<&Entry>) -> Result<T>) -> Result<T> {
-        let (snapshot, layer) = (self.snapshot(), &self.scope.layers.prefixes()[..1]);
-        let entry = self.look_up(&snapshot, &layer[0], key)?;
+        let (Content { snapshot, choice }, layer) = (self.content(), &self.scope.layers.prefixes()[..1]);
+        let entry = self.look_up(&snapshot, choice.as_deref(), &layer[0], key, &mut 0)?;
         let entry = entry.ok_or_else(|| denied(layer, "key", key))?;
         self.scope.store.stats.count_read(entry.is_some());
         body(entry.as_ref())
     }
 
     /// Makes the slot of a key current, given the entries that make up its value. The value is decoded only if it
-    /// has changed.
+    /// has changed. `stamp` is the number of the view, unless the entries depend on a lot.
     fn update_slot(
         &self,
         snapshot: &Snapshot,
         key: &[u8],
         hash: u64,
         entries: &[Entry],
+        stamp: u64,
     ) -> Result<Ref<'_, Slot>> {
         let find = || Ref::filter_map(self.scope.slots.borrow(), |slots| slots.get(key, hash)).ok();
-        if let Some(slot) = find().filter(|slot| {
-            slot.version
-                .as_ref()
-                .is_some_and(|version| version.is_of(snapshot, entries))
-        }) {
-            slot.view.set(self.view);
+        let (validity, is_wanted) = (self.validity(stamp), |version: &Version| {
+            version.is_of(snapshot, entries)
+        });
+        let is_unchanged = |slot: &Ref<Slot>| slot.version.as_ref().is_some_and(is_wanted);
+        if let Some(slot) = find().filter(|slot| is_unchanged(slot) && slot.confirm(validity)) {
             return Ok(slot);
         }
-        let value = self.decode(entries, self.scope.is_kept)?;
+        let known = self.scope.slots.borrow_mut().take(key, hash, is_wanted);
+        let (version, value) = match known {
+            Some(known) => known,
+            None => (
+                Version::new(snapshot, entries),
+                self.decode(entries, self.scope.is_kept)?,
+            ),
+        };
         if zval::is_refcounted(&value.zval) {
             self.scope.has_request_values.set(true);
             globals().registry.has_request_values.set(true);
         }
-        let version = Version::new(snapshot, entries);
         self.scope
             .slots
             .borrow_mut()
-            .set_key(key, hash, self.view, value, version);
+            .set_key(key, hash, validity, value, version);
         Ok(find().expect("the slot was just set"))
     }
 
@@ -219,20 +286,25 @@ impl Reader {
 
     /// Returns the decoded value of an entry in the first layer of `snapshot`, which is that of the view.
     #[inline(always)]
-    pub(super) fn value_in(&self, snapshot: &Snapshot, entry: &Entry) -> Result<Shared> {
+    pub(super) fn value_in(&self, snapshot: &Snapshot, entry: &Entry, stamp: u64) -> Result<Shared> {
         let entries = std::slice::from_ref(entry);
         if self.scope.layers.merges() {
             // The slot has the merged value.
             return Ok(Shared::copy_of(&self.decode(entries, false)?.zval));
         }
         let key = &entry.key[self.scope.prefix().len()..];
-        let slot = self.update_slot(snapshot, key, zval::hash(key), entries)?;
+        let slot = self.update_slot(snapshot, key, zval::hash(key), entries, stamp)?;
         Ok(Shared::copy_of(slot.value().expect("the key exists")))
     }
 
     /// Returns the decoded value of an entry from [`Reader::with_entry`].
     pub fn value_of(&self, entry: &Entry) -> Result<Shared> {
-        self.value_in(&self.snapshot(), entry)
+        let Content { snapshot, choice } = self.content();
+        let stamp = match choice {
+            Some(choice) if choice.candidate(&snapshot, entry.key)?.is_some() => choice.stamp,
+            _ => self.view,
+        };
+        self.value_in(&snapshot, entry, stamp)
     }
 
     /// Passes the bytes of a value to `body`. A sealed value is opened first, and wiped afterwards.

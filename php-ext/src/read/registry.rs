@@ -183,7 +183,7 @@ impl Registry {
         self.stores
             .borrow()
             .iter()
-            .for_each(|(_, store)| store.reconsider());
+            .for_each(|(_, store)| store.apply_settings());
     }
 
     pub fn end_unit(&self) {

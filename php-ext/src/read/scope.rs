@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use cfgstore_client::ErrorKind;
 use cfgstore_client::paths::Layers;
+use cfgstore_local::releases::OnHost;
 use ext_php_rs::types::ZendStr;
 
 use super::Store;
@@ -21,6 +22,8 @@ pub struct Scope {
     pub(super) key_buffer: Cell<Vec<u8>>,
     /// Whether some slot holds request memory.
     pub(super) has_request_values: Cell<bool>,
+    /// The last view for which a cache key was made during a release, and its releases with keys in the scope.
+    pub(super) releases: RefCell<(u64, Vec<OnHost>)>,
 }
 
 impl Scope {
@@ -32,6 +35,7 @@ impl Scope {
             slots: RefCell::new(Slots::new()),
             key_buffer: Cell::default(),
             has_request_values: Cell::new(false),
+            releases: RefCell::default(),
         }
     }
 

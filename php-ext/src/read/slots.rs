@@ -4,6 +4,7 @@
 //! cached value therefore needs no stack frame.
 
 use std::cell::Cell;
+use std::mem::replace;
 
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
@@ -15,11 +16,13 @@ use crate::engine::zval;
 const MIN_BUCKETS: usize = 16;
 /// Outdated slots are not pruned below this number of slots.
 const MIN_PRUNE_AT: usize = 1024;
+/// One release gives a key one other value. Merged layers, of which three are in different releases, give it seven.
+const MAX_OTHER_VALUES: usize = 7;
 const WORD: usize = size_of::<usize>();
 
 /// The cached state of one name.
 pub struct Slot {
-    /// The last view in which the value was current.
+    /// The last view in which the value was current, or a [stamp](super::lottery) if it depends on a lot.
     pub view: Cell<u64>,
     /// `None` if the name is no key and was read as a path. Such a slot is filled again in each view.
     pub(super) version: Option<Version>,
@@ -34,6 +37,23 @@ pub struct Slot {
     /// The first and the last word of `key`. They identify a short key, and rule out most others.
     ends: (usize, usize),
     next: Option<Box<Slot>>,
+    /// Set if `view` is a stamp.
+    released: Option<Box<Released>>,
+}
+
+/// Until when a value is current.
+#[derive(Clone, Copy)]
+pub struct Validity {
+    pub view: u64,
+    /// The same number, unless the value depends on a lot.
+    pub stamp: u64,
+}
+
+#[derive(Default)]
+struct Released {
+    view: u64,
+    /// The values of the key for requests with other lots, the most recently used one last.
+    others: Vec<(Version, Value)>,
 }
 
 impl Slot {
@@ -46,6 +66,50 @@ impl Slot {
     /// Returns the value if the name is an existing key.
     pub(super) fn value_of_key(&self) -> Option<&Zval> {
         self.value().filter(|_| self.version.is_some())
+    }
+
+    /// Confirms the value of a slot that does not and did not depend on a lot. Returns whether it is such a slot.
+    pub(super) fn confirm(&self, validity: Validity) -> bool {
+        let is_plain = self.released.is_none() && validity.stamp == validity.view;
+        if is_plain {
+            self.view.set(validity.view);
+        }
+        is_plain
+    }
+
+    /// Returns whether the slot has a value that was needed in a view.
+    fn is_used_in(&self, view: u64) -> bool {
+        match &self.released {
+            Some(released) => {
+                released.view == view && (self.value().is_some() || !released.others.is_empty())
+            }
+            None => self.view.get() == view && self.value().is_some(),
+        }
+    }
+
+    /// Stores a value. While the key is released, the previous one is kept for the other group.
+    fn fill(&mut self, validity: Validity, value: Value, version: Option<Version>, key_length: usize) {
+        self.may_be_path = version.is_some() && key_length == 0 && self.key[WORD..].contains(&b'.');
+        self.key_length = key_length;
+        self.view.set(validity.stamp);
+        let previous = (
+            replace(&mut self.version, version),
+            replace(&mut self.value, value),
+        );
+        if validity.stamp == validity.view {
+            self.released = None;
+            return;
+        }
+        let released = self.released.get_or_insert_default();
+        released.view = validity.view;
+        if let (Some(version), value) = previous
+            && zval::type_of(&value.zval) != ffi::IS_UNDEF
+        {
+            if released.others.len() == MAX_OTHER_VALUES {
+                released.others.remove(0);
+            }
+            released.others.push((version, value));
+        }
     }
 
     /// Compares word by word from the end. The last word may overlap the length, which precedes both texts.
@@ -115,50 +179,58 @@ impl Slots {
         self.search(hash, |slot| slot.hash == hash && slot.key[WORD..] == *key)
     }
 
-    /// Stores the value that `key` has in the current `view`.
-    pub fn set_key(&mut self, key: &[u8], hash: u64, view: u64, value: Value, version: Version) {
-        let exists = zval::type_of(&value.zval) != ffi::IS_UNDEF;
-        self.set(
-            key,
-            hash,
-            view,
-            value,
-            Some(version),
-            if exists { key.len() } else { 0 },
-        );
+    fn get_mut(&mut self, key: &[u8], hash: u64) -> Option<&mut Slot> {
+        let index = self.index(hash);
+        let mut slot = self.buckets[index].as_deref_mut()?;
+        while slot.hash != hash || slot.key[WORD..] != *key {
+            slot = slot.next.as_deref_mut()?;
+        }
+        Some(slot)
     }
 
-    /// Stores the value of a name that is no key in the current `view`.
-    pub fn set_path(&mut self, name: &[u8], hash: u64, view: u64, value: Value, key_length: usize) {
-        self.set(name, hash, view, value, None, key_length);
+    /// Removes the value with a wanted version from the slot of a key, which must be set again at once.
+    pub fn take(
+        &mut self,
+        key: &[u8],
+        hash: u64,
+        is_wanted: impl Fn(&Version) -> bool,
+    ) -> Option<(Version, Value)> {
+        let slot = self.get_mut(key, hash)?;
+        if let Some(version) = slot.version.take_if(|version| is_wanted(version)) {
+            return Some((version, replace(&mut slot.value, Value::absent())));
+        }
+        let others = &mut slot.released.as_mut()?.others;
+        let index = others.iter().position(|(version, _)| is_wanted(version))?;
+        Some(others.remove(index))
+    }
+
+    /// Stores the value that `key` has in the current view.
+    pub fn set_key(&mut self, key: &[u8], hash: u64, validity: Validity, value: Value, version: Version) {
+        let exists = zval::type_of(&value.zval) != ffi::IS_UNDEF;
+        let key_length = if exists { key.len() } else { 0 };
+        self.set(key, hash, validity, value, Some(version), key_length);
+    }
+
+    /// Stores the value of a name that is no key in the current view.
+    pub fn set_path(&mut self, name: &[u8], hash: u64, validity: Validity, value: Value, key_length: usize) {
+        self.set(name, hash, validity, value, None, key_length);
     }
 
     fn set(
         &mut self,
         key: &[u8],
         hash: u64,
-        view: u64,
+        validity: Validity,
         value: Value,
         version: Option<Version>,
         key_length: usize,
     ) {
-        let may_be_path = version.is_some() && key_length == 0 && key.contains(&b'.');
-        let index = self.index(hash);
-        let mut link = &mut self.buckets[index];
-        while let Some(slot) = link {
-            if slot.hash == hash && slot.key[WORD..] == *key {
-                slot.view.set(view);
-                (slot.value, slot.version) = (value, version);
-                (slot.may_be_path, slot.key_length) = (may_be_path, key_length);
-                return;
-            }
-            link = &mut slot.next;
+        if let Some(slot) = self.get_mut(key, hash) {
+            return slot.fill(validity, value, version, key_length);
         }
         if self.count >= self.prune_at {
             // Deleted keys and keys that never existed must not accumulate in a long-running process.
-            self.rebuild(self.buckets.len(), |slot| {
-                slot.view.get() == view && slot.value().is_some()
-            });
+            self.rebuild(self.buckets.len(), |slot| slot.is_used_in(validity.view));
             self.prune_at = MIN_PRUNE_AT.max(2 * self.count);
         }
         if 4 * self.count >= self.buckets.len() {
@@ -166,17 +238,20 @@ impl Slots {
         }
         let stored = [&key.len().to_ne_bytes(), key].concat();
         let last_word = usize::from_ne_bytes(*stored.last_chunk().expect("the length is a word"));
-        self.link(Box::new(Slot {
-            view: Cell::new(view),
-            version,
-            may_be_path,
-            key_length,
-            value,
+        let mut slot = Box::new(Slot {
+            view: Cell::default(),
+            version: None,
+            may_be_path: false,
+            key_length: 0,
+            value: Value::absent(),
             hash,
             key: stored.into(),
             ends: (key.len(), last_word),
             next: None,
-        }));
+            released: None,
+        });
+        slot.fill(validity, value, version, key_length);
+        self.link(slot);
     }
 
     fn link(&mut self, mut slot: Box<Slot>) {
@@ -187,7 +262,7 @@ impl Slots {
     }
 
     fn rebuild(&mut self, buckets: usize, keep: impl Fn(&Slot) -> bool) {
-        let chains = std::mem::replace(&mut self.buckets, empty_buckets(buckets));
+        let chains = replace(&mut self.buckets, empty_buckets(buckets));
         self.mask = buckets - 1;
         self.count = 0;
         for mut chain in chains {

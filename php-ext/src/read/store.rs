@@ -2,15 +2,18 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::ptr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LiveKeyring};
+use cfgstore_local::releases::Steps;
 use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
 use super::clock::{now_ms, wall_second};
+use super::lottery::Choice;
 use super::services::Lookups;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
@@ -18,7 +21,7 @@ use crate::module::globals;
 use crate::stats::StoreStats;
 use crate::trace;
 
-const NO_VIEW: u64 = u64::MAX;
+pub(super) const NO_VIEW: u64 = u64::MAX;
 
 /// One store. All clients with the same settings share it, and therefore see the same revision.
 pub struct Store {
@@ -39,6 +42,12 @@ pub struct Store {
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
     request: RequestState,
+    /// The releases that run in the view.
+    steps: RefCell<Option<Rc<Steps>>>,
+    /// `None` until a read needs it, and again when the view, the request or the settings change.
+    choice: RefCell<Option<Rc<Choice>>>,
+    /// The stamp of `choice`, otherwise [`NO_VIEW`].
+    stamp: Cell<u64>,
 }
 
 /// A copy of [`cfgstore_local::View`]. All fields are zero before the first read.
@@ -52,6 +61,7 @@ struct View {
     cluster_id: u64,
     check_at_ms: u64,
     stale_ms: u64,
+    is_confirmed: bool,
 }
 
 #[derive(Default)]
@@ -75,6 +85,9 @@ impl Store {
             second: Cell::default(),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
+            steps: RefCell::default(),
+            choice: RefCell::default(),
+            stamp: Cell::new(NO_VIEW),
         })
     }
 
@@ -106,6 +119,34 @@ impl Store {
         self.followed_view.get() == view && self.is_unchanged() && wall_second() == self.second.get().0
     }
 
+    /// Returns whether reads may use the slot of a released key with this stamp.
+    #[inline(always)]
+    pub fn has_chosen(&self, stamp: u64) -> bool {
+        self.stamp() == stamp && (self.is_fixed_at(self.view()) || self.is_newest(self.view()))
+    }
+
+    #[inline(always)]
+    pub(super) fn stamp(&self) -> u64 {
+        self.stamp.get()
+    }
+
+    /// Returns `None` if no release runs in the view.
+    #[inline]
+    pub(super) fn choice(&self) -> Option<Rc<Choice>> {
+        let steps = self.steps.borrow().clone()?;
+        let mut choice = self.choice.borrow_mut();
+        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.choice(steps)));
+        self.stamp.set(choice.stamp);
+        Some(choice.clone())
+    }
+
+    #[inline]
+    fn forget_choice(&self) {
+        if self.stamp.replace(NO_VIEW) != NO_VIEW {
+            self.choice.take();
+        }
+    }
+
     #[inline(always)]
     fn is_unchanged(&self) -> bool {
         let view = self.view.get();
@@ -125,7 +166,13 @@ impl Store {
     }
 
     /// Makes the next read apply the settings again, unless the view is fixed.
-    pub fn reconsider(&self) {
+    #[inline]
+    pub fn apply_settings(&self) {
+        self.reconsider();
+        self.forget_choice();
+    }
+
+    fn reconsider(&self) {
         self.followed_view.set(NO_VIEW);
     }
 
@@ -243,6 +290,11 @@ impl Store {
         if newest.number != self.view() {
             globals().registry.retired.count_view();
         }
+        if (newest.number, newest.is_confirmed) != (self.view(), self.view.get().is_confirmed) {
+            self.steps
+                .replace(Steps::of(&self.source(), &newest).map(Rc::new));
+            self.forget_choice();
+        }
         let snapshot = self.snapshot();
         self.validity
             .set((ptr::from_ref(snapshot.withdrawn_before()), snapshot.generation()));
@@ -254,6 +306,7 @@ impl Store {
             cluster_id: newest.cluster_id,
             check_at_ms: newest.check_at_ms,
             stale_ms: newest.stale_ms,
+            is_confirmed: newest.is_confirmed,
         });
         Ok(())
     }
@@ -316,7 +369,7 @@ impl Store {
     #[inline]
     pub fn end_unit(&self) {
         self.unpin();
-        self.reconsider();
+        self.apply_settings();
         self.request.has_read.set(false);
     }
 

@@ -24,6 +24,10 @@ pub enum ChangeSetState {
     Rejected,
     #[php(value = "discarded")]
     Discarded,
+    #[php(value = "releasing")]
+    Releasing,
+    #[php(value = "withdrawn")]
+    Withdrawn,
 }
 
 impl ToPhp for client::ChangeSetState {
@@ -35,6 +39,8 @@ impl ToPhp for client::ChangeSetState {
             Self::Published => ChangeSetState::Published,
             Self::Rejected => ChangeSetState::Rejected,
             Self::Discarded => ChangeSetState::Discarded,
+            Self::Releasing => ChangeSetState::Releasing,
+            Self::Withdrawn => ChangeSetState::Withdrawn,
         })
     }
 }
@@ -53,7 +59,7 @@ data_class! {
 }
 
 data_class! {
-    /// An approval, or the step that closed a change set.
+    /// An approval, a step of a release, or the step that closed a change set.
     pub struct Review {
         r#type: NotificationKind,
         author: String,
@@ -70,6 +76,7 @@ data_class! {
         approvals: u64,
         role: String,
         approved_by: Vec<String>,
+        require_release: bool,
     }
 }
 
@@ -116,6 +123,7 @@ impl From<client::Requirement> for Requirement {
             approvals: rule.approvals.into(),
             role: rule.role,
             approved_by,
+            require_release: rule.require_release,
         }
     }
 }

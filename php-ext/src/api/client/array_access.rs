@@ -10,7 +10,7 @@ use ext_php_rs::types::{ZendObject, ZendStr, Zval};
 use ext_php_rs::zend::ZendObjectHandlers;
 
 use super::Client;
-use crate::api::getters::{Origin, with_fixed, with_newest};
+use crate::api::getters::{Origin, with_chosen, with_fixed, with_newest};
 use crate::engine::class::native;
 use crate::engine::convert::convert;
 use crate::engine::sys;
@@ -87,7 +87,9 @@ pub fn exists(client: &Client, offset: Option<&Zval>, must_be_true: bool) -> Res
         None => false,
     };
     let (present, absent) = (|value: &Zval| Some(test(Some(value))), || Some(false));
-    if let Some(cached) = offset.and_then(|key| with_fixed(client, key, present, absent)) {
+    let cached =
+        |key| with_fixed(client, key, present, absent).or_else(|| with_chosen(client, key, present, absent));
+    if let Some(cached) = offset.and_then(cached) {
         return Ok(cached);
     }
     let key = Key::new(offset)?;

@@ -1,0 +1,13 @@
+//! Gradual releases, as far as the readers of every language share them.
+//!
+//! [`Steps`] finds the candidates of a snapshot. [`Lots`] decides, once for each release, whether a request gets them.
+//! A [`Counter`] reports the request's group and result to the host's agent.
+
+mod counter;
+mod lots;
+mod steps;
+
+pub use cfgstore_releases::{Group, OnHost};
+pub use counter::Counter;
+pub use lots::{Lots, ReleaseMode};
+pub use steps::{Proposed, Steps};

@@ -1,0 +1,125 @@
+//! The group of one request in each release.
+
+use std::fmt::Write;
+
+use cfgstore_releases::{Group, MAX_RELEASES, OnHost, Share};
+
+use super::{Counter, Steps};
+use crate::sys::coarse_now_ms;
+
+/// A request that outlasts more releases forgets the oldest lots.
+const MAX_LOTS: usize = 8 * MAX_RELEASES;
+
+/// How a program takes part in releases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReleaseMode {
+    /// It reads stored values only.
+    #[default]
+    Off,
+    /// Each request draws a lot. Reads outside of requests see stored values.
+    Request,
+    /// It reads the candidates while the step includes its host.
+    Host,
+    /// It reads all candidates, and is not counted.
+    Canary,
+}
+
+impl ReleaseMode {
+    /// The names that [`ReleaseMode::parse`] accepts, for a message.
+    pub const NAMES: &str = r#""off", "request", "host" or "canary""#;
+
+    /// Reads the name of a mode.
+    pub fn parse(name: &[u8]) -> Option<ReleaseMode> {
+        match name {
+            b"off" => Some(ReleaseMode::Off),
+            b"request" => Some(ReleaseMode::Request),
+            b"host" => Some(ReleaseMode::Host),
+            b"canary" => Some(ReleaseMode::Canary),
+            _ => None,
+        }
+    }
+}
+
+/// The lots of one request. The default belongs to no request, so it draws and counts nothing.
+#[derive(Default)]
+pub struct Lots {
+    /// The start of the running request, on the coarse monotonic clock.
+    began_ms: Option<u64>,
+    /// Each has the cluster id and the id of its release.
+    drawn: Vec<((u64, i64), Group)>,
+}
+
+impl Lots {
+    /// Returns the lots of a request that began at this time of `CLOCK_MONOTONIC_COARSE`.
+    pub fn of_request(began_ms: u64) -> Lots {
+        Lots {
+            began_ms: Some(began_ms),
+            drawn: Vec::new(),
+        }
+    }
+
+    /// Returns whether the request still runs.
+    pub fn is_open(&self) -> bool {
+        self.began_ms.is_some()
+    }
+
+    /// Ends the request. A view that outlives it keeps the lots that were drawn.
+    pub fn close(&mut self) {
+        self.began_ms = None;
+    }
+
+    /// Returns the group for one of `steps`. The first call for a release decides it, and counts the request.
+    pub fn group(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
+        let release = (steps.cluster_id, step.id);
+        let group = match self.drawn.iter().find(|(known, _)| *known == release) {
+            Some((_, group)) => *group,
+            None => {
+                let group = self.draw(steps, step, mode, counter);
+                if self.drawn.len() == MAX_LOTS {
+                    self.drawn.remove(0);
+                }
+                self.drawn.push((release, group));
+                group
+            }
+        };
+        // The release may have been withdrawn meanwhile.
+        if steps.is_confirmed { group } else { Group::Stable }
+    }
+
+    fn draw(&self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
+        let age_ms = (self.began_ms).map(|began_ms| coarse_now_ms().saturating_sub(began_ms));
+        match (mode, age_ms) {
+            _ if !steps.is_confirmed => Group::Stable,
+            (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
+            (ReleaseMode::Canary, _) => Group::Canary,
+            (ReleaseMode::Request, Some(age_ms)) => {
+                let group = step.draw(counter.random.draw());
+                // The judge could not withdraw a candidate for failures that it does not see.
+                match counter.begin(steps, step, group, age_ms) {
+                    true => group,
+                    false => Group::Stable,
+                }
+            }
+            (ReleaseMode::Host, _) => {
+                let (group, share) = match step.is_host_chosen {
+                    true => (Group::Canary, Share::ALL),
+                    false => (Group::Stable, Share::NONE),
+                };
+                // In a step with lots, the judge relies on chance alone having chosen the group.
+                if let Some(age_ms) = age_ms.filter(|_| step.share == share) {
+                    counter.begin(steps, step, group, age_ms);
+                }
+                group
+            }
+        }
+    }
+
+    /// Returns a text that identifies the values at `revision` for a request whose groups are these.
+    pub fn cache_key(revision: i64, groups: impl IntoIterator<Item = (i64, Group)>) -> String {
+        let mut key = revision.to_string();
+        for (release, _) in groups.into_iter().filter(|(_, group)| *group == Group::Canary) {
+            let _ = write!(key, "_{release}");
+        }
+        key
+    }
+}
