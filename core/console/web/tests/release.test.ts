@@ -166,7 +166,7 @@ test("a rule demands a release, which is paused and advanced by hand", { world: 
   await inspect(page, "release-published");
 });
 
-test("a viewer only watches, and a writer withdraws with a reason", { only: "cluster" }, async (task) => {
+test("a viewer only watches, and a writer withdraws with a reason", { only: "cluster", slow: true }, async (task) => {
   const { world, prefix, open, inspect } = task;
   const key = `${prefix}price`;
   const id = await propose(world, "Lower the price", { [key]: "1" });
