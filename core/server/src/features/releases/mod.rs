@@ -33,6 +33,10 @@ use steps::Steps;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 
+/// Bounds on the encoding of one key's three operations, and on the record of a change set.
+const OPERATIONS_BYTES: usize = 100;
+const RECORD_BYTES: usize = 256 << 10;
+
 const DECISIONS: [(Kind, &str); 3] = [
     (Kind::Advanced, "advanced"),
     (Kind::Published, "published"),
@@ -72,6 +76,7 @@ impl Releases {
         let (plan, own) = (ReleasePlan::read(&request.get_ref().plan)?, self.clone());
         let start = move |steps: &Steps<'_>| {
             let planned = steps.start(&plan)?;
+            own.check_size(steps.view)?;
             own.check_schemas(steps.view).map(|()| planned)
         };
         self.step(&request, request.get_ref().id, "start", start).await
@@ -184,6 +189,22 @@ impl Releases {
             found if found.count > 0 => Err(violations::refusal(found)),
             _ => Ok(()),
         }
+    }
+
+    /// The publication names each key three times, so it is larger than the start. It must fit into the log too.
+    fn check_size(&self, view: &View<'_>) -> Result<(), Status> {
+        let size = |difference: &pb::Difference| {
+            3 * difference.key.len()
+                + difference.proposed.as_ref().map_or(0, |value| value.len())
+                + OPERATIONS_BYTES
+        };
+        let limit_bytes = self.ctx.config.member_config().max_request_bytes - RECORD_BYTES;
+        if view.differences.iter().map(size).sum::<usize>() > limit_bytes {
+            return Err(Status::resource_exhausted(
+                "cfgstore: this change set is too large for a release; publish it, or propose it in parts",
+            ));
+        }
+        Ok(())
     }
 
     fn count_decision(&self, kind: Kind) {
