@@ -12,12 +12,15 @@
 //!    and never if it was refused.
 //! 9. The applied writes of a session's connection are a prefix of those that it sent, in whole groups, and
 //!    none follows a move of the session. A session ends once, and all its nodes end with it at one revision.
+//! 10. A release's candidates and its step exist all or none. Its keys change only when it is published, all in one
+//!     revision. It is void for hosts exactly if it came with a backup.
 //!
 //! The first violation stops the simulation. The `tests` module shows that each check can fail.
 
 mod clients;
 mod leases;
 mod log;
+mod releases;
 mod sessions;
 #[cfg(test)]
 mod tests;
@@ -31,6 +34,10 @@ use super::clock;
 pub(super) use clients::{min_revision, new_value, read, refused, watched, wrote};
 pub(super) use leases::{locked, promised, returned, unlocked};
 pub(super) use log::{leads, logged, members, published, removed, voters};
+pub(super) use releases::{
+    Changes, LAST_STEP, OUTCOME_KEY, PUBLISHED, planned, refused_as_frozen, release_steps, seen_by_host,
+    with_prefix,
+};
 pub(super) use sessions::{SessionWrite, closing, renewed};
 
 #[derive(Default)]
@@ -39,6 +46,7 @@ struct Checks {
     clients: clients::History,
     leases: leases::History,
     sessions: sessions::History,
+    releases: releases::History,
     counts: Counts,
     violation: Option<String>,
     /// A hash of everything that happened, so that two runs can be compared.
@@ -59,6 +67,10 @@ pub(super) struct Counts {
     pub(super) session_writes: u64,
     pub(super) sessions_moved: u64,
     pub(super) sessions_ended: u64,
+    pub(super) releases_published: u64,
+    pub(super) releases_withdrawn: u64,
+    pub(super) releases_void: u64,
+    pub(super) frozen_writes: u64,
 }
 
 thread_local! {
@@ -79,6 +91,7 @@ pub(super) fn begin(state: &State) {
     let before = CHECKS.take();
     CHECKS.set(Checks {
         clients: before.clients.begin(state.revision()),
+        releases: before.releases.begin(state),
         counts: before.counts,
         violation: before.violation,
         trace: before.trace,
@@ -90,6 +103,10 @@ pub(super) fn begin(state: &State) {
 pub(super) fn end() -> (Counts, u64) {
     let checks = CHECKS.take();
     (checks.counts, checks.trace)
+}
+
+pub(super) fn counts() -> Counts {
+    CHECKS.with_borrow(|checks| checks.counts)
 }
 
 /// Returns the first violation.

@@ -8,13 +8,15 @@
 //! - `world` schedules the machines (`host`) in turns.
 //! - `network`, `clock` and [`SimDisk`](crate::disk::sim::SimDisk) simulate the hardware.
 //! - `syscalls` replaces the system's time and random numbers.
-//! - `workload` and `sessions` run clients, `faults` injects faults, and `checks` verifies the invariants.
+//! - `workload`, `sessions` and `releases` run clients, `faults` injects faults, and `checks` verifies the invariants.
 
 mod checks;
 mod clock;
 mod faults;
 mod host;
 mod network;
+mod release_scenarios;
+mod releases;
 mod runs;
 mod scenarios;
 mod sessions;

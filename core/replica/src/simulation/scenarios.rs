@@ -7,7 +7,7 @@ use super::world::{FIRST, World, random};
 use super::{checks, faults, network, workload};
 
 /// Runs a scenario on a cluster that has started, and checks the invariants.
-fn scenario(steps: impl FnOnce(&mut World) + Send + 'static) {
+pub(super) fn scenario(steps: impl FnOnce(&mut World) + Send + 'static) {
     let violation = in_virtual_time(1, || {
         let mut world = World::new();
         world.run(15_000);

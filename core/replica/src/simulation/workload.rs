@@ -12,7 +12,7 @@ use cfgstore_store::{
 };
 
 use super::world::random;
-use super::{checks, clock, sessions};
+use super::{checks, clock, releases, sessions};
 use crate::{Member, ProposeError};
 
 const CLIENTS: usize = 2;
@@ -74,6 +74,7 @@ pub(super) fn start(member: &Member) {
     tokio::spawn(lock(member.clone()));
     tokio::spawn(lease(member.clone()));
     tokio::spawn(sessions::run(member.clone()));
+    tokio::spawn(releases::run(member.clone()));
     tokio::spawn(administer(member.clone()));
     tokio::spawn(watch(member.clone()));
 }

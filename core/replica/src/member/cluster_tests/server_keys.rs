@@ -1,6 +1,6 @@
 //! The server's keys through restarts, snapshots and the first use of their feature level.
 
-use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, CommandError, Compact, FeatureLevel, Publication, Txn, TxnOp};
 
 use super::support::{Cluster, put, read, wait_for, write};
 use super::users::{add_older_member, unpack};
@@ -40,6 +40,23 @@ async fn nothing_changes_while_an_older_member_remains() {
     member.remove_member(member_id).await.unwrap();
     member.propose(Caller::internal(), first).await.unwrap();
     assert_refuses_clients(member).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn no_release_starts_while_a_member_of_level_4_remains() {
+    let cluster = Cluster::start(1).await;
+    let member = cluster.member(0);
+    let member_id = add_older_member(member, FeatureLevel::ServerKeys).await;
+    let (txn, consent) = Default::default();
+    let release = Command::Release(Publication { txn, consent });
+    let refused = member.propose(Caller::internal(), release.clone()).await;
+    assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
+    assert!(!member.state().auth().has_releases());
+
+    member.remove_member(member_id).await.unwrap();
+    member.propose(Caller::internal(), release).await.unwrap();
+    assert_eq!(member.state().feature_level(), FeatureLevel::Releases);
     cluster.shutdown().await;
 }
 

@@ -159,6 +159,10 @@ impl Checks {
         let Ok(changes) = state.changes(known + 1) else {
             return self.violated(format!("changes after revision {known} are gone"));
         };
+        let changes = Vec::from_iter(changes);
+        for of_revision in changes.chunk_by(|a, b| a.mod_revision() == b.mod_revision()) {
+            self.follow_releases(of_revision);
+        }
         for record in changes {
             if record.is_tombstone() {
                 self.lock_deleted(record.key());

@@ -10,7 +10,7 @@ use crate::position::Position;
 use crate::wal::format::{LogId, RawEntry};
 
 /// Returns the violation in a history. It runs on a new thread, because the checks use thread-local state.
-fn violation(history: impl FnOnce() + Send + 'static) -> String {
+pub(super) fn violation(history: impl FnOnce() + Send + 'static) -> String {
     let check = || {
         at(0);
         history();
@@ -55,7 +55,7 @@ fn state(commands: &[Command]) -> State {
 }
 
 /// A member has applied the entry, and has this state.
-fn apply(index: u64, term: u64, state: &State) {
+pub(super) fn apply(index: u64, term: u64, state: &State) {
     published(&Position {
         log_id: Some(log_id(index, term)),
         membership: Default::default(),

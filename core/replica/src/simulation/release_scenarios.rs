@@ -1,0 +1,99 @@
+//! Strikes at every move of a release, which random faults would do only by chance.
+
+use super::checks::{self, LAST_STEP};
+use super::faults::{self, Fault};
+use super::releases::{Move, take_proposed};
+use super::scenarios::scenario;
+use super::world::{FIRST, World, random};
+
+/// The time within which the clients must reach a move, or end a release.
+const PATIENCE_MS: u64 = 600_000;
+/// The length of a fault. It exceeds the election timeout.
+const LASTS_MS: u64 = 3_000;
+
+/// Runs until `is_reached`. Returns `false` after a violation.
+fn run_until(world: &mut World, what: &str, mut is_reached: impl FnMut(&mut World) -> bool) -> bool {
+    let deadline = world.now_ms + PATIENCE_MS;
+    while checks::violation().is_none() && !is_reached(world) {
+        if world.now_ms > deadline {
+            checks::violated(format!("{what} never happens: {}", world.describe()));
+        }
+        world.turn();
+    }
+    checks::violation().is_none()
+}
+
+/// Returns whether a client has just proposed `wanted`, and no member has applied it yet.
+fn is_under_way(world: &mut World, wanted: Move) -> bool {
+    let Some((id, _)) = take_proposed().filter(|(_, proposed)| *proposed == wanted) else {
+        return false;
+    };
+    // The command is then in a queue, on the network or in some logs.
+    (0..random(0, 3)).for_each(|_| world.turn());
+    let step = checks::release_steps().get(&id).copied();
+    let is_pending = match wanted {
+        Move::Start => step.is_none(),
+        Move::Advance(from) => step == Some(from),
+        Move::Withdraw => step.is_some(),
+    };
+    is_pending && world.leader().is_some() && world.serving().len() == FIRST
+}
+
+/// Strikes during the start, at each step with the next one or the publication under way, and during a withdrawal.
+/// The releases must end each time. Returns the counts of the checks.
+fn strike_at_every_move(world: &mut World, strike: impl Fn(&mut World, usize)) -> checks::Counts {
+    let advances = (1..=LAST_STEP).map(Move::Advance);
+    for wanted in [Move::Start].into_iter().chain(advances).chain([Move::Withdraw]) {
+        take_proposed();
+        if !run_until(world, &format!("{wanted:?}"), |world| is_under_way(world, wanted)) {
+            break;
+        }
+        let (struck, leader) = (checks::release_steps(), world.leader().unwrap());
+        strike(world, leader);
+        world.run(world.now_ms + LASTS_MS);
+        let have_ended = |_: &mut World| checks::release_steps().keys().all(|id| !struck.contains_key(id));
+        run_until(world, "the end of the releases", have_ended);
+    }
+    run_until(world, "each outcome", |_| {
+        let counts = checks::counts();
+        counts.releases_published > 0 && counts.releases_withdrawn > 0 && counts.frozen_writes > 0
+    });
+    world.settle();
+    checks::counts()
+}
+
+fn isolate(world: &mut World, host: usize) {
+    faults::links(world, LASTS_MS, faults::cut, |from, to| {
+        from == host || to == host
+    });
+}
+
+#[test]
+fn releases_survive_a_killed_leader_at_every_step() {
+    scenario(|world| {
+        strike_at_every_move(world, |world, leader| {
+            world.kill(leader);
+            world.after(LASTS_MS, move |world| world.start(leader));
+        });
+    });
+}
+
+#[test]
+fn releases_survive_a_member_that_is_cut_off_at_every_step() {
+    scenario(|world| {
+        strike_at_every_move(world, isolate);
+        strike_at_every_move(world, |world, leader| isolate(world, (leader + 1) % FIRST));
+    });
+}
+
+#[test]
+fn a_restore_at_every_step_voids_the_running_releases() {
+    scenario(|world| {
+        let counts = strike_at_every_move(world, |world, _| assert!(faults::begin(world, Fault::Restore)));
+        // Each backup but the first has a release, which a host has seen before its withdrawal.
+        assert!(
+            counts.releases_void > u64::from(LAST_STEP) || checks::violation().is_some(),
+            "{counts:?}"
+        );
+    });
+}
