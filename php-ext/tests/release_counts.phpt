@@ -26,7 +26,7 @@ $counted = function (int $step, int $requests) use ($client, $change): array {
 // Neither a preview nor a request that reads other keys is counted.
 php('cfgstore_get("n");', ['cfgstore.release' => 'canary']);
 in_units($client, fn () => $client->get('other'));
-$decodes = 'for ($n = 0; $n < 200; $n++) { $c->beginRequest(); echo $c->get("n"), $c->get("n") ? "" : "?"; $c->endRequest(); }';
+$decodes = 'for ($n = 0; $n < 200; $n++) { $c->beginRequest(); echo $c->get("n"); $c->endRequest(); }';
 $values = php('$c = new Cfgstore\Client();' . $decodes, ['cfgstore.client_name' => 'lots']);
 check('each unit is in its group', $counted(0, 200) === [substr_count($values, '1'), substr_count($values, '2'), 0]);
 await('the metrics', fn () => pool_counter('lots', 'requests') === 200);
@@ -71,8 +71,13 @@ $change = $client->changeSet($client->transaction()->put('n', 3)->propose('Deman
 check('demanded', $client->protection()[0]->requireRelease && $change->requirements[0]->requireRelease
     && $change->release === null);
 $refused = [
-    $change->publish(...), $change->advance(...), fn () => $change->release([10]), fn () => $change->release(['9%', '1%']),
-    fn () => $change->release(wait: -1), fn () => $change->release(minRequests: -1), fn () => $change->release(maxErrors: NAN),
+    $change->publish(...),
+    $change->advance(...),
+    fn () => $change->release([10]),
+    fn () => $change->release(['9%', '1%']),
+    fn () => $change->release(wait: -1),
+    fn () => $change->release(minRequests: -1),
+    fn () => $change->release(maxErrors: NAN),
 ];
 foreach ($refused as $call) {
     echo failure($call), "\n";

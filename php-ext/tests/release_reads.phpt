@@ -13,7 +13,8 @@ use Cfgstore\Client;
 $client = new Client('/p/');
 $client->transaction()->put('n', 1)->put('db', ['host' => 'old'])->put('gone', 1)->put('same', 0)->commit();
 $stored = $client->entry('n');
-$release = start_release($client, ['n' => 2, 'db' => ['host' => 'new'], 'gone' => null, 'db.port' => 5], ['50%', '100%']);
+$candidates = ['n' => 2, 'db' => ['host' => 'new'], 'gone' => null, 'db.port' => 5];
+$release = start_release($client, $candidates, ['50%', '100%']);
 
 $reads = [
     fn ($from) => $from->get('n') === 2,
@@ -67,7 +68,7 @@ check('a later step keeps it', $client->get('n') === 1 && $client->get('db.host'
 show('the next requests', in_units($client, fn () => $client->get('n')));
 
 foreach (['off', 'host', 'canary', 'request'] as $mode) {
-    echo php('echo ini_get("cfgstore.release") ?: "off", " ", cfgstore_get("/p/n"), "\n";', ['cfgstore.release' => $mode]);
+    echo "$mode ", php('echo cfgstore_get("/p/n");', ['cfgstore.release' => $mode]), "\n";
 }
 echo failure(fn () => ini_set('cfgstore.release', 'all')), "\n";
 $release->withdraw();
@@ -85,7 +86,9 @@ foreach ([false, true] as $merge) {
 }
 
 start_release($other, ['secret' => 'new']);
-show('sealed', in_units($client, fn () => [$other->get('secret', null), isset($client->get('secret', null)['$sealed'])]));
+show('sealed', in_units($client, fn () => [
+    $other->get('secret', null), isset($client->get('secret', null)['$sealed']),
+]));
 --EXPECT--
 every read agrees: [false] or [true]
 listed: {"/p/db":{"host":"new"},"/p/db.port":5,"/p/n":2,"/p/same":0} or {"/p/db":{"host":"old"},"/p/gone":1,"/p/n":1,"/p/same":0}

@@ -135,6 +135,12 @@ final class Connection
         return self::beside($prefixes[0]);
     }
 
+    /** Returns a reader's cacheKey(), or its revision if it is an older extension or another class without one. */
+    public static function cacheKey(ReaderInterface $reader): string
+    {
+        return \method_exists($reader, 'cacheKey') ? $reader->cacheKey() : (string) $reader->revision();
+    }
+
     /**
      * Returns whether a key's value, or a part of it that a layer adds, is sealed and was opened for $view.
      *

@@ -21,6 +21,8 @@ final class Source
     private ?ClientInterface $client = null;
     private ?ClientInterface $state = null;
     private ?ReaderInterface $view = null;
+    /** The view's cache key. It is taken only outside a unit of work, because it draws the lots of releases. */
+    private ?string $viewKey = null;
     /** Why there is no view. A unit of work keeps it, so that it waits for an absent store only once. */
     private ?ExceptionInterface $failure = null;
     private bool $suspended = false;
@@ -82,11 +84,11 @@ final class Source
         $this->reset();
     }
 
-    /** Outside a unit of work: drops what was read if the store has changed. */
+    /** Outside a unit of work: drops what was read if the store or the lot in a release has changed. */
     public function follow(): void
     {
         try {
-            if ($this->view === null || $this->client->revision() === $this->view->revision()) {
+            if ($this->view === null || Connection::cacheKey($this->client) === $this->viewKey) {
                 return;
             }
         } catch (ExceptionInterface) {
@@ -126,7 +128,9 @@ final class Source
             throw $this->failure;
         }
         try {
-            return $this->client()->view();
+            $view = $this->client()->view();
+            $this->viewKey = $this->held ? null : Connection::cacheKey($view);
+            return $view;
         } catch (ExceptionInterface $error) {
             throw $this->failure = Failure::explain($error);
         }

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Symfony;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
 use Cfgstore\Entry;
 use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Profiler\ReadLog;
@@ -83,6 +84,12 @@ final class Config implements ReaderInterface
     public function revision(): int
     {
         return $this->reader(null)->revision();
+    }
+
+    /** See Cfgstore\Client::cacheKey(). */
+    public function cacheKey(): string
+    {
+        return Connection::cacheKey($this->reader(null));
     }
 
     /** @internal Keeps reads at the revision of the next one, until follow(). */

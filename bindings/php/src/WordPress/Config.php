@@ -19,6 +19,8 @@ final class Config
     public readonly array $constants;
 
     private ?ReaderInterface $view = null;
+    /** The view's cache key, if it was taken between jobs. The view of a job may have the candidates of a release. */
+    private ?string $viewKey = null;
     /** @var array<string, array<string, mixed>> What section() has read from the view. */
     private array $sections = [];
     private int $openJobs = 0;
@@ -73,9 +75,10 @@ final class Config
     public function view(): ReaderInterface
     {
         $follows = $this->isLongRunning() && $this->openJobs === 0;
-        if ($this->view === null || ($follows && $this->view->revision() !== $this->client->revision())) {
+        if ($this->view === null || ($follows && $this->viewKey !== Connection::cacheKey($this->client))) {
             $this->sections = [];
             $this->view = $this->client->view();
+            $this->viewKey = $follows ? Connection::cacheKey($this->view) : null;
         }
         return $this->view;
     }

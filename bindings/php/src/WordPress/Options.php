@@ -4,13 +4,16 @@ declare(strict_types=1);
 
 namespace Cfgstore\WordPress;
 
+use Cfgstore\ReaderInterface;
+
 /** Answers get_option() and get_site_option() from the store, and refuses changes of those options. */
 final class Options
 {
     public const NETWORK = 'network/options/';
     private const EVERY_SITE = 'options/';
 
-    private ?int $hookedRevision = null;
+    /** A revision would not identify the names, because a release can add some for one job. */
+    private ?ReaderInterface $hookedView = null;
 
     public function __construct(private readonly Config $config)
     {
@@ -52,10 +55,10 @@ final class Options
 
     public function readNewSiteOption(mixed $answer, mixed $name): mixed
     {
-        if ($this->hookedRevision === $revision = $this->config->view()->revision()) {
+        if ($this->hookedView === $view = $this->config->view()) {
             return $answer;
         }
-        $this->hookedRevision = $revision;
+        $this->hookedView = $view;
         $this->hookNames();
         return $this->readSiteOption($answer, $name);
     }

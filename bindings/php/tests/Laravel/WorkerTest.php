@@ -72,6 +72,28 @@ final class WorkerTest extends ShopTestCase
             return $seen;'));
     }
 
+    public function testEachUnitDrawsALotAndReportsItsResult(): void
+    {
+        $this->store->put('/shop/prod/shop/n', 1);
+        $release = $this->store->release('/shop/prod/shop/n', 2, '50%');
+        [$units, $own, $after] = $this->shop->run('
+            $send = fn (string $name) => event("Laravel\\\\Octane\\\\Events\\\\$name", [new stdClass()]);
+            for ($i = 0; $i < 50; $i++) {
+                $send("TaskReceived");
+                $units[config("shop.n") . Cfgstore::get("shop/n")] = true;
+                $send($i === 0 ? "WorkerErrorOccurred" : "TaskTerminated");
+            }
+            for ($i = 0; $i < 50; $i++) {
+                Cfgstore::beginRequest();
+                $own[config("shop.n") . Cfgstore::get("shop/n")] = true;
+                Cfgstore::endRequest();
+                $after[config("shop.n")] = true;
+            }
+            return array_map(array_keys(...), [$units, $own, $after]);');
+        $this->assertEqualsCanonicalizing([[11, 22], [11, 22], [1]], [$units, $own, $after]);
+        $this->assertSame(1, $this->store->failures($release, requests: 100));
+    }
+
     public function testMemoryIsFlatOverManyUnits(): void
     {
         $this->store->put('/shop/prod/shop/n', 1);

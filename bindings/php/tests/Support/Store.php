@@ -39,6 +39,25 @@ final class Store
         $this->cfgctl('put', '--', $key, json_encode($value, JSON_THROW_ON_ERROR | JSON_PRESERVE_ZERO_FRACTION));
     }
 
+    /** Starts a release of one value with one step, which does not end by itself. Returns its id. */
+    public function release(string $key, mixed $value, string $step): int
+    {
+        $client = $this->client();
+        $id = $client->transaction()->put($key, $value)->propose('A test');
+        return $client->changeSet($id)->release([$step], manual: true, slow: 3600.0)->id;
+    }
+
+    /** Waits until a release has counted this many requests, and returns how many of them have failed. */
+    public function failures(int $release, int $requests): int
+    {
+        $step = null;
+        Wait::until('the counts', function () use ($release, $requests, &$step) {
+            [$step] = $this->client()->changeSet($release)->release->steps;
+            return $step->stable->requests + $step->canary->requests >= $requests;
+        });
+        return $step->stable->failed + $step->canary->failed;
+    }
+
     /** Returns a client of this host for the test's own process. */
     public function client(string $prefix = ''): Client
     {

@@ -47,6 +47,20 @@ final class UnitTest extends ShopTestCase
         $this->assertSame([true], Shop::reports($command->succeed(), 'result'));
     }
 
+    public function testARequestReadsTheCandidateOfARelease(): void
+    {
+        $release = self::$host->release('/shop/prod/n', 2, '100%');
+        try {
+            $this->assertSame([2, 1, true], $this->shop->run('
+                $config = $container->get("cfgstore.config");
+                return [$page("/probe/read"), $config->get("n"), $config->cacheKey() === (string) $config->revision()];
+            '));
+            $this->assertSame(0, self::$host->failures($release, requests: 1));
+        } finally {
+            self::$host->client()->changeSet($release)->withdraw();
+        }
+    }
+
     public function testVariablesAreReadAgainWhereSymfonyAllowsIt(): void
     {
         [$major, $before, $after] = $this->shop->run('

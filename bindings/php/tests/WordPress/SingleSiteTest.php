@@ -193,6 +193,23 @@ final class SingleSiteTest extends SiteTestCase
         $this->assertSame("-5 a\na0 b\nb1 c\nb1 d\nb1 e\ne4 f\n", $loop->succeed());
     }
 
+    public function testOnlyRequestsAndJobsReadACandidate(): void
+    {
+        $store = self::$site->store;
+        $release = $store->release('/blog/local/options/tried', 'new', '100%');
+        try {
+            $this->assertSame('new', self::$site->evaluate('return get_option("tried");'));
+            $loop = self::$site->command(<<<'PHP'
+                $read = fn () => get_option('tried', 'none');
+                echo $read(), ' ', Cfgstore\WordPress\Config::current()->job($read), ' ', $read();
+                PHP);
+            $this->assertSame('none new none', $loop->succeed());
+            $this->assertSame(0, $store->failures($release, requests: 2));
+        } finally {
+            $store->client()->changeSet($release)->withdraw();
+        }
+    }
+
     public function testEachCronEventOnTheCommandLineHasOneRevision(): void
     {
         $cron = self::$site->command(<<<'PHP'

@@ -99,6 +99,12 @@ trait Reads
         return $this->snapshot()->revision;
     }
 
+    /** The fake has no releases, so its revision identifies its values. */
+    public function cacheKey(): string
+    {
+        return (string) $this->revision();
+    }
+
     private function read(string $type, string $key, #[\SensitiveParameter] mixed ...$default): mixed
     {
         [$value] = $this->find($key) ?: $default ?: throw $this->notFound($key);
