@@ -14,7 +14,7 @@ pub struct Event {
     pub prefix: String,
     /// The description of the change set, or the new rule of protection.
     pub description: String,
-    /// The comment of the step, or the reason for an emergency.
+    /// The comment of the step, or the reason for an emergency or for the judge's decision.
     pub comment: String,
 }
 
@@ -36,6 +36,26 @@ pub enum EventKind {
     Emergency,
     /// A rule of protection was set or removed.
     Protection,
+    /// The release of a change set began.
+    Released,
+    /// A release began its next step.
+    Advanced,
+    /// A release was paused.
+    Paused,
+    /// A paused release was resumed.
+    Resumed,
+    /// A release was taken back.
+    Withdrawn,
+}
+
+impl EventKind {
+    /// Returns whether only a version with releases can read a rule that names this kind.
+    pub fn is_of_release(self) -> bool {
+        matches!(
+            self,
+            Self::Released | Self::Advanced | Self::Paused | Self::Resumed | Self::Withdrawn
+        )
+    }
 }
 
 impl Event {
@@ -49,7 +69,17 @@ impl Event {
             EventKind::Discarded => "discarded",
             EventKind::Emergency => "published in an emergency",
             EventKind::Protection => return "protection changed".to_owned(),
+            EventKind::Released => "started",
+            EventKind::Advanced => "advanced",
+            EventKind::Paused => "paused",
+            EventKind::Resumed => "resumed",
+            EventKind::Withdrawn => "withdrawn",
         };
-        format!("change set {} {step}", self.change_set.unwrap_or_default())
+        let subject = if self.kind.is_of_release() {
+            "release"
+        } else {
+            "change set"
+        };
+        format!("{subject} {} {step}", self.change_set.unwrap_or_default())
     }
 }

@@ -84,6 +84,8 @@ impl Author {
     pub(crate) fn name(&self) -> String {
         match (self.user.as_str(), self.client.as_str(), self.address.as_str()) {
             ("", "", "") => "an unknown client".to_owned(),
+            // A client can choose this name too, but it has an address.
+            ("", "judge", "") => "the judge".to_owned(),
             ("", "", address) => address.to_owned(),
             ("", client, _) => format!("{client} (not verified)"),
             (user, _, _) => user.to_owned(),
@@ -129,6 +131,8 @@ pub(crate) mod tests {
         assert_eq!(author("alice", "ci", "10.0.0.1").name(), "alice");
         assert_eq!(author("", "ci", "10.0.0.1").name(), "ci (not verified)");
         assert_eq!(author("", "", "unix:uid=33").name(), "unix:uid=33");
+        assert_eq!(author("", "judge", "").name(), "the judge");
+        assert_eq!(author("", "judge", "10.0.0.1").name(), "judge (not verified)");
         assert_eq!(author("", "", "").name(), "an unknown client");
     }
 }

@@ -9,7 +9,7 @@ use cfgstore_store::{KeyRange, PROTECT_PREFIX, Record, State, prefix_range_end};
 use crate::features::change_sets::records;
 
 /// The kinds with their numbers in `Notification.kinds`.
-pub(super) const KINDS: [(EventKind, i32); 7] = [
+pub(super) const KINDS: [(EventKind, i32); 12] = [
     (EventKind::Proposed, Step::Proposed as i32),
     (EventKind::Approved, Step::Approved as i32),
     (EventKind::Rejected, Step::Rejected as i32),
@@ -17,6 +17,11 @@ pub(super) const KINDS: [(EventKind, i32); 7] = [
     (EventKind::Discarded, Step::Discarded as i32),
     (EventKind::Emergency, Step::Emergency as i32),
     (EventKind::Protection, 8),
+    (EventKind::Released, Step::Released as i32),
+    (EventKind::Advanced, Step::Advanced as i32),
+    (EventKind::Paused, Step::Paused as i32),
+    (EventKind::Resumed, Step::Resumed as i32),
+    (EventKind::Withdrawn, Step::Withdrawn as i32),
 ];
 
 pub(super) fn kind_of(number: i32) -> Option<EventKind> {

@@ -10,7 +10,8 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::cfgstore::v1::change::Kind as WireKind;
 use cfgstore_proto::cfgstore::v1::notification::Target as WireTarget;
 use cfgstore_store::{
-    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, SetNotification, Txn,
+    Caller, Command, DeadLetter, KeyRange, NotificationProgress, NotificationRule, Publication,
+    SetNotification, Txn,
 };
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -43,9 +44,14 @@ impl Notifier {
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         if !rule.events.is_empty() {
             // An older leader would misread the rule, so this raises the feature level first.
-            self.ctx
-                .propose(caller.clone(), Command::ServerTxn(Txn::default()))
-                .await?;
+            let raise = match rule.events.iter().any(|kind| kind.is_of_release()) {
+                true => Command::Release(Publication {
+                    txn: Txn::default(),
+                    consent: Box::default(),
+                }),
+                false => Command::ServerTxn(Txn::default()),
+            };
+            self.ctx.propose(caller.clone(), raise).await?;
         }
         let command = Command::SetNotification(SetNotification {
             name: rule.name.clone(),
