@@ -12,6 +12,7 @@ mod keys;
 mod notify;
 mod operate;
 mod paths;
+mod releases;
 mod schema;
 mod security;
 mod services;
@@ -38,6 +39,7 @@ pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use paths::{InLayers, PathWrite};
+pub use releases::{Follow, ReleaseCommand};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
 pub use services::{Fields, Find, Register, ServiceCommand};
@@ -62,6 +64,8 @@ Examples:
                                                   show what a directory of files would change
   cfgctl rollback --prefix /shop/ --to 41 --comment 'bad limits'
                                                   restore keys to an earlier revision
+  cfgctl release start 7 --steps 1%,10%,100% --follow
+                                                  release change set 7 in steps, and wait for the outcome
   cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
   cfgctl service find payment                     print the healthy instances of a service
   cfgctl notify set ops --webhook https://ops.example.com/hook --secret env:CFGSTORE_SECRET_OPS --prefix app/
@@ -82,7 +86,7 @@ Exit codes:
   2  invalid request                       6  the write may have happened: check before you retry
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
-                                           9  the key is protected, or approvals are missing
+  11 --follow: the release was withdrawn   9  the key is protected or frozen, or approvals are missing
 `diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
 `zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
@@ -157,6 +161,9 @@ pub enum Command {
     /// Review and publish change sets, which --propose creates
     #[command(subcommand, name = "change")]
     ChangeSet(ChangeSetCommand),
+    /// Try a change set on a part of the requests, and withdraw it if they fail
+    #[command(subcommand)]
+    Release(ReleaseCommand),
     /// Let the keys of a prefix change only through approved change sets
     #[command(subcommand)]
     Protect(ProtectCommand),
@@ -187,7 +194,7 @@ pub enum Command {
     Stop(Stop),
     /// Print the server's metrics in Prometheus' text format
     Metrics,
-    /// List the hosts and PHP pools that read the cluster, with their revisions
+    /// List the hosts and PHP pools that read the cluster, with their revisions and labels
     ///
     /// The command asks every member, and exits with 3 if hosts may be missing. It requires the root role.
     Hosts,
@@ -200,7 +207,7 @@ pub enum Command {
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
-    /// differ. Users, roles, protection and change sets are not copied; `snapshot restore` preserves them.
+    /// differ. Users, roles, protection, change sets and releases are not copied; `snapshot restore` preserves them.
     Migrate(Migrate),
     /// Move from a ZooKeeper ensemble
     #[command(subcommand)]

@@ -5,13 +5,18 @@ mod text;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, Range, Txn};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorKind, Range, Txn};
 
 use crate::arguments::{ChangeSetCommand, Connection, Wait};
 use crate::failure::Failure;
 use crate::hosts::{Waiter, report_written};
 use crate::output::Output;
-use crate::{connect, connect_with_keyring};
+use crate::{connect, connect_with_keyring, releases};
+pub use json::Summary;
+pub use text::{keys_text, title};
+
+/// The states of a change set that may still be published.
+pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
 
 pub async fn run(
     connection: &Connection,
@@ -39,18 +44,16 @@ pub async fn run(
         ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,
     };
     match output.is_json() {
-        true => Ok(output.json(&json::Summary::of(&set))?),
+        true => Ok(output.json(&Summary::of(&set))?),
         false => Ok(output.line(&text::heading(&set))?),
     }
 }
 
 async fn list(client: &Client, all: bool, limit: Option<u16>, output: &mut Output) -> Result<(), Failure> {
-    let state = (!all).then_some(ChangeSetState::Open);
-    let sets = client
-        .change_sets(state.as_slice(), limit.map_or(0, usize::from))
-        .await?;
+    let states = if all { &[] } else { UNDECIDED };
+    let sets = client.change_sets(states, limit.map_or(0, usize::from)).await?;
     if output.is_json() {
-        let sets = Vec::from_iter(sets.iter().map(json::Summary::of));
+        let sets = Vec::from_iter(sets.iter().map(Summary::of));
         return Ok(output.json(&serde_json::json!({ "change_sets": sets }))?);
     }
     Ok(text::list(&sets, output)?)
@@ -88,18 +91,20 @@ async fn publish(
         };
         waiter = Waiter::prepare(client, &range, wait).await?;
     }
-    let error = match client.publish(id, emergency.as_deref()).await {
-        Ok(set) => return report_written(set.revision, waiter, output).await,
-        Err(error) => error,
-    };
-    if error.kind == ErrorKind::Protected {
-        return Err(
-            Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`")
-        );
+    match client.publish(id, emergency.as_deref()).await {
+        Ok(set) => report_written(set.revision, waiter, output).await,
+        Err(error) => Err(explain_refusal(client, id, error, output).await),
+    }
+}
+
+/// Adds a hint to the error of a publication or of the start of a release, or prints the conflicts.
+pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mut Output) -> Failure {
+    if error.kind == ErrorKind::Protected && releases::hint(&error.message).is_none() {
+        return Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`");
     }
     if error.kind == ErrorKind::SchemaViolation {
-        return Err(Failure::from(error)
-            .with_hint("a change set cannot be amended: discard it, and propose a valid value"));
+        return Failure::from(error)
+            .with_hint("a change set cannot be amended: discard it, and propose a valid value");
     }
     if error.kind == ErrorKind::Conflict
         && let Ok(set) = client.change_set(id).await
@@ -110,7 +115,7 @@ async fn publish(
             false => text::conflicts(&set, output),
         };
     }
-    Err(error.into())
+    error.into()
 }
 
 /// Ends a command with `--propose`.

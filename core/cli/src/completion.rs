@@ -1,10 +1,12 @@
-//! Completion of commands, options and keys in bash, zsh and fish.
+//! Completion of commands, options, keys and the ids of change sets in bash, zsh and fish.
 //!
 //! A shell's script runs `cfgctl --complete SHELL BEFORE AFTER [REPLACED]` with the command line before and after
 //! the cursor, and reads one candidate per line. clap_complete finds the candidates. Its own scripts are not used,
 //! because they insert a candidate in bash without quoting, and split a word at `:` and `=`.
 
+mod ids;
 mod keys;
+mod store;
 mod words;
 
 use std::ffi::{OsStr, OsString};
@@ -50,9 +52,10 @@ fn candidates(shell: Shell, before: &str, after: &str, replaced: &str) -> Vec<St
     }
     let typed = line.words.last().map_or("", String::as_str);
     let all_words = Line::split(&format!("{before}{after}")).words;
+    let command = ids::attach(Arguments::command(), &all_words);
     let keys = ArgValueCompleter::new(move |typed: &OsStr| keys::complete(&all_words, typed));
     let found = engine::complete(
-        &mut with_completers(Arguments::command(), &keys),
+        &mut with_completers(command, &keys),
         line.words.iter().map(OsString::from).collect(),
         line.words.len() - 1,
         std::env::current_dir().ok().as_deref(),

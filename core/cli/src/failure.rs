@@ -21,7 +21,7 @@ pub struct Failure {
     /// Stdout was closed by its reader. The command then exits successfully without a message.
     silent: bool,
     /// What to do next. It is not a part of the JSON report.
-    hint: Option<&'static str>,
+    hint: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -35,6 +35,7 @@ const LOCK_NOT_HELD: u8 = 7;
 const UNCONFIRMED: u8 = 8;
 const PROTECTED: u8 = 9;
 const OTHER: u8 = 10;
+const WITHDRAWN: u8 = 11;
 
 const HOW_TO_PROPOSE: &str = "to propose a change, add --propose --comment TEXT to put, set, unset, del, edit, cp, mv, apply or rollback";
 
@@ -66,9 +67,9 @@ impl Failure {
         }
     }
 
-    pub fn with_hint(self, hint: &'static str) -> Failure {
+    pub fn with_hint(self, hint: impl Into<String>) -> Failure {
         Failure {
-            hint: Some(hint),
+            hint: Some(hint.into()),
             ..self
         }
     }
@@ -97,6 +98,24 @@ impl Failure {
         Failure {
             code: UNCONFIRMED,
             kind: "Unconfirmed",
+            ..Failure::new(message)
+        }
+    }
+
+    /// A release that the command has followed was taken back.
+    pub fn withdrawn(message: &str) -> Failure {
+        Failure {
+            code: WITHDRAWN,
+            kind: "Withdrawn",
+            ..Failure::new(message)
+        }
+    }
+
+    /// A signal has ended a wait. The exit code is the one that a shell gives to a killed command.
+    pub fn interrupted(signal: libc::c_int, message: &str) -> Failure {
+        Failure {
+            code: u8::try_from(128 + signal).unwrap_or(OTHER),
+            kind: ErrorKind::Canceled.name(),
             ..Failure::new(message)
         }
     }
@@ -156,7 +175,7 @@ impl Failure {
             Ok(report) if output.is_json() => eprintln!("{}", printable_lines(&report)),
             _ => eprintln!("cfgctl: {}", printable_lines(&self.message)),
         }
-        if let Some(hint) = self.hint.filter(|_| !output.is_json()) {
+        if let Some(hint) = self.hint.as_ref().filter(|_| !output.is_json()) {
             crate::hints::hint(hint);
         }
         ExitCode::from(self.code)
@@ -176,13 +195,15 @@ impl From<Error> for Failure {
             ErrorKind::Protected => PROTECTED,
             _ => OTHER,
         };
+        let hint = (error.kind == ErrorKind::Protected)
+            .then(|| crate::releases::hint(&error.message).unwrap_or_else(|| HOW_TO_PROPOSE.to_owned()));
         Failure {
             code,
             kind: error.kind.name(),
             message: error.message,
             maybe_committed: error.maybe_committed,
             silent: false,
-            hint: (error.kind == ErrorKind::Protected).then_some(HOW_TO_PROPOSE),
+            hint,
         }
     }
 }

@@ -58,6 +58,8 @@ async fn warn_if_unknown(client: &Client, keys: &Keys) {
 pub fn author_text(author: &Author) -> String {
     match author.name() {
         "" => "unknown".to_owned(),
+        // A client can choose this name too, but it has an address.
+        "judge" if author.user.is_empty() && author.address.is_empty() => "the judge".to_owned(),
         name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
         name => name.escape_debug().to_string(),
     }

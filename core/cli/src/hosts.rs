@@ -77,6 +77,7 @@ fn to_json(host: &Host, revision: i64) -> serde_json::Value {
         "revision": host.revision,
         "confirmed_ms_ago": host.confirmed_ago.as_millis() as u64,
         "reported_ms_ago": host.reported_ago.as_millis() as u64,
+        "labels": host.labels,
         "pools": Vec::from_iter(pools),
     })
 }
@@ -91,6 +92,7 @@ fn table(hosts: &[Host], revision: i64) -> String {
             "STATE",
             "USER",
             "DIRECTORY",
+            "LABELS",
         ]
         .map(cell),
     ];
@@ -101,9 +103,22 @@ fn table(hosts: &[Host], revision: i64) -> String {
             host.revision.to_string(),
             state(host, revision),
         );
-        rows.push([name, "", &shown, &confirmed, state, &host.user, &host.data_dir].map(cell));
+        let labels = host.labels.join(",");
+        rows.push(
+            [
+                name,
+                "",
+                &shown,
+                &confirmed,
+                state,
+                &host.user,
+                &host.data_dir,
+                &labels,
+            ]
+            .map(cell),
+        );
         for (pool, used) in &host.pools {
-            rows.push([name, pool, &used.to_string(), &confirmed, "", "", ""].map(cell));
+            rows.push([name, pool, &used.to_string(), &confirmed, "", "", "", ""].map(cell));
         }
     }
     let width = |column: usize| {
@@ -112,7 +127,9 @@ fn table(hosts: &[Host], revision: i64) -> String {
             .max()
             .unwrap_or(0)
     };
-    let widths = Vec::from_iter((0..rows[0].len()).map(width));
+    let has_labels = hosts.iter().any(|host| !host.labels.is_empty());
+    let columns = rows[0].len() - usize::from(!has_labels);
+    let widths = Vec::from_iter((0..columns).map(width));
     let lines = rows.iter().map(|row| {
         let cells = row
             .iter()

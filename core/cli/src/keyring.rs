@@ -178,10 +178,11 @@ async fn drop_key(
     let pending = proposals::pending(&client, prefix).await?;
     if let Some(found) = pending.iter().find(|it| it.sealed_with.as_deref() == Some(id)) {
         return Err(Failure::new(&format!(
-            "cannot remove key {id}: it seals the value that change set {} proposes for {}; publish or discard \
-             that, and run `cfgctl keys reseal`",
+            "cannot remove key {id}: it seals the value that change set {} proposes for {}; {}, and run \
+             `cfgctl keys reseal`",
             found.change_set,
-            to_line(&found.key)
+            to_line(&found.key),
+            found.remedy
         )));
     }
     let count = values::count(&client, prefix, &file.keyring).await?;

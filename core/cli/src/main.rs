@@ -26,6 +26,7 @@ mod output;
 mod paths;
 mod progress;
 mod protect;
+mod releases;
 mod retry;
 mod schema;
 mod security;
@@ -97,6 +98,7 @@ async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Fail
         Command::Service(command) => services::run(connection, command, output).await,
         Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
         Command::ChangeSet(command) => change_sets::run(connection, command, output).await,
+        Command::Release(command) => releases::run(&connect(connection)?, command, output).await,
         Command::Protect(command) => protect::run(&connect(connection)?, command, output).await,
         Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
         Command::User(command) => {

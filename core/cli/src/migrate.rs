@@ -17,7 +17,8 @@ use crate::progress::Progress;
 use crate::signals::Signals;
 use crate::{connect, options_for, security};
 use leases::Leases;
-use source::{Pages, Source, is_server_key};
+pub use source::is_server_key;
+use source::{Pages, Source};
 use target::Writer;
 
 /// Numbers of keys by outcome.

@@ -15,12 +15,13 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             prefix,
             approvals,
             role,
+            require_release,
         } => {
             let rule = ProtectionRule {
-                require_release: false,
                 prefix: prefix.clone().into(),
                 approvals,
                 role,
+                require_release,
             };
             client.protect(&rule).await?;
             if is_open_ended(&prefix) {
@@ -48,13 +49,22 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
 
 pub fn rule_line(rule: &ProtectionRule) -> String {
     let (prefix, role) = (to_line(&rule.prefix), &rule.role);
+    let (least, release) = match rule.require_release {
+        true => ("a release", ", and a release"),
+        false => ("a change set", ""),
+    };
     match rule.approvals {
-        0 => format!("{prefix} needs a change set, but no approval"),
-        1 => format!("{prefix} needs 1 approval by the role {role:?}"),
-        count => format!("{prefix} needs {count} approvals by the role {role:?}"),
+        0 => format!("{prefix} needs {least}, but no approval"),
+        1 => format!("{prefix} needs 1 approval by the role {role:?}{release}"),
+        count => format!("{prefix} needs {count} approvals by the role {role:?}{release}"),
     }
 }
 
 pub fn rule_json(rule: &ProtectionRule) -> Value {
-    json!({ "prefix": String::from_utf8_lossy(&rule.prefix), "approvals": rule.approvals, "role": rule.role })
+    json!({
+        "prefix": String::from_utf8_lossy(&rule.prefix),
+        "approvals": rule.approvals,
+        "role": rule.role,
+        "require_release": rule.require_release,
+    })
 }

@@ -1,5 +1,6 @@
 //! Parses and formats times: RFC 3339 timestamps, dates and ages.
 
+use cfgstore_common::duration;
 use chrono::{DateTime, SecondsFormat, Utc};
 
 /// Milliseconds since 1970.
@@ -32,7 +33,8 @@ pub fn time(text: &str) -> Result<Time, String> {
     .ok_or_else(|| "expected 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d".to_owned())
 }
 
-fn now() -> i64 {
+/// Returns the milliseconds since 1970.
+pub fn now() -> i64 {
     Utc::now().timestamp_millis()
 }
 
@@ -75,6 +77,22 @@ pub fn age_text(secs: u64) -> String {
         }
     }
     format!("{secs}s")
+}
+
+/// Parses a duration such as `250ms`, `1h30m` or `2d` into milliseconds.
+pub fn duration_ms(text: &str) -> Result<u64, String> {
+    match age(text) {
+        Some(secs) => Ok(secs.saturating_mul(1000)),
+        None => duration::parse(text).map(|parsed| parsed.as_millis().try_into().unwrap_or(u64::MAX)),
+    }
+}
+
+/// Formats milliseconds in the largest unit that divides them.
+pub fn duration_text(duration_ms: u64) -> String {
+    match duration_ms.is_multiple_of(1000) {
+        true => age_text(duration_ms / 1000),
+        false => format!("{duration_ms}ms"),
+    }
 }
 
 /// Parses an RFC 3339 timestamp, or a date as midnight UTC, into milliseconds since 1970.

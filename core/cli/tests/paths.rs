@@ -1,6 +1,9 @@
 //! Tests paths, layers, keys that expire, and the commands that edit, copy and use keys, through `cfgctl`.
 
 mod change;
+#[allow(dead_code, reason = "a part is used here")]
+#[path = "../../../tests/src/sink.rs"]
+mod sink;
 mod support;
 
 use support::*;

@@ -11,9 +11,9 @@ pub struct Propose {
 
 #[derive(Debug, Subcommand)]
 pub enum ChangeSetCommand {
-    /// Print the open change sets, newest first
+    /// Print the change sets that are open or being released, newest first
     List {
-        /// Include those that are published, rejected or discarded
+        /// Include those that are published, rejected, discarded or withdrawn
         #[arg(long)]
         all: bool,
         /// Maximum number of change sets [default: all]
@@ -75,6 +75,9 @@ pub enum ProtectCommand {
         /// The role that they must have; required unless --approvals is 0
         #[arg(long, default_value = "", hide_default_value = true)]
         role: String,
+        /// Allow a change only through `cfgctl release`, or in an emergency
+        #[arg(long)]
+        require_release: bool,
     },
     /// Print the rules
     List,

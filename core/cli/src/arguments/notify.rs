@@ -69,7 +69,8 @@ pub struct SetNotify {
     /// Kinds of change to report, of put and delete [default: all]
     ///
     /// The steps of change sets are reported only if they are named: proposed, approved, rejected, published and
-    /// discarded. The kinds emergency and protection are always reported.
+    /// discarded, and of a release: released, advanced, paused, resumed and withdrawn. The kinds emergency and
+    /// protection are always reported.
     #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "KIND,…")]
     pub kinds: Vec<NotificationKind>,
     /// Include the old and new values, except sealed ones

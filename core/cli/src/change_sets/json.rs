@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::documents::JsonDifference;
 use crate::history::JsonAuthor;
 use crate::protect::rule_json;
+use crate::releases;
 use crate::time::utc;
 use crate::value::to_json;
 
@@ -25,6 +26,7 @@ pub struct Summary<'a> {
     conflicts: u64,
     reviews: Vec<Value>,
     requirements: Vec<Value>,
+    release: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -73,6 +75,7 @@ impl Summary<'_> {
             conflicts: set.conflicts,
             reviews: set.reviews.iter().map(review).collect(),
             requirements: set.requirements.iter().map(requirement).collect(),
+            release: set.release.as_ref().map(releases::json::of),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::documents::{Style, shown_bytes};
 use crate::history::author_text;
 use crate::output::Output;
 use crate::protect::rule_line;
+use crate::releases;
 use crate::schema::violation_line;
 use crate::time::utc;
 use crate::value::to_line;
@@ -20,6 +21,9 @@ use crate::value::to_line;
 const MAX_CONFLICT_ROWS: usize = 100;
 
 fn status(set: &ChangeSet) -> String {
+    if set.state == ChangeSetState::Releasing {
+        return format!("releasing, {}", releases::text::position(set));
+    }
     let mut rules = set.requirements.iter();
     let obstacle = match () {
         () if set
@@ -45,20 +49,27 @@ pub fn heading(set: &ChangeSet) -> String {
     }
 }
 
+pub fn keys_text(set: &ChangeSet) -> String {
+    match set.keys {
+        1 => to_line(&set.prefix),
+        count => format!("{}* ({count} keys)", to_line(&set.prefix)),
+    }
+}
+
+/// Returns the first line of the description, which is not escaped.
+pub fn title(set: &ChangeSet) -> String {
+    set.description.lines().next().unwrap_or_default().to_owned()
+}
+
 pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     let rows = sets.iter().map(|set| {
-        let keys = match set.keys {
-            1 => to_line(&set.prefix),
-            count => format!("{}* ({count} keys)", to_line(&set.prefix)),
-        };
-        let title = set.description.lines().next().unwrap_or_default().to_owned();
         [
             set.id.to_string(),
             status(set),
             utc(set.time_unix_ms),
             author_text(&set.author),
-            keys,
-            title,
+            keys_text(set),
+            title(set),
         ]
     });
     output.table("", rows)

@@ -2,82 +2,26 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::mpsc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_client::browse::{ListKeysRequest, ListKeysResponse};
-use clap::{Args, Command, FromArgMatches};
+use cfgstore_client::Client;
+use cfgstore_client::browse::ListKeysRequest;
 use clap_complete::engine::CompletionCandidate;
 
-use crate::arguments::Connection;
-
-/// The shell is frozen while it waits.
-const PATIENCE: Duration = Duration::from_millis(700);
+use super::store;
 
 /// Returns one level of names, or nothing if the store that `words` select does not respond in time.
 pub fn complete(words: &[String], typed: &OsStr) -> Vec<CompletionCandidate> {
-    let (words, prefix) = (words.to_vec(), Bytes::copy_from_slice(typed.as_bytes()));
-    let (sender, receiver) = mpsc::channel();
-    // A timeout of the client would not cover a file or a name lookup that blocks. The thread ends with the process.
-    let _ = std::thread::Builder::new().spawn(move || sender.send(list(&words, prefix)));
-    let Ok(Some(page)) = receiver.recv_timeout(PATIENCE) else {
+    let request = ListKeysRequest {
+        prefix: Bytes::copy_from_slice(typed.as_bytes()),
+        ..ListKeysRequest::default()
+    };
+    let list = async move |client: &Client| client.list_keys(&request, false).await;
+    let Some(page) = store::ask(words, list) else {
         return Vec::new();
     };
     let names = page.entries.iter().map(|entry| OsStr::from_bytes(&entry.name));
     // The word itself keeps a shell from inserting a beginning that only the names of the first page share.
     let unchanged = (!page.cursor.is_empty()).then_some(typed);
     names.chain(unchanged).map(CompletionCandidate::new).collect()
-}
-
-fn list(words: &[String], prefix: Bytes) -> Option<ListKeysResponse> {
-    let connection = crate::with_host_settings(connection(words)?).ok()?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .ok()?;
-    let request = ListKeysRequest {
-        prefix,
-        ..ListKeysRequest::default()
-    };
-    runtime.block_on(async {
-        // The scripts redirect standard input, so no password is requested.
-        let client = crate::connect_running(&connection).ok()?;
-        client.list_keys(&request, false).await.ok()
-    })
-}
-
-/// Parses the connection options of a command line whose other parts may be incomplete.
-fn connection(words: &[String]) -> Option<Connection> {
-    let command = Connection::augment_args(Command::new("cfgctl")).no_binary_name(true);
-    let mut options = Vec::new();
-    let mut words = words.iter().take_while(|word| *word != "--");
-    while let Some(word) = words.next() {
-        let Some(flag) = word.strip_prefix("--") else {
-            continue;
-        };
-        let (name, value) = flag
-            .split_once('=')
-            .map_or((flag, None), |(name, value)| (name, Some(value)));
-        let mut known = command.get_arguments();
-        match known.find(|it| {
-            it.get_long_and_visible_aliases()
-                .is_some_and(|names| names.contains(&name))
-        }) {
-            Some(option) if option.get_action().takes_values() => {
-                let value = value.or_else(|| words.next().map(String::as_str))?;
-                options.push(format!("--{name}={}", with_home(value)));
-            }
-            Some(_) => options.push(word.clone()),
-            None => {}
-        }
-    }
-    Connection::from_arg_matches(&command.try_get_matches_from(options).ok()?).ok()
-}
-
-fn with_home(value: &str) -> String {
-    match (value.strip_prefix("~/"), std::env::var("HOME")) {
-        (Some(path), Ok(home)) => format!("{home}/{path}"),
-        _ => value.to_owned(),
-    }
 }

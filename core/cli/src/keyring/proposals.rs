@@ -4,14 +4,17 @@ use bytes::Bytes;
 use cfgstore_client::seal::{is_envelope, key_id_of};
 use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
 
+use crate::change_sets::UNDECIDED;
 use crate::output::Output;
 
 /// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// A key that an open change set would change.
+/// A key that a change set would change, which is open or being released.
 pub struct Pending {
     pub change_set: i64,
+    /// What the user can do to close the change set.
+    pub remedy: &'static str,
     pub key: Bytes,
     /// The id of the keyring's key that seals the proposed value.
     pub sealed_with: Option<String>,
@@ -19,7 +22,7 @@ pub struct Pending {
 
 /// Returns the pending changes below a prefix. The client must have no keyring.
 pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
-    let open = match client.change_sets(&[ChangeSetState::Open], 0).await {
+    let open = match client.change_sets(UNDECIDED, 0).await {
         Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
         listed => listed?,
     };
@@ -30,6 +33,10 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
         for change in changes.filter(|change| change.key.starts_with(prefix.as_bytes())) {
             found.push(Pending {
                 change_set: set.id,
+                remedy: match set.state {
+                    ChangeSetState::Releasing => "let its release end or withdraw it",
+                    _ => "publish or discard it",
+                },
                 // A slice would keep the whole response in memory.
                 key: Bytes::copy_from_slice(&change.key),
                 sealed_with: change.after.as_deref().and_then(key_id_of).map(str::to_owned),

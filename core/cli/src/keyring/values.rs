@@ -6,8 +6,9 @@ use bytes::Bytes;
 use cfgstore_client::seal::{Keyring, is_envelope, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 
-use super::proposals::{self, Proposer};
+use super::proposals::{self, Pending, Proposer};
 use crate::failure::Failure;
+use crate::migrate::is_server_key;
 use crate::output::Output;
 use crate::value::to_line;
 
@@ -34,9 +35,13 @@ impl Pages<'_> {
         if let Some(after) = &self.after {
             range = range.after(after);
         }
-        let found = self.client.range(&range).await?;
+        let mut found = self.client.range(&range).await?;
         self.done = !found.more;
         self.after = found.kvs.last().map(|last| last.key.to_vec());
+        // A pattern can match the record of a candidate or of a change set, which no client can write.
+        found
+            .kvs
+            .retain(|kv| !is_server_key(&kv.key) || is_envelope(&kv.value));
         Ok(Some(found.kvs))
     }
 }
@@ -112,30 +117,22 @@ pub async fn reseal(
     let mut done = Resealed::default();
     let mut change_sets = BTreeMap::new();
     for pending in proposals::pending(client, prefix).await? {
-        if let Some(id) = pending.sealed_with.filter(|id| id != keyring.primary()) {
+        if let Some(id) = pending.sealed_with.as_ref().filter(|id| *id != keyring.primary()) {
             done.left += 1;
             output.warn(&format!(
-                "change set {} seals {} with key {id}; publish or discard it, and run this again",
+                "change set {} seals {} with key {id}; {}, and run this again",
                 pending.change_set,
-                to_line(&pending.key)
+                to_line(&pending.key),
+                pending.remedy
             ));
         }
-        change_sets.insert(pending.key, pending.change_set);
+        change_sets.insert(pending.key.clone(), pending);
     }
     let mut pages = pages(client, prefix);
     while let Some(page) = pages.next().await? {
         for kv in page {
-            let change_set = change_sets.get(&kv.key).copied();
-            reseal_one(
-                client,
-                keyring,
-                kv,
-                change_set,
-                proposer.as_mut(),
-                &mut done,
-                output,
-            )
-            .await?;
+            let pending = change_sets.get(&kv.key);
+            reseal_one(client, keyring, kv, pending, proposer.as_mut(), &mut done, output).await?;
         }
     }
     if let Some(proposer) = proposer {
@@ -148,7 +145,7 @@ async fn reseal_one(
     client: &Client,
     keyring: &Keyring,
     mut kv: KeyValue,
-    change_set: Option<i64>,
+    pending: Option<&Pending>,
     proposer: Option<&mut Proposer>,
     done: &mut Resealed,
     output: &mut Output,
@@ -162,10 +159,13 @@ async fn reseal_one(
             done.current += 1;
             return Ok(());
         }
-        if let Some(id) = change_set {
+        if let Some(Pending {
+            change_set, remedy, ..
+        }) = pending
+        {
             done.left += 1;
             output.warn(&format!(
-                "resealing {} would put change set {id} in conflict; publish or discard it, and run this again",
+                "resealing {} would put change set {change_set} in conflict; {remedy}, and run this again",
                 to_line(&kv.key)
             ));
             return Ok(());

@@ -230,7 +230,8 @@ mod tests {
     async fn a_backup_is_copied_without_the_servers_keys() {
         let mut store = Store::new();
         let reserved = (0..2 * PAGE_KEYS).map(|number| format!("/_cfgstore/protect/{number}"));
-        for key in reserved.chain(["/A".into(), "/a".into()]) {
+        let others = ["/A", "/_cfgstore/canary//a", "/_cfgstore/release/1", "/a"];
+        for key in reserved.chain(others.map(String::from)) {
             let put = Put {
                 key: key.into(),
                 ..Put::default()

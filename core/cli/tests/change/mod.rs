@@ -4,6 +4,7 @@ mod copy;
 mod edit;
 mod exec;
 mod hints;
+mod releases;
 mod sets;
 
 use crate::support::*;

@@ -5,7 +5,7 @@ use std::fs;
 use super::*;
 
 #[track_caller]
-fn prints(server: &Server, line: &str, part: &str) -> String {
+pub fn prints(server: &Server, line: &str, part: &str) -> String {
     let output = server.ok(&words(line));
     assert!(output.contains(part), "{line}: {output}");
     output
@@ -13,13 +13,13 @@ fn prints(server: &Server, line: &str, part: &str) -> String {
 
 /// Runs a command with `--propose`, and returns the id.
 #[track_caller]
-fn propose(server: &Server, line: &str) -> i64 {
+pub fn propose(server: &Server, line: &str) -> i64 {
     let output = server.ok(&words(&format!("{line} --propose --comment why --json")));
     json(&output)["change_set"].as_i64().unwrap()
 }
 
 /// Returns the exit code and both outputs.
-fn outcome(server: &Server, line: &str) -> (i32, String) {
+pub fn outcome(server: &Server, line: &str) -> (i32, String) {
     let output = server.run(&words(line));
     let text = String::from_utf8([output.stdout, output.stderr].concat());
     (output.status.code().unwrap(), text.unwrap())

@@ -1,0 +1,112 @@
+//! Arguments of `cfgctl release`.
+
+use cfgstore_client::ReleasePlan;
+use cfgstore_releases::Share;
+use clap::{Args, Subcommand};
+
+use crate::time::duration_ms;
+
+#[derive(Debug, Subcommand)]
+pub enum ReleaseCommand {
+    /// Give a change set to the requests of the first step, and freeze its keys
+    ///
+    /// The command checks approvals, conflicts and schemas as `change publish` does. The judge then ends each step that
+    /// passes, publishes the change set after the last one, and withdraws it if requests fail or become slow.
+    Start {
+        /// The change set
+        id: i64,
+        #[command(flatten)]
+        plan: Plan,
+        #[command(flatten)]
+        follow: Follow,
+    },
+    /// Print a release with its counts and the judge's verdict, or list the running ones
+    Status {
+        /// The release, which has the id of its change set
+        #[arg(required_if_eq("follow", "true"))]
+        id: Option<i64>,
+        #[command(flatten)]
+        follow: Follow,
+    },
+    /// End the running step without waiting for the judge; after the last one, publish the change set
+    Advance {
+        /// The release
+        id: i64,
+        /// The step to end; if it has ended already, do nothing [default: the one that runs]
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+        step: Option<u32>,
+    },
+    /// Keep a release at its step; the judge may still withdraw it
+    Pause {
+        /// The release
+        id: i64,
+    },
+    /// Let a paused release go on
+    Resume {
+        /// The release
+        id: i64,
+    },
+    /// Give all requests the stored values again, and close the change set
+    Withdraw {
+        /// The release
+        id: i64,
+        /// The reason, which is recorded and notified
+        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+        reason: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Plan {
+    /// Who gets the change in each step: a share of the requests such as 10%, label:NAME=VALUE, or a share of the hosts
+    /// such as hosts:10% [default: 1%,10%,50%,100%]
+    #[arg(long, value_delimiter = ',', value_name = "STEP,…")]
+    steps: Vec<String>,
+    /// The least time of each step, such as 30s or 2h [default: 5m]
+    #[arg(long, value_parser = duration_ms, value_name = "DURATION")]
+    every: Option<u64>,
+    /// End steps only with `release advance`; the judge may still withdraw the release
+    #[arg(long)]
+    manual: bool,
+    /// The least number of requests with the change in each step [default: 100]
+    #[arg(long, value_name = "COUNT")]
+    min_requests: Option<u64>,
+    /// Count a request that takes longer as slow [default: 1s]
+    #[arg(long, value_parser = duration_ms, value_name = "DURATION")]
+    slow: Option<u64>,
+    /// Withdraw if, with or without the change, at least 20 requests and more than this share fail in a minute
+    /// [default: 5%]
+    #[arg(long, value_parser = share, value_name = "SHARE")]
+    max_errors: Option<f64>,
+}
+
+#[derive(Debug, Args)]
+pub struct Follow {
+    /// Print each step and verdict until the end; exit with 0 after the publication, and with 11 after a withdrawal
+    ///
+    /// An interruption ends only this command, and the release goes on.
+    #[arg(id = "follow", long)]
+    pub is_set: bool,
+    /// Exit with 3 if the store cannot be reached for this long
+    #[arg(long = "give-up-after", requires = "follow", default_value = "2m")]
+    #[arg(value_parser = duration_ms, value_name = "DURATION")]
+    pub give_up_after_ms: u64,
+}
+
+impl From<Plan> for ReleasePlan {
+    fn from(plan: Plan) -> ReleasePlan {
+        ReleasePlan {
+            steps: plan.steps,
+            wait_ms: plan.every,
+            manual: plan.manual,
+            min_requests: plan.min_requests,
+            slow_ms: plan.slow,
+            max_errors: plan.max_errors,
+        }
+    }
+}
+
+fn share(text: &str) -> Result<f64, &'static str> {
+    let share = Share::parse(text).ok_or("expected a share from 0.0001% to 100%, such as 5%");
+    share.map(Share::fraction)
+}

@@ -1,0 +1,48 @@
+//! Asks the store for the ids of the change sets to which a command applies.
+
+use std::ffi::OsStr;
+
+use cfgstore_client::ChangeSetState::{self, Discarded, Open, Published, Rejected, Releasing, Withdrawn};
+use cfgstore_client::{ChangeSet, Client};
+use cfgstore_common::printable;
+use clap::Command;
+use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
+
+use super::store;
+use crate::change_sets::title;
+
+/// The size of one page of the listing, which begins with the newest.
+const MAX_IDS: usize = 100;
+
+/// Attaches the completion to the subcommands of `change` and `release`. `words` is the whole command line.
+pub fn attach(program: Command, words: &[String]) -> Command {
+    let attach = |group: &str, command: Command| {
+        let (words, states) = (words.to_vec(), states(group, command.get_name()));
+        let ids = ArgValueCompleter::new(move |_: &OsStr| complete(&words, states));
+        command.mut_args(|argument| match argument.get_id() == "id" {
+            true => argument.add(ids.clone()),
+            false => argument,
+        })
+    };
+    program.mut_subcommands(|group| match group.get_name().to_owned().as_str() {
+        name @ ("change" | "release") => group.mut_subcommands(|command| attach(name, command)),
+        _ => group,
+    })
+}
+
+fn states(group: &str, command: &str) -> &'static [ChangeSetState] {
+    match (group, command) {
+        ("change", "show") => &[Open, Releasing],
+        ("change", "erase") => &[Published, Rejected, Discarded, Withdrawn],
+        ("change", _) | (_, "start") => &[Open],
+        _ => &[Releasing],
+    }
+}
+
+fn complete(words: &[String], states: &'static [ChangeSetState]) -> Vec<CompletionCandidate> {
+    let list = async move |client: &Client| client.change_sets(states, MAX_IDS).await;
+    let candidate = |set: &ChangeSet| {
+        CompletionCandidate::new(set.id.to_string()).help(Some(printable(&title(set)).into_owned().into()))
+    };
+    store::ask(words, list).iter().flatten().map(candidate).collect()
+}

@@ -1,0 +1,68 @@
+//! Asks the store that an incomplete command line selects.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use cfgstore_client::{Client, Result};
+use clap::{Args, Command, FromArgMatches};
+
+use crate::arguments::Connection;
+
+/// The shell is frozen while it waits.
+const PATIENCE: Duration = Duration::from_millis(700);
+
+/// Returns nothing if the store that `words` select does not respond in time.
+pub fn ask<T: Send + 'static>(
+    words: &[String],
+    call: impl AsyncFnOnce(&Client) -> Result<T> + Send + 'static,
+) -> Option<T> {
+    let (words, (sender, receiver)) = (words.to_vec(), mpsc::channel());
+    // A timeout of the client would not cover a file or a name lookup that blocks. The thread ends with the process.
+    let _ = std::thread::Builder::new().spawn(move || sender.send(run(&words, call)));
+    receiver.recv_timeout(PATIENCE).ok()?
+}
+
+fn run<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
+    let connection = crate::with_host_settings(connection(words)?).ok()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .ok()?;
+    // The scripts redirect standard input, so no password is requested.
+    runtime.block_on(async { call(&crate::connect_running(&connection).ok()?).await.ok() })
+}
+
+/// Parses the connection options of a command line whose other parts may be incomplete.
+fn connection(words: &[String]) -> Option<Connection> {
+    let command = Connection::augment_args(Command::new("cfgctl")).no_binary_name(true);
+    let mut options = Vec::new();
+    let mut words = words.iter().take_while(|word| *word != "--");
+    while let Some(word) = words.next() {
+        let Some(flag) = word.strip_prefix("--") else {
+            continue;
+        };
+        let (name, value) = flag
+            .split_once('=')
+            .map_or((flag, None), |(name, value)| (name, Some(value)));
+        let mut known = command.get_arguments();
+        match known.find(|it| {
+            it.get_long_and_visible_aliases()
+                .is_some_and(|names| names.contains(&name))
+        }) {
+            Some(option) if option.get_action().takes_values() => {
+                let value = value.or_else(|| words.next().map(String::as_str))?;
+                options.push(format!("--{name}={}", with_home(value)));
+            }
+            Some(_) => options.push(word.clone()),
+            None => {}
+        }
+    }
+    Connection::from_arg_matches(&command.try_get_matches_from(options).ok()?).ok()
+}
+
+fn with_home(value: &str) -> String {
+    match (value.strip_prefix("~/"), std::env::var("HOME")) {
+        (Some(path), Ok(home)) => format!("{home}/{path}"),
+        _ => value.to_owned(),
+    }
+}

@@ -1,0 +1,46 @@
+//! A release as JSON.
+
+use cfgstore_client::{ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
+use serde_json::{Value, json};
+
+use crate::time::utc;
+
+pub fn of(release: &ReleaseProgress) -> Value {
+    let counts = |counts: Option<RequestCounts>| {
+        let RequestCounts {
+            requests,
+            failed,
+            slow,
+        } = counts.unwrap_or_default();
+        json!({ "requests": requests, "failed": failed, "slow": slow })
+    };
+    let step = |step: &ReleaseStep| {
+        json!({
+            "target": step.target,
+            "time": utc(step.began_unix_ms),
+            "time_unix_ms": step.began_unix_ms,
+            "canary": counts(step.canary),
+            "stable": counts(step.stable),
+        })
+    };
+    let plan = release.plan.clone().unwrap_or_default();
+    let verdict = Some(release.verdict()).filter(|verdict| *verdict != ReleaseVerdict::None);
+    json!({
+        "plan": {
+            "steps": plan.steps,
+            "every_ms": plan.wait_ms,
+            "manual": plan.manual,
+            "min_requests": plan.min_requests,
+            "slow_ms": plan.slow_ms,
+            "max_errors": plan.max_errors,
+        },
+        "step": release.steps.len(),
+        "steps": Value::from_iter(release.steps.iter().map(step)),
+        "paused": release.paused,
+        "verdict": verdict.map(|verdict| verdict.as_str_name().to_lowercase()),
+        "reason": release.reason,
+        "evidence_of_failures": release.evidence_of_failures,
+        "evidence_of_slowness": release.evidence_of_slowness,
+        "hosts": release.hosts,
+    })
+}
