@@ -124,6 +124,15 @@ groups:
     annotations:
       summary: A notification rule cannot deliver.
       description: Read the error with `cfgctl notify list`. See CfgstoreNotificationsFailing in docs/monitoring.md.
+  - alert: CfgstoreReleaseWithdrawn
+    expr: increase(cfgstore_releases_decisions_total{decision="withdrawn"}[10m]) > 0
+    for: 0m
+    labels:
+      severity: warning
+    annotations:
+      summary: The judge withdrew a release.
+      description: Find it with `cfgctl change list --all`, and read the reason with `cfgctl release status ID`.
+        See CfgstoreReleaseWithdrawn in docs/monitoring.md.
   - alert: CfgstoreServicesUnpublished
     expr: cfgstore_services_unpublished == 1
     for: 5m

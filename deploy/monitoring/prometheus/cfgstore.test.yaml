@@ -148,6 +148,16 @@ tests:
       - expr: count by (alertname, rule) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 15m
         exp_samples: [{labels: '{alertname="CfgstoreNotificationsFailing", rule="bad"}', value: 1}]
+  - name: ReleaseWithdrawn
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_releases_decisions_total{instance="bad", decision="withdrawn"}', values: 0 0 1}
+      - {series: 'cfgstore_releases_decisions_total{instance="good", decision="published"}', values: 0 0 1}
+      - {series: 'cfgstore_releases_decisions_total{instance="restarted", decision="withdrawn"}', values: 3 3 0}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="CfgstoreReleaseWithdrawn", instance="bad"}', value: 1}]
   - name: ServicesUnpublished
     interval: 1m
     input_series:

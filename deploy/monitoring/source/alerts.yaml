@@ -110,6 +110,13 @@ NotificationsFailing:
   prometheus: max by (job, rule) (cfgstore_notifications_failing) == 1
   for: 15m
   datadog: min(last_15m):max:cfgstore.notifications.failing{*} by {rule} > 0
+ReleaseWithdrawn:
+  severity: warning
+  summary: The judge withdrew a release.
+  action: Find it with `cfgctl change list --all`, and read the reason with `cfgctl release status ID`.
+  prometheus: increase(cfgstore_releases_decisions_total{decision="withdrawn"}[10m]) > 0
+  for: 0m
+  datadog: sum(last_10m):sum:cfgstore.releases.decisions.count{decision:withdrawn} by {host}.as_count() > 0
 ServicesUnpublished:
   severity: warning
   summary: A host cannot write the instances of its services to the store.

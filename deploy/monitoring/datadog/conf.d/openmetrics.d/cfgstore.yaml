@@ -38,6 +38,12 @@ instances:
       - locks_timed_out: locks.timed_out
       - locks_lost: locks.lost
       - lock_wait_duration_seconds: lock.wait.duration
+      - releases_running: releases.running
+      - releases_decisions: releases.decisions
+      - services_instances: services.instances
+      - services_writes: services.writes
+      - services_unpublished: services.unpublished
+      - services_bad_files: services.bad_files
       - php_processes: php.processes
       - php_requests: php.requests
       - php_request_errors: php.request.errors
