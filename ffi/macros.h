@@ -9,7 +9,7 @@
 /** Initializes options with all defaults. */
 #define CFGSTORE_OPTIONS_INIT                                                                                 \
   { sizeof(cfgstore_options_t), NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, 0, 0, 0, CFGSTORE_AUTOSTART_DEFAULT, 0, \
-    NULL, 0, NULL, 0, 0, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, 0 }
+    NULL, 0, NULL, 0, 0, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, NULL, 0, 0, 0 }
 
 /** Initializes the options of a look-up with all defaults. */
 #define CFGSTORE_LOOKUP_INIT { sizeof(cfgstore_lookup_t), NULL, 0, NULL, 0, 0, 0 }

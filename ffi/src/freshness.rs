@@ -123,7 +123,18 @@ pub unsafe extern "C" fn cfgstore_begin_request(store: *const cfgstore_t) {
 /// barriers that were acquired through it in the unit. Their handles must still be freed. NULL is allowed.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_end_request(store: *const cfgstore_t) {
-    unfailing(None, || optional(store).map(|store| store.store.end_request()));
+    unfailing(None, || {
+        optional(store).map(|store| store.store.end_request(false))
+    });
+}
+
+/// Like cfgstore_end_request(), for a unit of work that has failed. If it has read a key of a release, the judge of
+/// that release counts the failure. A unit that is never ended counts as failed too.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_fail_request(store: *const cfgstore_t) {
+    unfailing(None, || {
+        optional(store).map(|store| store.store.end_request(true))
+    });
 }
 
 /// Reports the state of this host's mirror. This starts nothing and contacts only the host's agent, for at most

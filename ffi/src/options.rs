@@ -11,6 +11,7 @@ use cfgstore_client::paths::MAX_LAYERS;
 use cfgstore_client::seal::Source;
 use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES, Options, Result, Secret, SecuritySettings, Selection};
 use cfgstore_local::ReadOptions;
+use cfgstore_local::releases::ReleaseMode;
 
 use crate::boundary::{array, bytes, invalid, text};
 
@@ -24,6 +25,20 @@ pub enum cfgstore_autostart_t {
     CFGSTORE_AUTOSTART_ON = 1,
     /// Fail with CFGSTORE_UNAVAILABLE.
     CFGSTORE_AUTOSTART_OFF = 2,
+}
+
+/// Whether reads see the candidates of running releases. See docs/releases.md.
+#[repr(C)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum cfgstore_release_t {
+    /// Never.
+    CFGSTORE_RELEASE_OFF = 0,
+    /// Each unit of work draws a lot, and is counted. Reads outside of units see the stored values.
+    CFGSTORE_RELEASE_REQUEST = 1,
+    /// While the step includes this host. The program must read again, because no watch reports a withdrawal.
+    CFGSTORE_RELEASE_HOST = 2,
+    /// Always, as a preview. Nothing is counted.
+    CFGSTORE_RELEASE_CANARY = 3,
 }
 
 /// Settings for cfgstore_open(), which copies the strings. Initialize the struct with CFGSTORE_OPTIONS_INIT.
@@ -143,6 +158,8 @@ pub struct cfgstore_options_t {
     /// 1 applies a document to those of later layers as a JSON merge patch (RFC 7396). Default: 0, which hides
     /// them.
     pub merge: i64,
+    /// A cfgstore_release_t. Every value except the default needs reads from the mirror.
+    pub release: i64,
 }
 
 /// A string in a list. Initialize it as {CFGSTORE_TEXT("literal")}.
@@ -295,6 +312,17 @@ fn read_options(given: &cfgstore_options_t) -> Result<ReadOptions> {
         linearizable: flag(given.linearizable, "options->linearizable")? || is_older,
         max_staleness: (!limit.is_zero()).then_some(limit),
         layers: None,
+        release: match given.release {
+            0 => ReleaseMode::Off,
+            1 => ReleaseMode::Request,
+            2 => ReleaseMode::Host,
+            3 => ReleaseMode::Canary,
+            other => {
+                return Err(invalid(format!(
+                    "options->release is {other}, which is not a cfgstore_release_t"
+                )));
+            }
+        },
     })
 }
 
@@ -356,7 +384,8 @@ mod tests {
             offset_of!(cfgstore_options_t, seed),
             offset_of!(cfgstore_options_t, user),
             offset_of!(cfgstore_options_t, layers),
+            offset_of!(cfgstore_options_t, release),
         ];
-        assert_eq!(ends, [FIRST_SIZE, 136, 168, 280]);
+        assert_eq!(ends, [FIRST_SIZE, 136, 168, 280, 304]);
     }
 }

@@ -67,7 +67,7 @@ pub unsafe extern "C" fn cfgstore_view_open(
 /// failure, it receives NULL and `value_length` 0. Neither may be NULL.
 ///
 /// A key in the mirror needs no allocation. The view remembers where it has found a path, and keeps one copy of
-/// each value that is sealed, merged or from the server. No other thread may read such a copy during fork().
+/// each value that is sealed, merged, released or from the server. No other thread may read such a copy during fork().
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_view_get(
     view: *const cfgstore_view_t,

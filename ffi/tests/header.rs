@@ -58,9 +58,13 @@ fn generate() -> String {
         line_length: 110,
         // These enums are passed as integers, so no signature mentions them.
         export: ExportConfig {
-            include: ["cfgstore_autostart_t", "cfgstore_watch_scope_t"]
-                .map(str::to_owned)
-                .to_vec(),
+            include: [
+                "cfgstore_autostart_t",
+                "cfgstore_release_t",
+                "cfgstore_watch_scope_t",
+            ]
+            .map(str::to_owned)
+            .to_vec(),
             ..ExportConfig::default()
         },
         ..Config::default()

@@ -63,6 +63,19 @@ static cfgstore_status_t print_value(void) {
     return fwrite(item->value, 1, item->value_length, out), CFGSTORE_OK;
 }
 
+static cfgstore_status_t open_for_releases(void) {
+    static const char *const modes[] = {"off", "request", "host", "canary"};
+    cfgstore_options_t options = CFGSTORE_OPTIONS_INIT;
+    options.address = address, options.address_length = strlen(address);
+    options.prefix = prefix, options.prefix_length = strlen(prefix);
+    while (options.release <= CFGSTORE_RELEASE_CANARY && strcmp(word[1], modes[options.release]) != 0) options.release++;
+    cfgstore_t *opened;
+    TRY(cfgstore_open(&options, &opened, &error));
+    cfgstore_close(store);
+    store = opened;
+    return CFGSTORE_OK;
+}
+
 static cfgstore_status_t open_layers(void) {
     char names[MAX_WORDS][2 * sizeof prefix];
     cfgstore_text_t layers[MAX_WORDS];
@@ -178,6 +191,8 @@ static cfgstore_status_t run(void) {
         snprintf(prefix, sizeof prefix, "%s", word[2]);
     } else if (IS("layers")) {
         return open_layers();
+    } else if (IS("releases")) {
+        return open_for_releases();
     } else if (IS("get")) {
         TRY(cfgstore_get(store, TEXT(1), &result, &error));
         return print_value();
@@ -275,6 +290,8 @@ static cfgstore_status_t run(void) {
         cfgstore_begin_request(store);
     } else if (IS("end")) {
         cfgstore_end_request(store);
+    } else if (IS("fail")) {
+        cfgstore_fail_request(store);
     } else if (IS("view")) {
         TRY(cfgstore_view_open(store, &held()->view, &error));
     } else if (IS("view_get")) {

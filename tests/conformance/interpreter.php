@@ -29,6 +29,7 @@ $operations = [
         $layers = array_map(fn ($name) => $state->prefix . $name, $names);
         $state->client = new $state->class(...$state->store, layers: $layers, merge: $merge === 'true');
     },
+    'releases' => fn ($mode) => ini_set('cfgstore.release', $mode),
     'get_path' => fn ($name) => $state->client->get($name),
     'get_int' => fn ($name, ...$default) => $state->client->getInt($name, ...array_map($json, $default)),
     'get_text' => fn ($key) => $state->client->getBytes($key),
@@ -48,6 +49,7 @@ $operations = [
     'call' => fn ($method, $request = 'null') => $state->client->call($method, (array) $json($request)),
     'begin' => fn () => $state->client->beginRequest(),
     'end' => fn () => $state->client->endRequest(),
+    'fail' => fn () => $state->client->endRequest(failed: true),
     'view' => function ($name) use ($state) {
         $state->views[$name] = $state->client->view();
     },

@@ -2,7 +2,7 @@
 
 import json
 import sys
-from typing import Any
+from typing import Any, Literal
 
 import cfgstore
 
@@ -51,6 +51,9 @@ class Interpreter:
 
     def layers(self, merge: str, *names: str) -> None:
         self.client = cfgstore.open(self.address, layers=[self.prefix + name for name in names], merge=merge == "true")
+
+    def releases(self, mode: Literal["off", "request", "host", "canary"]) -> None:
+        self.client = cfgstore.open(self.address, prefix=self.prefix, release=mode)
 
     def get(self, key: str) -> object:
         return self.client.get(key)
@@ -142,6 +145,9 @@ class Interpreter:
 
     def end(self) -> None:
         self.client.end_request()
+
+    def fail(self) -> None:
+        self.client.end_request(failed=True)
 
     def view(self, name: str) -> None:
         self.views[name] = self.client.view()

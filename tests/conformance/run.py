@@ -90,11 +90,11 @@ class Process:
 class Lane:
     """One variant of a case in one language. The lanes of a case share its servers, and have their own prefixes."""
 
-    def __init__(self, case: table.Case, language: Language, variant: dict[str, str], prefix: str) -> None:
+    def __init__(self, case: table.Case, language: Language, variant: dict[str, str], index: int) -> None:
         self.name = " ".join([language.name, *itertools.islice(variant.values(), 1)])
         self.language = language
-        self.variables = dict(variant)
-        self.settings = [prefix, *(OPTIONS | case.options).values()]
+        self.variables = {**variant, "release": str(index + 1)}
+        self.settings = [f"/{index}/", *(OPTIONS | case.options).values()]
         self.processes: dict[str, Process] = {}
         self.failure = ""
 
@@ -137,14 +137,14 @@ class Lane:
 def run(case: table.Case, setup: str, chosen: list[Language]) -> list[bool]:
     """Runs all lanes side by side. Each fault waits until every lane has reached it."""
     combinations = itertools.product([one for one in chosen if one.runs(case, setup)], case.variants)
-    lanes = [Lane(case, language, variant, f"/{index}/") for index, (language, variant) in enumerate(combinations)]
+    lanes = [Lane(case, language, variant, index) for index, (language, variant) in enumerate(combinations)]
     if not lanes:
         return []
     try:
         with contextlib.ExitStack() as cleanup, ThreadPoolExecutor(len(lanes)) as pool:
             turn = cleanup.enter_context(contextlib.ExitStack())
             turn.enter_context(STARTING)
-            world = World(setup, case.has_far_host(), cleanup)
+            world = World(setup, case.has_far_host(), [lane.settings[0] for lane in lanes], cleanup)
             for are_faults, group in itertools.groupby(case.lines, table.Line.is_fault):
                 lines = list(group)
                 if are_faults:

@@ -82,7 +82,8 @@ class Server:
 class World:
     """`near` and `far` are the addresses for the processes of the two hosts. Faults strike the near host."""
 
-    def __init__(self, setup: str, has_far_host: bool, cleanup: contextlib.ExitStack) -> None:
+    def __init__(self, setup: str, has_far_host: bool, prefixes: list[str], cleanup: contextlib.ExitStack) -> None:
+        self.prefixes = prefixes
         self.cleanup = cleanup
         self.directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="conformance-")))
         if setup in ("embedded", "autostart"):
@@ -139,6 +140,20 @@ class World:
         self.agent.remove_mirror()
         shutil.copy(self.directory / "kept.snap", self.agent.directory / "last.snap")
 
+    def cfgctl(self, *arguments: str) -> None:
+        command = [str(BUILD / "cfgctl"), "--endpoints", self.near, "--timeout", str(PATIENCE_SECS), *arguments]
+        subprocess.run(command, env=self.environment(), check=True, capture_output=True)
+
+    def release(self, key: str, value: str, steps: str) -> None:
+        """Starts one release for each lane. Their ids count from 1."""
+        for number, prefix in enumerate(self.prefixes, 1):
+            self.cfgctl("put", prefix + key, value, "--propose", "--comment", "A case")
+            self.cfgctl("release", "start", str(number), "--steps", steps, "--manual", "--slow", "1h")
+
+    def withdraw(self) -> None:
+        for number in range(1, len(self.prefixes) + 1):
+            self.cfgctl("release", "withdraw", str(number))
+
     def fault(self, name: str, *arguments: str) -> None:
         faults: dict[str, Callable[..., object]] = {
             "stall": lambda: self.agent.send(signal.SIGSTOP),
@@ -150,6 +165,8 @@ class World:
             "reconnect": lambda: self.relay.send_signal(signal.SIGCONT),
             "keep-copy": lambda: shutil.copy(self.agent.directory / "last.snap", self.directory / "kept.snap"),
             "restore-copy": self.restore_copy,
+            "release": self.release,
+            "withdraw": self.withdraw,
             # Only real time makes a lease expire.
             "idle": lambda seconds: time.sleep(float(seconds)),
         }

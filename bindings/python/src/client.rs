@@ -460,7 +460,7 @@ impl Client {
     /// The unit applies to all threads and tasks that use this client. Give each that has its own units a client
     /// from pinned().
     fn begin_request(&self, py: Python<'_>) -> PyResult<()> {
-        self.end_request(py)?;
+        self.end_request(py, false)?;
         self.0.reading_if(
             py,
             |_| true,
@@ -473,12 +473,16 @@ impl Client {
 
     /// Ends the unit of work, if there is one. It unpins the client, and releases the locks, jobs, candidacies and
     /// barriers that were acquired through it in the unit.
-    fn end_request(&self, py: Python<'_>) -> PyResult<()> {
+    ///
+    /// If the unit has read a key of a release, the judge of that release counts whether it has failed. A unit that is
+    /// never ended counts as failed.
+    #[pyo3(signature = (failed=false))]
+    fn end_request(&self, py: Python<'_>, failed: bool) -> PyResult<()> {
         self.0.reading_if(
             py,
             |store| !store.has_locks_to_release(),
-            |store| {
-                store.end_request();
+            move |store| {
+                store.end_request(failed);
                 Ok(())
             },
         )

@@ -229,7 +229,7 @@ impl Handle {
     }
 
     /// Passes the JSON of a key or path to `convert`. It clears `serial` if the result must not be cached, which is
-    /// the case for results from the server and for opened secrets.
+    /// the case for results from the server, for opened secrets and for released keys.
     #[inline]
     fn find<T>(
         &self,

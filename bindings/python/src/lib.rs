@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use cfgstore_client::seal::Source;
 use cfgstore_client::{LiveKeyring, Options, Secret, SecuritySettings, Selection};
+use cfgstore_local::releases::ReleaseMode;
 use cfgstore_local::{ReadOptions, Store};
 use cfgstore_server::embedded;
 use pyo3::prelude::*;
@@ -73,6 +74,8 @@ use crate::errors::{IntoPython, invalid};
 /// - linearizable sends every read to the server instead of reading from shared memory.
 /// - max_staleness makes reads raise Unavailable once the mirror has not been known to be current for that
 ///   long. The agent confirms it every second, so use at least 3.
+/// - release is whether reads from the mirror see the candidates of running releases: "off", "request" (each unit
+///   of work draws a lot, and is counted), "host" (while the step includes this host) or "canary" (always).
 /// - user logs in with password, or with the first line of password_file. They default to $CFGSTORE_USER,
 ///   $CFGSTORE_PASSWORD and $CFGSTORE_PASSWORD_FILE.
 /// - ca_file replaces the system's certificate authorities, cert_file and key_file are the client certificate,
@@ -86,11 +89,11 @@ use crate::errors::{IntoPython, invalid};
     call_timeout=Seconds(Duration::from_secs(5)), connect_timeout=Seconds(Duration::from_secs(1)),
     start_timeout=Seconds(Duration::from_secs(10)), keyring=None, seed=None, linearizable=false,
     max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None,
-    key_file=None, server_name=None, layers=None, merge=false,
+    key_file=None, server_name=None, layers=None, merge=false, release="off",
 ), text_signature = "(address='', *, prefix='', data_dir=None, cfgstored=None, autostart=True, client_name='', \
     call_timeout=5.0, connect_timeout=1.0, start_timeout=10.0, keyring=None, seed=None, linearizable=False, \
     max_staleness=None, user=None, password=None, password_file=None, ca_file=None, cert_file=None, \
-    key_file=None, server_name=None, layers=None, merge=False)")]
+    key_file=None, server_name=None, layers=None, merge=False, release='off')")]
 #[allow(clippy::too_many_arguments, reason = "keyword arguments of Python")]
 fn open(
     py: Python<'_>,
@@ -116,7 +119,14 @@ fn open(
     server_name: Option<String>,
     layers: Option<Vec<Key>>,
     merge: bool,
+    release: &str,
 ) -> PyResult<Py<Client>> {
+    let release = ReleaseMode::parse(release.as_bytes()).ok_or_else(|| {
+        invalid(
+            py,
+            format!("release is {release:?}; expected {}", ReleaseMode::NAMES),
+        )
+    })?;
     let keyring = keyring
         .map(|location| Source::parse(location.as_os_str()))
         .transpose();
@@ -160,6 +170,7 @@ fn open(
         linearizable,
         max_staleness: max_staleness.map(|limit| limit.0),
         layers: None,
+        release,
     };
     let layers = layers.map(|layers| layers.into_iter().map(|layer| layer.0).collect());
     reads

@@ -13,6 +13,7 @@ mod layered;
 mod lock;
 mod lookup;
 mod read;
+mod released;
 mod services;
 mod state;
 mod status;
@@ -29,6 +30,7 @@ use cfgstore_client::blocking::Client;
 use cfgstore_client::paths::Layers;
 use cfgstore_client::{Error, ErrorKind, Result};
 
+use crate::releases::ReleaseMode;
 pub use cursor::Cursor;
 pub use lock::{HeldLock, interruptible};
 pub use lookup::Found;
@@ -47,6 +49,8 @@ pub struct ReadOptions {
     pub max_staleness: Option<Duration>,
     /// The prefixes that reads try in turn. The first must be the client's. See [`ReadOptions::set_layers`].
     pub layers: Option<Layers>,
+    /// Whether reads may see the candidates of releases. That needs the mirror.
+    pub release: ReleaseMode,
 }
 
 impl ReadOptions {
@@ -88,6 +92,7 @@ struct Pin {
     /// If its `pinned_at` is `None`, the next read chooses the revision.
     state: ArcSwap<State>,
     unit: lock::Unit,
+    requests: released::Requests,
 }
 
 /// The data that one read sees. It keeps its snapshot mapped, may move to another thread, and may outlive
@@ -96,7 +101,7 @@ pub struct ReadGuard(Guard<Arc<State>>);
 
 impl ReadGuard {
     /// Returns a number for caches, or `None` if reads go to the server. Guards with the same number read the
-    /// same values. It changes with every snapshot, and at each check of the keyring and the staleness.
+    /// same values, except for released keys. It changes with every snapshot, and at each check of the keyring and the staleness.
     #[inline]
     pub fn serial(&self) -> Option<u64> {
         self.0.serial
@@ -211,6 +216,9 @@ impl Store {
         if state.pinned_at.is_none() {
             let position = self.shared.position(&state)?;
             Arc::make_mut(&mut state).pinned_at = Some(position);
+        }
+        if state.steps.is_some() {
+            Arc::make_mut(&mut state).request = Some(self.running_request());
         }
         Ok(ReadGuard(Guard::from_inner(state)))
     }

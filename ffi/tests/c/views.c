@@ -133,14 +133,16 @@ static void a_child_reads_a_copy_although_a_path_was_read_during_the_fork(const 
     cfgstore_close(store);
 }
 
-static void wrong_layers(const char *address) {
-    for (int fault = 0; fault < 4; fault++) {
+static void wrong_options(const char *address) {
+    for (int fault = 0; fault < 6; fault++) {
         cfgstore_options_t options = layered_options(address);
         cfgstore_t *store;
         if (fault == 0) options.layers = NULL;
         if (fault == 1) options.layer_count = SIZE_MAX;
         if (fault == 2) options.merge = 2;
         if (fault == 3) options.prefix = "/", options.prefix_length = 1;
+        if (fault == 4) options.release = 4;
+        if (fault == 5) options.release = CFGSTORE_RELEASE_HOST, options.linearizable = 1;
         EXPECT(CFGSTORE_INVALID_ARGUMENT, cfgstore_open(&options, &store, &error));
     }
 }
@@ -167,7 +169,7 @@ int main(int argc, char **argv) {
     a_view_of_layers(store, argv[1]);
     /* Only reads from the mirror may run during a fork. */
     if (strncmp(argv[1], "http", 4) != 0) a_child_reads_a_copy_although_a_path_was_read_during_the_fork(argv[1]);
-    wrong_layers(argv[1]);
+    wrong_options(argv[1]);
     a_lock_outlives_its_unit_as_a_handle(store);
     cfgstore_close(store);
     return 0;

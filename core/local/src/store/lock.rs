@@ -87,16 +87,19 @@ impl Store {
 
     /// Begins a unit of work, and ends the previous one. Reads are pinned at the revision of the first of them.
     pub fn begin_request(&self) {
-        self.end_request();
+        self.end_request(false);
         *self.pin.unit.0.lock().ignore_poison() = Some(Vec::new());
+        self.begin_lots();
         self.pin_at_next_read();
     }
 
     /// Ends the unit of work, if there is one: unpins, and releases the locks that were acquired in it.
-    pub fn end_request(&self) {
+    /// `has_failed` is its result for the releases whose keys it has read.
+    pub fn end_request(&self, has_failed: bool) {
         let Some(locks) = self.pin.unit.0.lock().ignore_poison().take() else {
             return;
         };
+        self.end_lots(has_failed);
         self.unpin();
         for lock in locks.iter().rev().filter_map(Weak::upgrade) {
             // A lock that cannot be released is lost already, or is no longer renewed.

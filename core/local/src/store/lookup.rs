@@ -15,7 +15,7 @@ use super::{ReadGuard, Store};
 pub struct Found {
     /// The key and revisions of the document, with the value at the path.
     pub kv: KeyValue,
-    /// Whether the value came from the mirror without the keyring, so that it may be cached.
+    /// Whether the value came from the mirror without the keyring or a lot, so that it may be cached.
     pub is_plain: bool,
 }
 
@@ -177,11 +177,25 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    /// Returns the entry that this read sees in the mirror, or `None` if only the server can answer.
+    fn mirrored(&mut self, layer: &KeyPrefix, key: &[u8]) -> Option<Option<Entry<'a>>> {
+        let stored = self
+            .guard
+            .stored(layer, key)
+            .answer()
+            .filter(|_| self.uses_mirror())?;
+        let Some(candidate) = self.guard.candidate(layer, key).ok()? else {
+            return Some(stored);
+        };
+        self.is_plain = false;
+        Some(self.store.choose(self.guard, &candidate, stored))
+    }
+
     fn key_in(&mut self, layer: &KeyPrefix, key: &[u8]) -> Result<Option<KeyValue>> {
-        let found = match self.guard.stored(layer, key) {
-            Mapped::Found(entry) if self.uses_mirror() => Some(self.copy(layer, &entry)?),
-            Mapped::Missing if self.uses_mirror() => None,
-            _ => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
+        let found = match self.mirrored(layer, key) {
+            Some(Some(entry)) => Some(self.copy(layer, &entry)?),
+            Some(None) => None,
+            None => self.ask_server(layer, key, |key| Range::key(key))?.kvs.pop(),
         };
         match found {
             Some(KeyValue {
@@ -198,7 +212,11 @@ impl<'a> Lookup<'a> {
         let Some(snapshot) = self.guard.covering(&start).filter(|_| self.uses_mirror()) else {
             return self.ask_server(layer, prefix, range);
         };
-        let mut entries = snapshot.iter_prefix(&start);
+        let Ok(released) = self.store.released_range(self.guard, &start) else {
+            return self.ask_server(layer, prefix, range);
+        };
+        let stored = released.is_none().then(|| snapshot.iter_prefix(&start));
+        let mut entries = (stored.into_iter().flatten()).chain(released.into_iter().flatten().map(Ok));
         let mut kvs = Vec::new();
         for entry in entries.by_ref().take(at_most(limit)) {
             match entry {

@@ -15,13 +15,13 @@ pub(super) enum Mapped<'a> {
     Missing,
     /// The mirror does not cover the key, so this process probably may not read it.
     Uncovered,
-    /// The read needs the server, the keyring or a merge, or the key is invalid.
+    /// The read needs the server, the keyring, a merge or a lot, or the key is invalid.
     Unknown,
 }
 
 impl<'a> Mapped<'a> {
     #[inline(always)]
-    fn answer(self) -> Option<Option<Entry<'a>>> {
+    pub(super) fn answer(self) -> Option<Option<Entry<'a>>> {
         match self {
             Mapped::Found(entry) => Some(Some(entry)),
             Mapped::Missing => Some(None),
@@ -33,8 +33,8 @@ impl<'a> Mapped<'a> {
 impl Store {
     /// Looks up a key in the first layer. The key of the entry does not include the prefix.
     ///
-    /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server or the
-    /// keyring, or if the key is invalid. The caller must then use [`Store::entry`].
+    /// Returns `Some(None)` if the key does not exist. Returns `None` if the read needs the server, the
+    /// keyring or a lot, or if the key is invalid. The caller must then use [`Store::entry`].
     #[inline(always)]
     pub fn try_entry<'a>(&self, guard: &'a ReadGuard, key: &[u8]) -> Option<Option<Entry<'a>>> {
         self.plain(guard, &self.shared.first_layer, key).answer()
@@ -58,7 +58,9 @@ impl Store {
         };
         let snapshot = guard.0.snapshot.as_deref().filter(is_enough)?;
         let entry = snapshot.try_get_below(&self.shared.first_layer, key)??;
-        (is_mirrored(entry.key) && !self.needs_keyring(guard, &entry)).then_some(entry.value)
+        let may_differ =
+            self.shared.may_replace && (guard.0.steps.is_some() || self.needs_keyring(guard, &entry));
+        (is_mirrored(entry.key) && !may_differ).then_some(entry.value)
     }
 
     /// Like [`Store::try_entry`], for [`Store::find`].
@@ -92,6 +94,9 @@ impl Store {
         for prefix in self.shared.layers() {
             all = match all {
                 Mapped::Found(entry) => match guard.stored(prefix, key) {
+                    Mapped::Missing if self.shared.merges() && guard.is_released(prefix, key) => {
+                        return Mapped::Unknown;
+                    }
                     Mapped::Missing => Mapped::Found(entry),
                     Mapped::Found(_) if !self.shared.merges() => Mapped::Found(entry),
                     _ => return Mapped::Unknown,
@@ -115,7 +120,13 @@ impl Store {
     #[inline(always)]
     fn plain<'a>(&self, guard: &'a ReadGuard, prefix: &KeyPrefix, key: &[u8]) -> Mapped<'a> {
         match guard.stored(prefix, key) {
-            Mapped::Found(entry) if self.needs_keyring(guard, &entry) => Mapped::Unknown,
+            Mapped::Found(entry)
+                if self.shared.may_replace
+                    && (self.needs_keyring(guard, &entry) || guard.is_released(prefix, key)) =>
+            {
+                Mapped::Unknown
+            }
+            Mapped::Missing if self.shared.may_replace && guard.is_released(prefix, key) => Mapped::Unknown,
             Mapped::Found(entry) => Mapped::Found(Entry {
                 key: &entry.key[prefix.bytes().len()..],
                 ..entry

@@ -13,7 +13,9 @@ use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
 use super::layered::Layered;
+use super::released::Request;
 use super::services::Lookups;
+use crate::releases::{ReleaseMode, Steps};
 use crate::source::CHECK_EVERY_MS;
 use crate::sys::coarse_now_ms;
 use crate::{MinRevision, Source, View};
@@ -67,6 +69,10 @@ pub(super) struct State {
     pub keyring: Option<Arc<Keyring>>,
     /// Set only in the copy that a pin holds.
     pub pinned_at: Option<Position>,
+    /// The releases of `snapshot`, if there are any and the store takes part in them.
+    pub steps: Option<Arc<Steps>>,
+    /// Set only in the copy that a view holds, which keeps the lots of the unit of work that took it.
+    pub request: Option<Arc<Request>>,
     /// The user id for which `source` has chosen its mirror.
     source_user: u32,
     generation_word: u64,
@@ -114,6 +120,9 @@ pub(super) struct Shared {
     /// This and `has_keyring` are copied from the client's options, because every read needs them.
     pub first_layer: KeyPrefix,
     pub has_keyring: bool,
+    /// Whether a keyring or a release may replace a stored value. The usual read tests only this.
+    pub may_replace: bool,
+    pub release: ReleaseMode,
     /// `None` unless there are several layers.
     pub layered: Option<Layered>,
     pub state: ArcSwap<State>,
@@ -133,11 +142,18 @@ impl Shared {
             state.source = Some(Arc::new(new_source(&client)?));
             state.source_user = effective_user_id();
         }
+        if state.source.is_none() && reads.release != ReleaseMode::Off {
+            let message = "only reads from the mirror take part in releases; use an agent (\"agent:\" before the \
+                members' address) without linearizable reads, or leave the option release off";
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
         let layers = reads.layers.filter(|layers| layers.prefixes().len() > 1);
         Ok(Shared {
             first_layer: KeyPrefix::new(&client.options().prefix),
             layered: layers.map(|layers| Layered::new(layers, &client)).transpose()?,
             has_keyring: client.options().keyring.is_some(),
+            may_replace: client.options().keyring.is_some() || reads.release != ReleaseMode::Off,
+            release: reads.release,
             client,
             state: ArcSwap::from_pointee(state),
             last_seen: ArcSwap::default(),
@@ -225,6 +241,9 @@ impl Shared {
                 new.check_at_ms = if freshness.is_ok() { view.check_at_ms } else { 0 };
                 new.generation_word = view.seen;
                 new.snapshot = source.snapshot().cloned();
+                if self.release != ReleaseMode::Off {
+                    new.steps = Steps::of(&source, &view).map(Arc::new);
+                }
                 new.serial = (new.snapshot.is_some()).then(|| NEXT_SERIAL.fetch_add(1, Ordering::Relaxed));
                 new.keyring = self.client.keyring()?.and_then(|keyring| keyring.for_reading());
             }

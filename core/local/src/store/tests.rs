@@ -1,5 +1,7 @@
 //! Tests against a mirror without a server. The C and Python tests cover the paths that need a server.
 
+mod releases;
+
 use cfgstore_client::blocking::Mode;
 use cfgstore_client::{Address, ErrorKind, Options};
 use cfgstore_mirror::{Entry, KeyRanges, Origin, Publisher, PublisherOptions, boot_ms};

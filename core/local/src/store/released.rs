@@ -1,0 +1,115 @@
+//! Releases in a [`Store`]. A unit of work is the request that draws lots.
+//!
+//! The reads that need no copy decline a released key, and its results are not cached. So only a [`Lookup`](super::lookup)
+//! chooses between its two values, and other keys are read as usual.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use arc_swap::ArcSwapOption;
+use cfgstore_common::IgnorePoison;
+use cfgstore_mirror::{Entry, KeyPrefix, ReadError};
+
+use super::{ReadGuard, Store};
+use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps};
+use crate::sys::coarse_now_ms;
+
+/// The units of work of one pin.
+#[derive(Default)]
+pub(super) struct Requests {
+    running: ArcSwapOption<Request>,
+    counter: OnceLock<Arc<Mutex<Counter>>>,
+}
+
+/// The default stands for the time between units.
+#[derive(Default)]
+pub(super) struct Request {
+    lots: Mutex<Lots>,
+    counter: Arc<Mutex<Counter>>,
+}
+
+impl ReadGuard {
+    /// Returns whether a key has a candidate, or may have one that is damaged.
+    #[inline(always)]
+    pub(super) fn is_released(&self, prefix: &KeyPrefix, key: &[u8]) -> bool {
+        self.0.steps.is_some() && !matches!(self.candidate(prefix, key), Ok(None))
+    }
+
+    #[inline(never)]
+    pub(super) fn candidate(
+        &self,
+        prefix: &KeyPrefix,
+        key: &[u8],
+    ) -> Result<Option<Proposed<'_>>, ReadError> {
+        match (&self.0.steps, &self.0.snapshot) {
+            (Some(steps), Some(snapshot)) => steps.candidate(snapshot, &[prefix.bytes(), key].concat()),
+            _ => Ok(None),
+        }
+    }
+}
+
+impl Store {
+    pub(super) fn begin_lots(&self) {
+        if self.shared.release != ReleaseMode::Off {
+            let requests = &self.pin.requests;
+            requests.running.store(Some(Arc::new(Request {
+                lots: Mutex::new(Lots::of_request(coarse_now_ms())),
+                counter: requests.counter.get_or_init(Arc::default).clone(),
+            })));
+        }
+    }
+
+    pub(super) fn end_lots(&self, has_failed: bool) {
+        if self.shared.release != ReleaseMode::Off
+            && let Some(request) = self.pin.requests.running.swap(None)
+        {
+            request.lots.lock().ignore_poison().close();
+            request.counter.lock().ignore_poison().end(has_failed);
+        }
+    }
+
+    pub(super) fn running_request(&self) -> Arc<Request> {
+        self.pin.requests.running.load_full().unwrap_or_default()
+    }
+
+    /// Returns the entry that a guard reads for a released key, after drawing the lot if necessary.
+    pub(super) fn choose<'a>(
+        &self,
+        guard: &ReadGuard,
+        candidate: &Proposed<'a>,
+        stored: Option<Entry<'a>>,
+    ) -> Option<Entry<'a>> {
+        let request = guard.0.request.clone().unwrap_or_else(|| self.running_request());
+        let group = |steps: &Arc<Steps>| {
+            let mut lots = request.lots.lock().ignore_poison();
+            let mut counter = request.counter.lock().ignore_poison();
+            lots.group(steps, candidate.step, self.shared.release, &mut counter)
+        };
+        match guard.0.steps.as_ref().map(group) {
+            Some(Group::Canary) => candidate.replace(stored),
+            _ => stored,
+        }
+    }
+
+    /// Returns the entries that begin with `start` as a guard reads them, or `None` if none of them is released.
+    pub(super) fn released_range<'a>(
+        &self,
+        guard: &'a ReadGuard,
+        start: &'a [u8],
+    ) -> Result<Option<Vec<Entry<'a>>>, ReadError> {
+        let (Some(steps), Some(snapshot)) = (&guard.0.steps, &guard.0.snapshot) else {
+            return Ok(None);
+        };
+        let candidates = steps.candidates(snapshot, start)?;
+        if candidates.is_empty() {
+            return Ok(None);
+        }
+        let stored = (snapshot.iter_prefix(start)).map(|entry| entry.map(|entry| (entry.key, entry)));
+        let mut entries = stored.collect::<Result<BTreeMap<_, _>, _>>()?;
+        for candidate in &candidates {
+            let chosen = self.choose(guard, candidate, entries.remove(candidate.key));
+            entries.extend(chosen.map(|entry| (entry.key, entry)));
+        }
+        Ok(Some(entries.into_values().collect()))
+    }
+}
