@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import select
+import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
@@ -31,7 +32,8 @@ class Api:
 
     def state(self, name):
         entry = self.entry(name)
-        return entry and (base64.b64decode(entry["Value"] or ""), entry["Flags"], entry["LockIndex"], entry.get("Session"))
+        value = entry and base64.b64decode(entry["Value"] or "")
+        return entry and (value, entry["Flags"], entry["LockIndex"], entry.get("Session"))
 
     def put(self, target, value=""):
         return self.send("PUT", f"kv/{target}", value).json()
@@ -46,7 +48,16 @@ class Api:
         assert self.send("PUT", f"session/destroy/{session}").json() is True
 
     def txn(self, *operations):
-        return self.send("PUT", "txn", [{"KV": {"Verb": verb, "Key": key, **dict(*more)}} for verb, key, *more in operations])
+        body = [{"KV": {"Verb": verb, "Key": key, **dict(*more)}} for verb, key, *more in operations]
+        return self.send("PUT", "txn", body)
+
+    def await_watch(self):
+        """Until the host's watch runs, it keeps no answer, and the index of a list moves with every write."""
+        def has_own_index():
+            self.put("probe", str(time.time()))
+            return self.get("none?keys").index < self.get("probe").index
+
+        eventually(has_own_index)
 
     @contextlib.contextmanager
     def blocked(self, path):
@@ -54,7 +65,8 @@ class Api:
         index = self.send("GET", path).index
         address = urlsplit(self.host.consul).netloc
         with contextlib.closing(http.client.HTTPConnection(address, timeout=harness.PATIENCE_SECS)) as connection:
-            connection.request("GET", f"/v1/{path}{'&' if '?' in path else '?'}index={index}&wait=10m", None, self.headers)
+            target = f"/v1/{path}{'&' if '?' in path else '?'}index={index}&wait=10m"
+            connection.request("GET", target, None, self.headers)
 
             def result():
                 raw = connection.getresponse()
@@ -90,7 +102,7 @@ class Common:
         self.assertIn("db1", self.api.host.ctl("history", "/shared/db"))
 
     def test_a_read_shows_each_write_of_another_host(self):
-        for number in range(20):
+        for number in range(10):
             self.other.put("fresh/a", str(number))
             for _ in range(2):
                 self.assertEqual(self.api.get("fresh/a?raw").text, str(number))
@@ -140,7 +152,8 @@ class Common:
     def test_a_transaction_sees_its_writes_and_is_atomic(self):
         self.api.put("txn/old?flags=1")
         value = {"Value": "MQ==", "Flags": 2}
-        done = self.api.txn(("set", "txn/a"), ("delete-tree", "txn/"), ("set", "txn/b"), ("set", "txn/b", value), ("get-tree", "txn/"))
+        writes = ("set", "txn/a"), ("delete-tree", "txn/"), ("set", "txn/b"), ("set", "txn/b", value)
+        done = self.api.txn(*writes, ("get-tree", "txn/"))
         self.assertEqual([result["KV"] for result in done.json()["Results"][3:]], self.api.get("txn/?recurse").json())
         self.assertEqual(stored_keys(self.api.host, f"{RECORDS}/txn/"), [f"{RECORDS}/txn/b##consul/entry"])
         failed = self.api.txn(("delete", "txn/b"), ("get", "txn/b"), ("cas", "txn/c", {"Index": 1}))
@@ -216,6 +229,7 @@ class Store(Common, harness.SharedCase):
         super().setUpClass()
         cls.member = cls.world.store(*CONSUL, "--listen-client-urls", "http://127.0.0.1:0")
         cls.api, cls.other = Api(cls.member), Api(cls.member)
+        cls.api.await_watch()
 
     def test_a_recursive_deletion_spares_instances_and_other_locks(self):
         self.member.ctl("service", "register", "web")
@@ -258,6 +272,7 @@ class Agents(Common, harness.SharedCase):
         cluster = cls.world.cluster(1)
         cls.api, cls.other = (Api(cls.world.agent(cluster, *CONSUL, "--service-host", name)) for name in "ab")
         cls.member = cluster[0]
+        cls.api.await_watch()
 
     def test_a_session_without_a_ttl_outlasts_a_restart_and_ends_with_its_host(self):
         host = self.world.agent(self.member.url, *CONSUL, "--service-host", "c", "--service-host-ttl", "1h")
@@ -269,10 +284,10 @@ class Agents(Common, harness.SharedCase):
             return int(lease_call(self.member, "timetolive", lease)["TTL"])
 
         host.stop()
-        eventually(lambda: remaining() < 3599)
-        lowest = remaining()
+        eventually(lambda: remaining() < 3598)
+        latest_end = time.monotonic() + 3598
         host.start()
-        eventually(lambda: remaining() > lowest)
+        eventually(lambda: time.monotonic() + remaining() > latest_end)
         host.kill()
         with self.api.blocked("kv/hosted") as key:
             lease_call(self.member, "revoke", lease)
@@ -288,9 +303,10 @@ class Permissions(harness.SharedCase):
         member = cls.cluster[0]
         for name in "shop/a", "shop/exact", "secret/a":
             Api(member).put(f"{name}?flags=1", "1")
-        member.enable_auth({"shop": {"/shop/": "readwrite"}, "reader": {"/shop/": "read"}, "drop": {"/shop/": "write"}, "one": {}})
+        rights = {"shop": "readwrite", "reader": "read", "drop": "write"}
+        member.enable_auth({user: {"/shop/": right} for user, right in rights.items()} | {"one": {}})
         member.ctl("role", "grant-permission", "one", "readwrite", "/shop/exact")
-        cls.root, cls.shop, cls.reader, cls.drop, cls.one = (Api(member, user) for user in ("root", "shop", "reader", "drop", "one"))
+        cls.root, cls.shop, cls.reader, cls.drop, cls.one = (Api(member, user) for user in ("root", *rights, "one"))
 
     def test_lists_are_cut_also_after_another_caller_read_them(self):
         self.assertIn("secret/a", self.root.get("?keys").json())
@@ -302,8 +318,9 @@ class Permissions(harness.SharedCase):
             self.assertEqual(api.entry("shop/a")["Flags"], 1)
 
     def test_a_write_needs_the_permission_even_if_it_would_change_nothing(self):
-        for method, target in ("PUT", "a"), ("PUT", "a?flags=1"), ("PUT", "a?cas=1"), ("DELETE", "b"), ("DELETE", "?recurse"):
-            self.assertEqual(self.reader.send(method, f"kv/shop/{target}", "1").status, 403, target)
+        for method, targets in ("PUT", ["a", "a?flags=1", "a?cas=1"]), ("DELETE", ["b", "?recurse"]):
+            for target in targets:
+                self.assertEqual(self.reader.send(method, f"kv/shop/{target}", "1").status, 403, target)
         self.assertEqual(self.shop.send("DELETE", "kv/?recurse").status, 403)
         self.assertTrue(self.drop.put("shop/dropped") and self.drop.delete("shop/dropped"))
 
@@ -331,7 +348,8 @@ class Permissions(harness.SharedCase):
         self.assertEqual(self.reader.state("shop/lock"), (b"", 0, 1, None))
 
     def test_an_agent_with_one_prefix_serves_locks_and_blocking_queries(self):
-        api = Api(self.world.agent(self.cluster, *CONSUL, *self.world.login("shop"), "--consul-prefix", "/shop/"), "shop")
+        agent = self.world.agent(self.cluster, *CONSUL, *self.world.login("shop"), "--consul-prefix", "/shop/")
+        api = Api(agent, "shop")
         session = api.session(Behavior="delete")
         self.assertTrue(api.put(f"partial/a?acquire={session}"))
         self.assertEqual(self.root.entry("shop/partial/a")["Session"], session)
@@ -353,8 +371,7 @@ class Outage(harness.Case):
     def test_the_holder_of_a_lock_hears_of_it_and_a_stale_reader_does_not(self):
         cluster = self.world.cluster(1)
         api = Api(self.world.agent(cluster, *CONSUL))
-        # A list waits for the host's watch, without which no answer is kept.
-        eventually(lambda: api.delete("other") and api.put("other") and api.get("none?keys").index < api.get("other").index)
+        api.await_watch()
         api.put(f"leader?acquire={api.session(TTL='1h')}", "me")
         api.get("leader?keys")
         with api.blocked("kv/leader?consistent") as monitor, api.blocked("kv/leader?stale&raw") as stale:

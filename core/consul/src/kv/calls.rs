@@ -15,7 +15,7 @@ use cfgstore_proto::etcdserverpb::{
 use cfgstore_proto::mvccpb::KeyValue;
 use hyper::StatusCode;
 use prost::Message;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use super::entry::{MAX_LISTED_KEYS, too_many};
@@ -27,6 +27,14 @@ use crate::response::Refusal;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
 /// The default limit on the operations of a transaction.
 pub(super) const MAX_OPERATIONS: usize = 128;
+const READ_RETRIES: [Duration; 3] = [
+    Duration::from_millis(20),
+    Duration::from_millis(300),
+    Duration::from_secs(1),
+];
+const STALL: Duration = Duration::from_millis(2_500);
+const TXN: &str = "/etcdserverpb.KV/Txn";
+pub(crate) const NO_RESPONSE: &str = "the members do not respond";
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Reading {
@@ -34,22 +42,45 @@ pub(super) struct Reading {
     pub keys_only: bool,
 }
 
+/// A read is repeated after the loss of a member or an election, because a failure makes Go's lock give up.
 async fn call<T: Message + Default>(
     caller: &dyn Caller,
     path: &'static str,
     request: &impl Message,
+    is_read: bool,
 ) -> Result<T, Refusal> {
-    let call = caller.call(path, request.encode_to_vec().into());
-    let response = timeout(PATIENCE, call).await.map_err(|_| no_response())?;
-    let response = response.map_err(|status| match status.code() {
-        Code::Unavailable | Code::DeadlineExceeded => no_leader(status.message()),
-        _ => status.into(),
-    })?;
-    T::decode(response).map_err(|error| Status::internal(error.to_string()).into())
+    let request = Bytes::from(request.encode_to_vec());
+    let attempts = async {
+        let retries: &[_] = if is_read { &READ_RETRIES } else { &[] };
+        for (attempt, pause) in retries.iter().enumerate() {
+            // An agent leaves a member that does not respond only when a call is cancelled.
+            let limit = if attempt == 0 { STALL } else { PATIENCE };
+            match timeout(limit, caller.call(path, request.clone())).await {
+                Ok(Err(status)) if status.code() == Code::Unavailable => {}
+                Ok(outcome) => return outcome,
+                Err(_) => {}
+            }
+            sleep(*pause).await;
+        }
+        caller.call(path, request).await
+    };
+    let outcome = timeout(PATIENCE, attempts).await;
+    match outcome.unwrap_or_else(|_| Err(Status::unavailable(NO_RESPONSE))) {
+        Ok(response) => T::decode(response).map_err(|error| Status::internal(error.to_string()).into()),
+        Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+            let doubt = if is_read {
+                ""
+            } else {
+                "; the write may still take effect"
+            };
+            Err(no_leader(&format!("{}{doubt}", status.message())))
+        }
+        Err(status) => Err(status.into()),
+    }
 }
 
-pub(super) async fn txn(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
-    call(caller, "/etcdserverpb.KV/Txn", request).await
+pub(super) async fn write(caller: &dyn Caller, request: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    call(caller, TXN, request, false).await
 }
 
 /// Returns the store's present revision. The caller must be able to read the key.
@@ -59,7 +90,7 @@ pub(super) async fn position(caller: &dyn Caller, key: Bytes) -> Result<Position
         count_only: true,
         ..RangeRequest::default()
     };
-    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request).await?;
+    let response: RangeResponse = call(caller, "/etcdserverpb.KV/Range", &request, true).await?;
     Ok(response.header.into())
 }
 
@@ -74,7 +105,7 @@ pub(super) async fn read(
     for chunk in ranges.chunks(MAX_OPERATIONS) {
         let revision = first.map_or(0, |at| at.revision);
         let ranges = chunk.iter().map(|pair| range(pair.clone(), reading, revision));
-        let response = txn(caller, &unconditional(ranges)).await?;
+        let response: TxnResponse = call(caller, TXN, &unconditional(ranges), true).await?;
         first.get_or_insert(response.header.into());
         collect(response.responses, &mut stored)?;
     }
@@ -172,10 +203,6 @@ pub(super) fn not_put_after((key, range_end): Pair, revision: i64) -> Compare {
         range_end,
         ..equals(key, TargetUnion::ModRevision(revision + 1))
     }
-}
-
-pub(crate) fn no_response() -> Refusal {
-    no_leader("the members do not respond, and a write may still take effect")
 }
 
 /// Go's lock retries status 500, but not 503.

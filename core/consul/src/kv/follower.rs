@@ -9,17 +9,19 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::WatchAccessResponse;
 use cfgstore_proto::etcdserverpb::RangeRequest;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 
-use super::calls::PATIENCE;
+use super::calls::{NO_RESPONSE, PATIENCE, no_leader};
 use super::layout::{Layout, Meaning, pairs};
 use super::snapshot::Position;
 use super::topics::Topics;
+use crate::response::Refusal;
 use crate::session::Holdings;
 
 const RETRY: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const LONGEST_QUEUE: Duration = Duration::from_secs(30);
 const PAGE_KEYS: i64 = 1_000;
 
 pub(crate) struct Follower {
@@ -87,6 +89,17 @@ impl Follower {
             }
         };
         timeout(patience, reached).await.is_ok()
+    }
+
+    /// Waits for one of the places that limit the reads in progress. During an outage, its turn would come too late.
+    pub async fn turn<'a>(&self, places: &'a Semaphore) -> std::result::Result<SemaphorePermit<'a>, Refusal> {
+        let mut outages = self.outages.subscribe();
+        tokio::select! {
+            biased;
+            Ok(place) = places.acquire() => Ok(place),
+            _ = outages.changed() => Err(no_leader(NO_RESPONSE)),
+            () = sleep(LONGEST_QUEUE) => Err(Refusal::busy("too many reads are waiting; try again later")),
+        }
     }
 
     pub async fn run(&self) {
@@ -219,7 +232,7 @@ impl Follower {
     async fn verify(&self, probe: RangeRequest) -> Error {
         loop {
             sleep(PROBE_INTERVAL).await;
-            if self.topics().is_idle() {
+            if self.topics().is_idle() && self.outages.is_closed() {
                 continue;
             }
             match timeout(PATIENCE / 2, self.client.range_as_is(probe.clone())).await {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::KeyRanges;
 use hyper::StatusCode;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::Kv;
-use super::calls::{self, PATIENCE, Reading, no_leader};
+use super::calls::{self, PATIENCE, Reading};
 use super::entry::check_size;
 use super::follower::Follower;
 use super::layout::{Pair, pairs, single};
@@ -25,6 +25,15 @@ use crate::response::{JSON, Refusal, Response};
 pub(crate) const WATCH_LAG: Duration = Duration::from_secs(1);
 /// The interval of a blocking query whose changes the watch does not see.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Keys that keep changing must not starve a read.
+const CHANCES_OF_CACHE: u32 = 3;
+
+enum Kept {
+    Current(Answer),
+    Absent,
+    /// The watch is too far behind to tell.
+    Unconfirmed,
+}
 
 /// The interest of one request in a topic.
 struct Subscription<'a> {
@@ -123,11 +132,27 @@ impl Kv {
         // All who may read everything that a question is about get the same answer.
         let is_shared =
             self.is_covered(question, own.as_deref()) && self.is_covered(question, of_host.as_deref());
-        if is_shared && let Some(answer) = self.kept(request, question).await? {
-            return Ok((answer, true));
+        let places = if question.shape.is_list() {
+            &self.lists
+        } else {
+            &self.lookups
+        };
+        let mut chances = if is_shared { CHANCES_OF_CACHE } else { 0 };
+        loop {
+            if chances > 0 {
+                match self.kept(request, question).await? {
+                    Kept::Current(answer) => return Ok((answer, true)),
+                    Kept::Absent => chances -= 1,
+                    Kept::Unconfirmed => chances = 0,
+                }
+            }
+            // The boxes keep a waiting query small.
+            let _turn = Box::pin(self.follower.turn(places)).await?;
+            // One change wakes many queries, and the first of them may have read for all.
+            if chances == 0 || self.follower.topics().answer(question).is_none() {
+                return Box::pin(self.fetch(request, question, own.as_deref(), is_shared)).await;
+            }
         }
-        // The box keeps a waiting query small.
-        Box::pin(self.fetch(request, question, own.as_deref(), is_shared)).await
     }
 
     fn is_covered(&self, question: &Question, readable: Option<&KeyRanges>) -> bool {
@@ -143,15 +168,15 @@ impl Kv {
     }
 
     /// Returns a kept answer, once the watch has seen every write that the request must see.
-    async fn kept(&self, request: &Request, question: &Question<'_>) -> Result<Option<Answer>, Refusal> {
+    async fn kept(&self, request: &Request, question: &Question<'_>) -> Result<Kept, Refusal> {
         let known = {
             let topics = self.follower.topics();
             let Some(answer) = topics.answer(question) else {
-                return Ok(None);
+                return Ok(Kept::Absent);
             };
             let stale = || request.query.has("stale").then_some(topics.written);
             match request.applied_revision.or_else(stale) {
-                Some(revision) if revision <= topics.at.revision => return Ok(Some(answer.clone())),
+                Some(revision) if revision <= topics.at.revision => return Ok(Kept::Current(answer.clone())),
                 revision => revision.map(|revision| Position {
                     revision,
                     ..topics.at
@@ -165,13 +190,15 @@ impl Kv {
                 Box::pin(self.barrier.pass(ask)).await?
             }
         };
-        let is_current = self.follower.reach(wanted, WATCH_LAG).await;
+        if !Box::pin(self.follower.reach(wanted, WATCH_LAG)).await {
+            return Ok(Kept::Unconfirmed);
+        }
         Ok(self
             .follower
             .topics()
             .answer(question)
-            .filter(|_| is_current)
-            .cloned())
+            .cloned()
+            .map_or(Kept::Absent, Kept::Current))
     }
 
     async fn fetch(
@@ -182,11 +209,6 @@ impl Kv {
         is_shared: bool,
     ) -> Result<(Answer, bool), Refusal> {
         let is_list = question.shape.is_list();
-        let _turn = turn(if is_list { &self.lists } else { &self.lookups }).await?;
-        // One change wakes many queries, and the first of them reads for all.
-        if is_shared && let Some(answer) = self.kept(request, question).await? {
-            return Ok((answer, true));
-        }
         let of_host = self.follower.readable();
         let ranges = self.ranges(question, own.or(of_host.as_deref()));
         let reading = Reading {
@@ -214,7 +236,13 @@ impl Kv {
         let mut is_followed = is_watched && subscription.follows(at);
         if is_list || entries.is_empty() {
             // A deletion leaves no trace in a read. The read's own revision is a safe substitute for what the watch knows.
-            is_followed = is_followed && self.follower.reach(at, WATCH_LAG).await;
+            // It would end a blocking query for nothing, and such a query has time.
+            let patience = if request.query.has("index") {
+                PATIENCE
+            } else {
+                WATCH_LAG
+            };
+            is_followed = is_followed && self.follower.reach(at, patience).await;
             index = match is_followed {
                 true => index.max(self.follower.topics().last_deletion(question).min(at.revision)),
                 false => at.revision,
@@ -244,13 +272,4 @@ impl Kv {
         let side = layout.has_records(name, readable).then(|| layout.side(name));
         side.into_iter().chain([layout.key(name)]).map(single).collect()
     }
-}
-
-/// Waits for one of the places that limit the reads in progress.
-pub(crate) async fn turn(places: &Semaphore) -> Result<SemaphorePermit<'_>, Refusal> {
-    let place = timeout(PATIENCE, places.acquire())
-        .await
-        .ok()
-        .and_then(Result::ok);
-    place.ok_or_else(|| no_leader("earlier reads still wait for the members"))
 }

@@ -15,7 +15,6 @@ use super::entry::{Entry, Holder};
 use super::layout::{Pair, pairs, single};
 use super::operation::{Operation, Verb};
 use super::overlay::{Failure, Overlay, PENDING};
-use super::read::turn;
 use super::snapshot::{Position, Snapshot};
 use crate::request::Request;
 use crate::response::{Refusal, quoted};
@@ -82,7 +81,10 @@ impl Kv {
             trees: pairs(&KeyRanges::from_pairs(trees)),
         };
         let is_large = !transaction.trees.is_empty() || operations.len() > 8;
-        let _turn = turn(if is_large { &self.lists } else { &self.lookups }).await?;
+        let _turn = self
+            .follower
+            .turn(if is_large { &self.lists } else { &self.lookups })
+            .await?;
         transaction.run().await
     }
 }
@@ -155,7 +157,7 @@ impl Transaction<'_> {
             guards.push(equals(layout.key(name), ModRevision(snapshot.mod_revision(name))));
             guards.extend(has_records.then(|| not_put_after(layout.records_of(name), at.revision)));
         }
-        let response = calls::txn(self.caller, &commit).await?;
+        let response = calls::write(self.caller, &commit).await?;
         if !response.succeeded {
             return Ok(None);
         }
@@ -241,7 +243,7 @@ impl Transaction<'_> {
                 compare: guards.collect(),
                 ..calls::unconditional(chunk.iter().map(|side| calls::delete(single(side.key.clone()))))
             };
-            calls::txn(self.caller, &request).await?;
+            calls::write(self.caller, &request).await?;
         }
         Ok(())
     }

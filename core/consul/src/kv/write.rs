@@ -68,9 +68,9 @@ impl Kv {
         full: &TxnRequest,
         bare: RequestOp,
     ) -> Result<Option<bool>, Refusal> {
-        let (response, is_full) = match calls::txn(caller, full).await {
+        let (response, is_full) = match calls::write(caller, full).await {
             Err(refusal) if refusal.status == StatusCode::FORBIDDEN => {
-                (calls::txn(caller, &unconditional([bare])).await?, false)
+                (calls::write(caller, &unconditional([bare])).await?, false)
             }
             response => (response?, true),
         };

@@ -98,7 +98,7 @@ fn read_body(input: &str) -> Option<Registration> {
 }
 
 #[test]
-pub(crate) fn damaged_requests_are_read_or_refused() {
+fn damaged_requests_are_read_or_refused() {
     let mut random = StdRng::seed_from_u64(setting("CFGSTORE_FUZZ_SEED", 1));
     let (rounds, mut questions, mut registrations) = (setting("CFGSTORE_FUZZ_ROUNDS", 5_000), 0, 0);
     for _ in 0..rounds {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cfgstore_client::{Error, ErrorKind, Txn};
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::Sessions;
 use crate::kv::entry::{Holder, Side};
@@ -44,7 +44,7 @@ impl Sessions {
     }
 
     async fn renew_own(&self) {
-        let (mut holdings, client) = (self.follower.holdings.subscribe(), self.discovery.client());
+        let (mut holdings, client) = (self.follower.holdings.subscribe(), self.discovery.leases());
         let interval = self.discovery.settings().host_ttl / 4;
         loop {
             let leases = holdings.borrow_and_update().renewed_leases();
@@ -57,7 +57,7 @@ impl Sessions {
                 for chunk in leases.chunks(CONCURRENT_CALLS) {
                     let mut renewals = Vec::new();
                     for lease in chunk {
-                        renewals.push(timeout(interval, client.lease_renew(*lease)));
+                        renewals.push(client.lease_renew(*lease));
                     }
                     join_all(renewals).await;
                 }

@@ -7,6 +7,11 @@ use bytes::Bytes;
 use super::definition::Definition;
 use crate::kv::entry::{Holder, Side};
 use crate::kv::layout::Meaning;
+use crate::response::Refusal;
+
+pub(super) const MAX_SESSIONS: usize = 10_000;
+/// The host renews a lease for each of these.
+const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
 
 #[derive(Default)]
 pub(crate) struct Holdings {
@@ -44,8 +49,17 @@ impl Holdings {
         !self.sessions.contains_key(holder.session.as_bytes())
     }
 
-    pub(super) fn session_count(&self) -> usize {
-        self.sessions.len()
+    pub(super) fn check_room(&self, new: &Definition) -> Result<(), Refusal> {
+        let full = if self.sessions.len() >= MAX_SESSIONS {
+            format!("the cluster has {MAX_SESSIONS} sessions")
+        } else if new.ends_with_host() && self.renewed_leases().len() >= MAX_SESSIONS_WITHOUT_TTL {
+            format!("this host has {MAX_SESSIONS_WITHOUT_TTL} sessions without a TTL")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::busy(format!(
+            "{full} already; destroy those that are no longer used"
+        )))
     }
 
     pub(super) fn renewed_leases(&self) -> Vec<i64> {
@@ -67,5 +81,40 @@ impl Holdings {
         ended
             .map(|(name, holder)| (name.clone(), holder.clone()))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BOUND: &[u8] = br#"{"node":"own","has_host_check":true}"#;
+
+    #[test]
+    fn a_key_is_abandoned_in_either_order_of_the_end_and_the_acquisition() {
+        let mut holdings = Holdings::default();
+        let mut apply =
+            |meaning, value: Option<&[u8]>| holdings.apply(&meaning, value.map(|value| (value, 1)), "own");
+        let held = Some(&br#"{"holder":{"session":"s"}}"#[..]);
+        assert!(!apply(Meaning::Session(b"s"), Some(b"{}")) && !apply(Meaning::Side(b"a"), held));
+        assert!(apply(Meaning::Session(b"s"), None) && apply(Meaning::Side(b"b"), held));
+        assert_eq!(holdings.abandoned().len(), 2);
+        holdings.apply(&Meaning::Side(b"a"), Some((b"{}", 0)), "own");
+        assert_eq!(holdings.held_by("s"), ["b"]);
+    }
+
+    #[test]
+    fn sessions_are_limited_for_the_host_and_for_the_cluster() {
+        for (host, new, limit) in [
+            ("own", BOUND, MAX_SESSIONS_WITHOUT_TTL),
+            ("other", b"{}", MAX_SESSIONS),
+        ] {
+            let (mut holdings, new) = (Holdings::default(), Definition::decode(new));
+            for id in 0..limit {
+                holdings.check_room(&new).unwrap();
+                holdings.apply(&Meaning::Session(&id.to_be_bytes()), Some((BOUND, 1)), host);
+            }
+            assert_eq!(holdings.check_room(&new).unwrap_err().status, 429);
+        }
     }
 }

@@ -20,20 +20,18 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::blocking::until_due;
-use crate::kv::calls::{PATIENCE, check_writable, no_leader, no_response};
+use crate::kv::calls::{NO_RESPONSE, PATIENCE, check_writable, no_leader};
 use crate::kv::follower::Follower;
 use crate::kv::layout::{Layout, Pair, pair_of, single};
-use crate::kv::read::{WATCH_LAG, turn};
+use crate::kv::read::WATCH_LAG;
 use crate::kv::snapshot::Position;
 use crate::request::Request;
 use crate::response::{Refusal, Response, shortened};
 use definition::{Definition, Session, is_id, new_id};
 pub(crate) use ending::is_delayed;
 pub(crate) use holdings::Holdings;
+use holdings::MAX_SESSIONS;
 
-const MAX_SESSIONS: usize = 10_000;
-/// The host renews a lease for each of these.
-const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
 const MAX_LISTS: usize = 2;
 
 pub(crate) struct Sessions {
@@ -92,7 +90,7 @@ impl Sessions {
         {
             return Err(Status::permission_denied("a session needs the permission to write some key").into());
         }
-        self.check_room(&definition)?;
+        self.follower.holdings.borrow().check_room(&definition)?;
         // Consul ends a session after twice its TTL, and its clients count on that.
         let ttl = definition.ttl().map(|ttl| 2 * ttl);
         let lease = match ttl.or(definition.ends_with_host().then_some(settings.host_ttl)) {
@@ -105,25 +103,11 @@ impl Sessions {
         Ok(Response::json(&json!({ "ID": id })))
     }
 
-    fn check_room(&self, new: &Definition) -> Result<(), Refusal> {
-        let holdings = self.follower.holdings.borrow();
-        let full = if holdings.session_count() >= MAX_SESSIONS {
-            format!("the cluster has {MAX_SESSIONS} sessions")
-        } else if new.ends_with_host() && holdings.renewed_leases().len() >= MAX_SESSIONS_WITHOUT_TTL {
-            format!("this host has {MAX_SESSIONS_WITHOUT_TTL} sessions without a TTL")
-        } else {
-            return Ok(());
-        };
-        Err(Refusal::busy(format!(
-            "{full} already; destroy those that are no longer used"
-        )))
-    }
-
     async fn renew(&self, caller: &dyn Caller, id: &str) -> Result<Response, Refusal> {
         let unknown = || Refusal::not_found(format!("Session id '{}' not found", shortened(id)));
         let session = self.usable(caller, id).await?.ok_or_else(unknown)?;
         if session.definition.ttl().is_some() {
-            let renewal = self.discovery.client().lease_renew(session.lease);
+            let renewal = self.discovery.leases().lease_renew(session.lease);
             asked(renewal).await?.ok_or_else(unknown)?;
         }
         Ok(Response::json(&[session.to_json()]))
@@ -161,7 +145,7 @@ impl Sessions {
                 (None, (at, Vec::from_iter(session)))
             }
             _ => (
-                Some(turn(&self.lists).await?),
+                Some(self.follower.turn(&self.lists).await?),
                 self.read(pair_of(&self.layout.session(""))).await?,
             ),
         };
@@ -217,7 +201,7 @@ impl Sessions {
             limit: 2 * MAX_SESSIONS as i64,
             ..RangeRequest::default()
         };
-        let response = asked(self.discovery.client().range_as_is(request)).await?;
+        let response = asked(self.discovery.leases().range_as_is(request)).await?;
         let prefix = self.layout.session("");
         let sessions = response.kvs.iter().filter_map(|record| {
             let id = std::str::from_utf8(record.key.strip_prefix(&*prefix)?).ok();
@@ -234,7 +218,9 @@ impl Sessions {
 
 /// Awaits a call with the host's own rights.
 async fn asked<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Refusal> {
-    let outcome = timeout(PATIENCE, call).await.map_err(|_| no_response())?;
+    let outcome = timeout(PATIENCE, call)
+        .await
+        .map_err(|_| no_leader(NO_RESPONSE))?;
     outcome.map_err(|error| match error.kind {
         ErrorKind::Unavailable | ErrorKind::Timeout => no_leader(&error.message),
         ErrorKind::Denied => Status::permission_denied(format!(
