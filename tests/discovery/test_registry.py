@@ -154,6 +154,13 @@ class Restarts(Base):
         self.expect(cluster[0], "pay", {})
         self.expect(agent.start(), "pay", {"pay": "critical", "plain": "passing"})
 
+    def test_a_store_that_was_down_for_long_trusts_no_old_result(self):
+        host = self.world.store()
+        register(host, name="pay", check={"ttl": "1h", "status": "passing"})
+        host.kill()
+        os.utime(host.dir / "registrations-1/lease", (0, 0))
+        self.expect(host.start(), "pay", {"pay": "critical"})
+
     def test_the_first_format_of_saved_registrations_opens(self):
         host = self.world.host("old", "--service-host", "web1")
         saved = host.dir / "registrations-1"
@@ -208,6 +215,28 @@ class Permissions(Base):
         self.refused(agent.try_ctl("service", "register", "mail"), "refuses the agent's write")
         self.assertEqual(json.loads(agent.ctl("--json", "service", "local"))["instances"], [])
 
+    def test_a_state_that_the_store_refuses_takes_the_instance_out(self):
+        host = self.cluster[0]
+        register(host, name="pay")
+        host.ctl("schema", "bind", "/services/pay/*", "-", stdin='{"properties": {"checks": {"maxItems": 0}}}')
+        self.assertIn("refuses", json.loads(host.ctl("--json", "service", "maintain", "pay"))["pending"])
+        self.assertEqual((states(host, "pay"), metric(host, "cfgstore_services_unpublished")), ({}, 1))
+        host.ctl("service", "maintain", "pay", "--off")
+        self.assertEqual((states(host, "pay"), metric(host, "cfgstore_services_unpublished")), ({"pay": "passing"}, 0))
+
+    def test_a_deleted_user_cannot_keep_its_rights_by_leaving_early(self):
+        agent = self.world.agent(self.cluster, *self.world.login("host"), *harness.CONSUL)
+        token = {"X-Consul-Token": "pay:pay-password"}
+        self.assertEqual(agent.http("GET", "/v1/agent/services", headers=token).status, 200)
+        self.cluster[0].ctl("user", "delete", "pay")
+
+        def is_refused():
+            with socket.create_connection(agent.consul.removeprefix("http://").split(":")) as leaving:
+                leaving.sendall(b"GET /v1/agent/services?token=pay:pay-password HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            return agent.http("GET", "/v1/agent/services", headers=token).status == 403
+
+        eventually(is_refused)
+
     def test_dns_keeps_to_its_role_after_a_restart_during_an_outage(self):
         agent = self.world.agent(self.cluster, *self.world.login("host"), *harness.DNS, "--service-role", "pay")
         register(agent, name="pay")
@@ -217,6 +246,25 @@ class Permissions(Base):
         agent.start()
         eventually(lambda: agent.dig("pay.service.consul", "+short") == "127.0.0.1\n")
         self.assertIn("NXDOMAIN", agent.dig("mail.service.consul"))
+
+
+class Etcd(Base):
+    def test_the_ports_serve_an_open_etcd_and_refuse_strangers_if_the_agent_has_a_login(self):
+        url, peer = (f"http://127.0.0.1:{harness.free_port()}" for _ in range(2))
+        clients = "--listen-client-urls", url, "--advertise-client-urls", url
+        peers = "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer
+        self.world.spawn("etcd", "--bcrypt-cost=4", *clients, *peers, "--initial-cluster", f"default={peer}")
+        agent = self.world.agent(url, *harness.CONSUL, *harness.DNS)
+        eventually(lambda: agent.http("PUT", "/v1/kv/a", "1").text.strip() == "true")
+        self.assertEqual(agent.http("GET", "/v1/kv/a?raw").text, "1")
+        register(agent, name="pay")
+        eventually(lambda: agent.dig("pay.service.consul", "+short") == "127.0.0.1\n")
+        for command in "user add root:root-password", "auth enable":
+            harness.run("etcdctl", "--endpoints", url, *command.split())
+        agent = self.world.agent(url, *harness.CONSUL, *harness.DNS, *self.world.login("root"))
+        eventually(lambda: agent.ctl("get", "/a") == "1\n")
+        eventually(lambda: agent.http("GET", "/v1/kv/a").status == 403)
+        self.assertIn("REFUSED", agent.dig("pay.service.consul"))
 
 
 class Settings(Base):

@@ -31,12 +31,7 @@ pub trait Visitors: Send + Sync {
     /// `Unauthenticated` for a wrong token, and with `PermissionDenied` if strangers have no rights.
     fn admit<'a>(&'a self, token: Option<&'a str>) -> BoxFuture<'a, Result<Arc<dyn Caller>, Status>>;
 
-    /// Returns whether this process is the only voter of its store, and has applied every acknowledged write. A
-    /// serializable read is then linearizable, and much cheaper.
-    fn is_sole_voter(&self) -> bool;
-
-    /// Returns the store's present revision, if this process is its only voter.
-    fn applied_revision(&self) -> Option<i64> {
-        None
-    }
+    /// Returns the store's present revision, if this process is its only member. A serializable read is then
+    /// linearizable, and much cheaper.
+    fn applied_revision(&self) -> Option<i64>;
 }

@@ -159,14 +159,14 @@ impl Discovery {
         let old_key = self.registry.key_of(&id).filter(|now| *now == key).or(old_key);
         let (registry, expected) = (self.registry.clone(), old_key.clone());
         to_its_end(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
-        let change = self.published(&id).await;
+        let change = self.published(&id, &key).await;
         let Some(refusal) = self.progress.borrow().refused.get(key.as_bytes()).cloned() else {
             return Ok(change);
         };
         if old_key.is_none() {
             // Another call may have removed it already.
-            let _ = self.remove(&id, key).await;
-            self.published(&id).await;
+            let _ = self.remove(&id, key.clone()).await;
+            self.published(&id, &key).await;
         }
         let message = format!("the store refuses the agent's write of the instance: {refusal}");
         Err(match refusal.kind {
@@ -179,8 +179,8 @@ impl Discovery {
     pub async fn deregister(&self, caller: &dyn Caller, id: &str) -> Result<ServiceChange, Status> {
         let key = self.permitted_key(caller, id).await?;
         self.registry.check_not_of_file(id)?;
-        self.remove(id, key).await?;
-        Ok(self.published(id).await)
+        self.remove(id, key.clone()).await?;
+        Ok(self.published(id, &key).await)
     }
 
     async fn remove(&self, id: &str, key: String) -> Result<(), Status> {
@@ -200,7 +200,7 @@ impl Discovery {
         let key = self.permitted_key(caller, id).await?;
         self.registry
             .heartbeat(id, Some(&key), check, status, &shortened(note))?;
-        Ok(self.published(id).await)
+        Ok(self.published(id, &key).await)
     }
 
     /// Takes an instance out of service for a reason, or with `None` puts it back.
@@ -211,9 +211,10 @@ impl Discovery {
         reason: Option<&str>,
     ) -> Result<ServiceChange, Status> {
         let key = self.permitted_key(caller, id).await?;
+        let expected = key.clone();
         let (registry, own_id, reason) = (self.registry.clone(), id.to_owned(), reason.map(shortened));
-        to_its_end(async move { registry.maintain(&own_id, Some(&key), reason).await }).await?;
-        Ok(self.published(id).await)
+        to_its_end(async move { registry.maintain(&own_id, Some(&expected), reason).await }).await?;
+        Ok(self.published(id, &key).await)
     }
 
     async fn permitted_key(&self, caller: &dyn Caller, id: &str) -> Result<String, Status> {
@@ -223,11 +224,14 @@ impl Discovery {
     }
 
     /// Waits until the store has every change so far. During an outage, it returns at once.
-    async fn published(&self, id: &str) -> ServiceChange {
+    async fn published(&self, id: &str, key: &str) -> ServiceChange {
         let (version, mut progress) = (*self.registry.version.borrow(), self.progress.subscribe());
         let settled = progress.wait_for(|now| now.version >= version || now.failure.is_some());
         let pending = match tokio::time::timeout(PUBLICATION, settled).await {
-            Ok(Ok(now)) if now.version >= version => String::new(),
+            Ok(Ok(now)) if now.version >= version => {
+                let refusal = now.refused.get(key.as_bytes());
+                refusal.map_or_else(String::new, |error| format!("the store refuses it: {error}"))
+            }
             Ok(Ok(now)) => now.failure.iter().map(ToString::to_string).collect(),
             _ => "the store has not responded yet".to_owned(),
         };

@@ -41,8 +41,6 @@ pub(crate) struct Publisher {
     /// What the lease's keys hold, as far as this task knows. A refused value counts as written until the next
     /// verification, and an empty one stands for an unknown outcome.
     written: BTreeMap<Bytes, Bytes>,
-    /// No lease has been renewed or granted since the start.
-    is_resuming: bool,
 }
 
 impl Publisher {
@@ -52,6 +50,10 @@ impl Publisher {
         ttl: Duration,
         progress: watch::Sender<Progress>,
     ) -> Publisher {
+        // The lease does not tell, because a store that was down too gives it its full TTL again.
+        if registry.saved.absence().is_none_or(|absence| absence > ttl) {
+            registry.forget_inherited();
+        }
         Publisher {
             lease: registry.saved.lease(),
             registry,
@@ -62,7 +64,6 @@ impl Publisher {
             renewal: Instant::now(),
             verification: Instant::now(),
             written: BTreeMap::new(),
-            is_resuming: true,
         }
     }
 
@@ -107,14 +108,19 @@ impl Publisher {
         let wanted = self.registry.advance().await;
         renewed?;
         if wanted.values.is_empty() && self.lease == 0 {
-            self.is_resuming = false;
             return Ok(wanted);
         }
         if self.lease == 0 {
             let lease = self.leases.lease_grant(self.ttl).await?;
             self.set_lease(lease).await;
         } else if self.verification <= Instant::now() {
-            self.verify().await?;
+            match self.verify().await {
+                // A user that may only write must still publish failures.
+                Err(error) if error.kind == ErrorKind::Denied => {
+                    self.verification = Instant::now() + VERIFY_INTERVAL
+                }
+                verified => verified?,
+            }
         }
         let is_wanted = |key: &Bytes| wanted.values.contains_key(key);
         let surplus = self
@@ -134,8 +140,9 @@ impl Publisher {
         for (key, value) in writes {
             self.write(key, value).await?;
         }
+        let is_open = |key: &Bytes| is_wanted(key) || self.written.contains_key(key);
         self.progress
-            .send_modify(|progress| progress.refused.retain(|key, _| is_wanted(key)));
+            .send_modify(|progress| progress.refused.retain(|key, _| is_open(key)));
         if wanted.values.is_empty() {
             self.leases
                 .lease_revoke(self.lease)
@@ -153,6 +160,7 @@ impl Publisher {
     async fn renew(&mut self) -> Result<()> {
         if self.lease != 0 && self.renewal <= Instant::now() {
             let began = Instant::now();
+            self.registry.saved.note_presence();
             match self.leases.lease_renew(self.lease).await? {
                 Some(ttl) => self.renewal = began + ttl / 3,
                 None => {
@@ -160,10 +168,6 @@ impl Publisher {
                     self.set_lease(0).await;
                 }
             }
-        }
-        // The host was away for long, so the states that it saved mean nothing.
-        if std::mem::take(&mut self.is_resuming) && self.lease == 0 {
-            self.registry.forget_inherited();
         }
         Ok(())
     }
@@ -232,18 +236,29 @@ impl Publisher {
             }
             result => result.err(),
         };
+        // The previous value could call a failed instance healthy.
+        if refusal.is_some() && value.is_some() {
+            match self.client.delete(&key, &DeleteOptions::default()).await {
+                Err(error) if !is_refusal_of_key(&error) => return Err(error),
+                _ => {}
+            }
+        }
+        let is_refused = refusal.is_some();
         self.progress.send_modify(|progress| match refusal {
             None => {
                 progress.writes += 1;
                 progress.refused.remove(&key);
             }
             Some(error) => {
-                tracing::error!(%error, "the store refuses an instance of this host");
-                progress.refused.insert(key.clone(), error);
+                if progress.refused.insert(key.clone(), error.clone()).is_none() {
+                    tracing::error!(%error, "the store refuses an instance of this host");
+                }
             }
         });
         match value {
             Some(value) => self.written.insert(key, value),
+            // The next pass tries again.
+            None if is_refused => None,
             None => self.written.remove(&key),
         };
         Ok(())

@@ -5,6 +5,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use ring::digest::{SHA256, digest};
 
@@ -43,6 +44,27 @@ impl Saved {
     pub fn lease(&self) -> i64 {
         let text = fs::read_to_string(self.0.join(LEASE)).unwrap_or_default();
         text.trim().parse().unwrap_or(0)
+    }
+
+    /// Returns how long ago the host was last known to run with its lease.
+    pub fn absence(&self) -> Option<Duration> {
+        fs::metadata(self.0.join(LEASE))
+            .ok()?
+            .modified()
+            .ok()?
+            .elapsed()
+            .ok()
+    }
+
+    /// Records that the host runs. If that fails, the next start only distrusts the saved states.
+    pub fn note_presence(&self) {
+        let path = self.0.join(LEASE);
+        tokio::task::spawn_blocking(|| {
+            File::options()
+                .write(true)
+                .open(path)?
+                .set_modified(SystemTime::now())
+        });
     }
 
     pub async fn set_lease(&self, lease: i64) -> io::Result<()> {

@@ -25,6 +25,8 @@ pub(crate) trait AgentRole: Send + Sync {
     fn has_copy(&self) -> bool;
     /// Returns what a member last said about the agent's rights, also before a restart.
     fn rights(&self) -> Option<Arc<Rights>>;
+    /// Returns whether the agent has a password or a certificate.
+    fn has_login(&self) -> bool;
 }
 
 impl Role {
@@ -48,6 +50,16 @@ impl Role {
         match self {
             Role::Member(ctx) => Some(ctx.member.state().auth().is_enabled()),
             Role::Agent(agent) => agent.rights().map(|rights| rights.auth_enabled),
+        }
+    }
+
+    /// Returns whether the store is known to need no user. etcd does not say, so there a login counts as a sign that it does.
+    pub fn is_open_to_all(&self) -> bool {
+        match self {
+            Role::Member(_) => self.is_auth_enabled() == Some(false),
+            Role::Agent(agent) => agent
+                .rights()
+                .is_some_and(|rights| !(rights.auth_enabled || rights.is_etcd && agent.has_login())),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Lease deadlines. They exist only on the leader and are not replicated, so every lease gets its full TTL
-//! again after a restart or leader change. It also does after a loss of the quorum, and when the leader
-//! was frozen. The revocation of an expired lease is bound to the term in which its deadline passed.
+//! again after a restart or leader change. It also does after a loss of the quorum. The
+//! revocation of an expired lease is bound to the term in which its deadline passed.
 //!
 //! The lessor follows the log. It starts the deadlines when the first entry of this member's term is applied,
 //! because the state then contains all grants and revocations of earlier leaders. It discards them at the
@@ -24,6 +24,8 @@ const REVOKED_AT_ONCE: usize = 256;
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
 /// A timer that is later than this shows that the process was frozen, and could not receive renewals.
 const FROZEN: Duration = Duration::from_secs(1);
+/// The time that holders then get to renew, if their TTL is not shorter. A full TTL could keep long leases for ever.
+const THAW_SECS: i64 = 10;
 
 #[derive(Clone, Copy)]
 struct Deadline {
@@ -61,10 +63,11 @@ impl Deadlines {
         }
     }
 
-    fn restart_all(&mut self) {
+    /// Lets every lease last at least its TTL from now, or `max_secs` if that is less.
+    fn prolong_all(&mut self, max_secs: i64) {
         // A revocation that was proposed earlier may still be committed.
         for deadline in self.by_id.values_mut().filter(|deadline| !deadline.revoking) {
-            deadline.at = after(deadline.ttl_secs);
+            deadline.at = deadline.at.max(after(deadline.ttl_secs.min(max_secs)));
         }
         self.rebuild_heap();
     }
@@ -152,7 +155,7 @@ impl Lessor {
         let mut deadlines = self.lock();
         let was_suspended = std::mem::replace(&mut deadlines.suspended, !has_quorum);
         if was_suspended && has_quorum {
-            deadlines.restart_all();
+            deadlines.prolong_all(i64::MAX);
             drop(deadlines);
             self.changed.notify_one();
         }
@@ -241,7 +244,7 @@ impl Lessor {
                         () = changed => {}
                     }
                     if at.elapsed() > FROZEN {
-                        self.lock().restart_all();
+                        self.lock().prolong_all(THAW_SECS);
                     }
                 }
                 None => changed.await,
@@ -331,10 +334,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_frozen_leader_gives_every_lease_its_ttl_again() {
+    async fn a_frozen_leader_gives_holders_time_to_renew() {
         let lessor = leading();
         lessor.granted(1, 10);
         lessor.granted(2, 10);
+        lessor.granted(3, 1_000);
         let mut waiting = std::pin::pin!(expired(&lessor));
         assert!(futures_util::poll!(&mut waiting).is_pending());
         tokio::time::advance(Duration::from_secs(60)).await;
@@ -344,6 +348,7 @@ mod tests {
         assert_eq!(lessor.renew(2), Some(10));
         assert_eq!(waiting.await, [1]);
         assert_eq!(resumed.elapsed().as_secs(), 10);
+        assert_eq!(lessor.remaining_secs(3), Some(930));
     }
 
     #[tokio::test(start_paused = true)]

@@ -135,7 +135,8 @@ impl Agent {
             reporting.announced().await;
         }
 
-        let monitor = Monitor::new(listening, mirror_thread.mirror(), shared);
+        let has_login = config.credentials.is_some() || config.tls.cert_file.is_some();
+        let monitor = Monitor::new(listening, mirror_thread.mirror(), shared, has_login);
         let started = Agent::services(&config, &monitor, certificates).and_then(|services| {
             let members = (services.holds.client.clone(), config.upstream.urls());
             let discovery = HostServices::discovery(&monitor.listening, &monitor.mirror, Some(members))?;

@@ -27,10 +27,11 @@ pub(crate) struct Monitor {
     pub(super) calls: Arc<Calls>,
     pub(super) mirror: Mirror,
     pub(super) shared: Shared,
+    has_login: bool,
 }
 
 impl Monitor {
-    pub(super) fn new(listening: Config, mirror: &Mirror, shared: Shared) -> Arc<Monitor> {
+    pub(super) fn new(listening: Config, mirror: &Mirror, shared: Shared, has_login: bool) -> Arc<Monitor> {
         let monitor = Arc::new(Monitor {
             listening,
             stop: Arc::default(),
@@ -38,6 +39,7 @@ impl Monitor {
             calls: Arc::new(Calls::new()),
             mirror: mirror.clone(),
             shared,
+            has_login,
         });
         monitor.registry.register(&monitor);
         mirror.register(&monitor.registry);
@@ -71,6 +73,10 @@ impl AgentRole for Monitor {
 
     fn rights(&self) -> Option<Arc<Rights>> {
         self.shared.last_rights.borrow().clone()
+    }
+
+    fn has_login(&self) -> bool {
+        self.has_login
     }
 
     fn has_copy(&self) -> bool {

@@ -72,6 +72,8 @@ fn from_wire(response: WatchAccessResponse) -> Rights {
         KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
     };
     Rights {
+        // The users of cfgstore begin at revision 1.
+        is_etcd: response.auth_revision == 0,
         readable: ranges(response.readable),
         roles: response
             .roles
@@ -92,10 +94,10 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         readable: readable.pairs().map(range).collect(),
     });
     WatchAccessResponse {
+        auth_revision: (!rights.is_etcd).into(),
         readable: rights.readable.pairs().map(range).collect(),
         roles: roles.collect(),
         auth_enabled: rights.auth_enabled,
-        ..Default::default()
     }
 }
 

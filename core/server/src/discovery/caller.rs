@@ -8,8 +8,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use tonic::body::Body;
-use tonic::codegen::http::header::AUTHORIZATION;
-use tonic::codegen::http::{HeaderMap, Request, Uri};
+use tonic::codegen::http::header::{AUTHORIZATION, CONTENT_TYPE, TE};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request, Uri};
+use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
 use super::HostServices;
@@ -35,6 +36,9 @@ impl HostServices {
         let body = Full::new(Bytes::from([&[0], &length.to_be_bytes()[..], request].concat()));
         let (mut head, ()) = Request::new(()).into_parts();
         (head.uri, head.headers) = (Uri::from_static(path), headers);
+        // An agent forwards the headers as they are, and etcd requires these.
+        head.headers.insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        head.headers.insert(TE, HeaderValue::from_static("trailers"));
         let response = self
             .server
             .call(rpc::row_of(path), &mut head, Body::new(body), peer)

@@ -64,8 +64,9 @@ impl<T> Default for Recent<T> {
 }
 
 impl<T: Clone> Recent<T> {
-    pub fn get(&self, identity: Identity) -> Option<(T, Instant)> {
-        self.0.lock().ignore_poison().get(&identity).cloned()
+    pub fn get(&self, identity: Identity) -> Option<T> {
+        let table = self.0.lock().ignore_poison();
+        table.get(&identity).map(|(value, _)| value.clone())
     }
 
     /// A full table forgets its older half.
@@ -84,28 +85,35 @@ impl<T: Clone> Recent<T> {
     }
 }
 
+/// The last answer for a caller, and its time. Whoever holds the lock asks for all concurrent calls.
+type Answer = tokio::sync::Mutex<(Arc<Keys>, Instant)>;
+
 #[derive(Default)]
-pub(super) struct Permissions(Recent<Arc<Keys>>);
+pub(super) struct Permissions(Recent<Arc<Answer>>);
 
 impl Permissions {
     pub async fn of(&self, identity: Identity, caller: &dyn Caller) -> Result<Arc<Keys>, Status> {
-        let answer = match self.0.get(identity) {
-            Some((keys, asked)) if asked.elapsed() < FRESH => return Ok(keys),
-            Some((keys, _)) => {
-                // Concurrent calls go on with the last answer instead of asking too.
-                self.0.set(identity, keys.clone());
-                match timeout(PATIENCE, ask(caller)).await {
-                    Ok(Err(status)) if is_outage(&status) => Ok(keys),
-                    answer => answer.unwrap_or(Ok(keys)),
-                }
-            }
-            None => ask(caller).await,
+        let Some(answer) = self.0.get(identity) else {
+            let keys = ask(caller).await?;
+            self.0
+                .set(identity, Arc::new(Answer::new((keys.clone(), Instant::now()))));
+            return Ok(keys);
         };
-        match &answer {
-            Ok(keys) => self.0.set(identity, keys.clone()),
-            Err(_) => self.0.forget(identity),
+        let mut last = answer.lock().await;
+        // The time moves only after the question, so a client that leaves in between prolongs nothing.
+        if last.1.elapsed() >= FRESH {
+            match timeout(PATIENCE, ask(caller)).await {
+                Ok(Ok(keys)) => last.0 = keys,
+                Ok(Err(status)) if !is_outage(&status) => {
+                    self.0.forget(identity);
+                    return Err(status);
+                }
+                _ => {}
+            }
+            last.1 = Instant::now();
+            self.0.set(identity, answer.clone());
         }
-        answer
+        Ok(last.0.clone())
     }
 }
 

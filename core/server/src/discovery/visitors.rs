@@ -80,14 +80,12 @@ impl Visitors for Port {
         })
     }
 
-    fn is_sole_voter(&self) -> bool {
-        // Without a peer URL, no other member can reach this one. It has applied its whole log at the start.
-        matches!(&self.0.host.role, Role::Member(ctx) if ctx.config.peer_urls.is_empty() && ctx.member.members().len() == 1)
-    }
-
     fn applied_revision(&self) -> Option<i64> {
         match &self.0.host.role {
-            Role::Member(ctx) if self.is_sole_voter() => Some(ctx.member.state().revision()),
+            // Without a peer URL, no other member can reach this one. It has applied its whole log at the start.
+            Role::Member(ctx) if ctx.config.peer_urls.is_empty() && ctx.member.members().len() == 1 => {
+                Some(ctx.member.state().revision())
+            }
             _ => None,
         }
     }
@@ -108,6 +106,12 @@ impl Stranger {
         }
         if self.host.role.is_auth_enabled().is_none() {
             return Err(Status::unavailable("no member has responded yet"));
+        }
+        if matches!(&self.host.role, Role::Agent(agent) if agent.rights().is_some_and(|rights| rights.is_etcd))
+        {
+            return Err(Status::permission_denied(
+                "etcd cannot limit a call to a role, so an agent with a login, a certificate or rules serves no strangers",
+            ));
         }
         self.with_role
             .as_ref()
@@ -169,7 +173,7 @@ impl Caller for Stranger {
 
     fn is_unrestricted(&self) -> bool {
         // A port that is open to all would let local processes avoid their rules.
-        !self.host.has_rules && self.host.role.is_auth_enabled() == Some(false)
+        !self.host.has_rules && self.host.role.is_open_to_all()
     }
 }
 
@@ -191,7 +195,7 @@ impl Guest {
         let Some((name, password)) = self.secret.split_once(':') else {
             return header(&self.secret);
         };
-        if let Some((token, _)) = self.host.logins.get(self.identity) {
+        if let Some(token) = self.host.logins.get(self.identity) {
             return Ok(token);
         }
         let (name, password) = (name.to_owned(), password.to_owned());

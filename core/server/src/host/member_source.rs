@@ -141,6 +141,7 @@ impl MemberSource {
         }
         let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
         let rights = Rights {
+            is_etcd: false,
             readable: KeyRanges::all(),
             roles: self.roles.iter().filter_map(readable).collect(),
             auth_enabled: auth.is_enabled(),

@@ -23,6 +23,8 @@ use super::rules::{Rule, Rules};
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rights {
+    /// Whether the members report neither roles nor whether authentication is enabled.
+    pub is_etcd: bool,
     /// The keys of the main mirror.
     pub readable: KeyRanges,
     /// The keys of each role that the host may give to its processes.
