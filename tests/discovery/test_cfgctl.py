@@ -78,6 +78,7 @@ class OneHost(harness.SharedCase):
             ("--ttl", "register x --interval 5"),
             ("no interval", "register x --ttl 5 --interval 5"),
             ("at most 30 days", "register x --ttl 1e300"),
+            ("put @ before it", "register x.yaml"),
             ("NAME=VALUE", "register x --meta zone"),
             ("give the port separately", "register x --address a:80"),
             ("cannot be used with", "find x --watch --fallback"),

@@ -107,6 +107,11 @@ fn read_folder(dir: &Path) -> io::Result<Folder> {
             .filter(|_| EXTENSIONS.contains(&&*extension) && !name.starts_with('.'));
         if let Some(format) = format.filter(|_| path.is_file()) {
             folder.insert(name, read_file(&path, format, is_open_to_all));
+        } else if extension == "hcl" && !name.starts_with('.') {
+            folder.insert(
+                name,
+                Err("HCL is not read; rewrite it as docs/consul.md shows".to_owned()),
+            );
         }
         if folder.len() > MAX_INSTANCES {
             return Err(io::Error::other(format!(

@@ -168,7 +168,9 @@ impl Discovery {
             let _ = self.remove(&id, key.clone()).await;
             self.published(&id, &key).await;
         }
-        let message = format!("the store refuses the agent's write of the instance: {refusal}");
+        let message = format!(
+            "the store refuses the agent's write of the instance, which it makes as its own user: {refusal}"
+        );
         Err(match refusal.kind {
             ErrorKind::Denied => Status::permission_denied(message),
             _ => Status::failed_precondition(message),

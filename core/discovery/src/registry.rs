@@ -354,7 +354,9 @@ async fn repeat(registry: Weak<Registry>, id: String, check: String, probe: Prob
 
 pub(crate) fn unknown(id: &str) -> Status {
     let id = String::from_iter(printable(id).chars().take(128));
-    Status::not_found(format!("this host has no instance \"{id}\"; register it first"))
+    Status::not_found(format!(
+        "this host has no instance with the id \"{id}\"; `cfgctl service local` lists the ids"
+    ))
 }
 
 fn not_saved(error: std::io::Error) -> Status {

@@ -19,6 +19,14 @@ pub fn read(Register { name, fields }: Register) -> Result<Registration, Failure
         b"-" | [b'@' | b'{', ..] => {
             Registration::parse(Input::of_argument(&name)?.any_document()?.as_bytes())?
         }
+        file if [".json", ".yaml", ".yml", ".toml"]
+            .iter()
+            .any(|end| file.ends_with(end.as_bytes())) =>
+        {
+            return Err(Failure::invalid(
+                "this name looks like a file; put @ before it to register what the file defines".to_owned(),
+            ));
+        }
         _ => of_fields(Input::of_argument(&name)?.text()?, fields),
     };
     Ok(registration.completed()?)

@@ -100,6 +100,14 @@ impl Registration {
         let Value::Object(fields) = &value else {
             return Err(wrong(&"it must be an object with at least a name"));
         };
+        if ["service", "services", "Name", "Service"]
+            .iter()
+            .any(|name| fields.contains_key(*name))
+        {
+            return Err(wrong(
+                &"it is a definition for Consul; send it with `consul services register`, or rewrite it as docs/consul.md shows",
+            ));
+        }
         Registration::deserialize(&value).map_err(|error| {
             let is_wrong = |(name, field): &(&String, &Value)| {
                 Registration::deserialize(serde_json::json!({ *name: field })).is_err()
@@ -272,7 +280,13 @@ mod time {
     pub fn deserialize<'de, D: Deserializer<'de>>(
         input: D,
     ) -> std::result::Result<Option<Duration>, D::Error> {
-        let time = match Value::deserialize(input)? {
+        let value = Value::deserialize(input)?;
+        // An environment variable gives a number as text.
+        let number = value
+            .as_str()
+            .and_then(|text| text.parse().ok())
+            .map(Value::Number);
+        let time = match number.unwrap_or(value) {
             Value::Null => return Ok(None),
             Value::String(text) => duration::parse(&text),
             other => other
@@ -290,6 +304,14 @@ mod tests {
 
     fn read(json: &str) -> Result<Registration> {
         Registration::parse(json.as_bytes())?.completed()
+    }
+
+    #[test]
+    fn a_time_may_be_a_number_in_quotes_and_a_definition_for_consul_is_named() {
+        let ttl = read(r#"{"name":"a","check":{"ttl":"10"}}"#).unwrap().checks[0].ttl;
+        assert_eq!(ttl, Some(Duration::from_secs(10)));
+        let refusal = read(r#"{"service":{"name":"a"}}"#).unwrap_err();
+        assert!(refusal.message.contains("consul services register"));
     }
 
     #[test]

@@ -106,7 +106,7 @@ impl Layout {
     /// Refuses a name that must not be written.
     pub fn check_writable(&self, name: &str) -> Result<(), Refusal> {
         let reason = if !self.shows(name.as_bytes()) {
-            "the keys below /services/ and /_cfgstore/ belong to cfgstore"
+            "the keys below /services/ and /_cfgstore/ belong to cfgstore; to use these names, give cfgstored a --consul-prefix such as /consul/"
         } else if name.contains(MARK) {
             "cfgstore marks its records of locks with ##consul/"
         } else {
