@@ -67,6 +67,55 @@ fn a_restored_store_keeps_the_servers_keys_to_the_server() {
 }
 
 #[test]
+fn a_restored_store_has_the_frozen_keys_and_the_implied_rights_of_its_level() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("snapshot.db");
+    let (mut store, role, candidate) = (Store::new(), || "shop".to_owned(), "/_cfgstore/canary/a");
+    let permission = Permission {
+        kind: PermissionKind::Read,
+        key: "a".into(),
+        range_end: "".into(),
+    };
+    apply(&mut store, Command::Auth(AuthCommand::RoleAdd { role: role() }));
+    apply(
+        &mut store,
+        Command::Auth(AuthCommand::RoleGrantPermission {
+            role: role(),
+            permission,
+        }),
+    );
+    let reader = Caller {
+        roles: Some(vec![role()]),
+        ..Caller::default()
+    };
+    let txn = Txn {
+        success: vec![TxnOp::Put(put(candidate, "1 delete", 0))],
+        ..Txn::default()
+    };
+    let (before, consent) = (Command::ServerTxn(Txn::default()), Box::default());
+    for (command, has_releases) in [
+        (before, false),
+        (Command::Release(Publication { txn, consent }), true),
+    ] {
+        apply(&mut store, command);
+        save(&store.state(), &path);
+        let mut restored = SnapshotFile::open(&path, false).unwrap().load().unwrap().store;
+        let state = restored.state();
+        assert_eq!(state.feature_level(), store.state().feature_level());
+        let access = state.auth().access(&reader).unwrap();
+        for key in [candidate, "/_cfgstore/release/1"] {
+            assert_eq!(access.may_read(KeyRange::Single(key.as_bytes())), has_releases);
+        }
+        let written = restored.apply(0, &Caller::internal(), &Command::Put(put("a", "1", 0)));
+        let frozen = ProtectionError::Frozen {
+            key: "a".into(),
+            release: 1,
+        };
+        assert_eq!(written.err(), has_releases.then(|| frozen.into()));
+    }
+}
+
+#[test]
 fn everything_is_kept() {
     assert_kept(&varied());
     assert_kept(&Store::new());

@@ -2,6 +2,8 @@
 //!
 //! These tests have their own `main`, because forking is not safe in the multi-threaded test harness.
 
+#[path = "processes/releases.rs"]
+mod releases;
 mod support;
 
 use std::fs;
@@ -22,7 +24,15 @@ const BOUND: Duration = Duration::from_secs(60);
 const NOBODY: u32 = 65534;
 
 fn main() {
-    let cases: [(&str, fn()); 12] = [
+    let cases: [(&str, fn()); 14] = [
+        (
+            "a_killed_worker_is_one_failed_request",
+            releases::a_killed_worker_is_one_failed_request,
+        ),
+        (
+            "a_forked_child_leaves_the_tally_of_its_parent_alone",
+            releases::a_forked_child_leaves_the_tally_of_its_parent_alone,
+        ),
         ("a_snapshot_is_never_torn", a_snapshot_is_never_torn),
         (
             "a_new_publisher_continues_after_a_kill",

@@ -5,7 +5,7 @@
 //! can be freed with the command.
 
 use bytes::Bytes;
-use cfgstore_common::namespace::{CHANGE_PREFIX, RELEASE_PREFIX};
+use cfgstore_common::namespace::{CHANGE_PREFIX, RELEASE_PREFIX, is_reserved};
 
 use crate::alarm::Alarm;
 use crate::auth::AuthCommand;
@@ -155,12 +155,13 @@ impl Txn {
     fn is_withdrawal(&self) -> bool {
         let ends_step =
             |op: &TxnOp| matches!(op, TxnOp::DeleteRange(delete) if delete.key.starts_with(RELEASE_PREFIX));
-        let adds_no_data = |op: &TxnOp| match op {
+        let belongs = |op: &TxnOp| match op {
             TxnOp::Put(put) => put.key.starts_with(CHANGE_PREFIX),
-            TxnOp::Range(_) | TxnOp::DeleteRange(_) => true,
-            TxnOp::Txn(_) => false,
+            // A publication may consist of deletions too.
+            TxnOp::DeleteRange(delete) => is_reserved(&delete.key),
+            TxnOp::Range(_) | TxnOp::Txn(_) => false,
         };
-        self.failure.is_empty() && self.success.iter().any(ends_step) && self.success.iter().all(adds_no_data)
+        self.failure.is_empty() && self.success.iter().any(ends_step) && self.success.iter().all(belongs)
     }
 }
 

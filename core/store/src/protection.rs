@@ -1,4 +1,4 @@
-//! Protected prefixes, whose keys only [`Command::Publish`](crate::Command::Publish) writes.
+//! Protected prefixes, whose keys only a [`Publication`](crate::Publication) writes.
 //!
 //! Each rule is a key of the server, so snapshots and backups need no code for it. The state keeps a sorted copy of
 //! the rules, behind a filter that spares most puts the search. A store without rules pays nothing. Reserved keys are

@@ -146,19 +146,24 @@ fn command_encoding_is_stable() {
         hex(&encoded(&anonymous, &Command::ServerTxn(rich_txn()))),
         txn.replacen("01 00 03", "01 00 12", 1)
     );
-    assert_eq!(
-        hex(&encoded(&anonymous, &publish(rich_txn()))),
-        txn.replacen("01 00 03", "01 00 13", 1) + " 01 00 00 00 61 01 00 00 00 01 00 00 00 62 01"
-    );
+    for (command, start) in [
+        (Command::Publish(publication(rich_txn())), "01 00 13"),
+        (Command::Release(publication(rich_txn())), "01 00 14"),
+    ] {
+        assert_eq!(
+            hex(&encoded(&anonymous, &command)),
+            txn.replacen("01 00 03", start, 1) + " 01 00 00 00 61 01 00 00 00 01 00 00 00 62 01"
+        );
+    }
 }
 
-fn publish(txn: Txn) -> Command {
+fn publication(txn: Txn) -> Publication {
     let consent = Box::new(Consent {
         author: "a".into(),
         approvers: vec!["b".into()],
         emergency: true,
     });
-    Command::Publish(Publication { txn, consent })
+    Publication { txn, consent }
 }
 
 #[test]
@@ -358,10 +363,15 @@ fn caller() -> impl Strategy<Value = Caller> {
 fn rule_command() -> impl Strategy<Value = Command> {
     let bytes = || proptest::collection::vec(any::<u8>(), 0..9).prop_map(Bytes::from);
     let option = || proptest::option::of(bytes());
+    let release = || generate::txn().prop_map(publication).prop_map(Command::Release);
     let validated = (
         any::<i64>(),
         proptest::collection::vec((any::<u32>(), bytes()), 0..3),
-        prop_oneof![generate::command(), generate::txn().prop_map(Command::ServerTxn)],
+        prop_oneof![
+            generate::command(),
+            generate::txn().prop_map(Command::ServerTxn),
+            release()
+        ],
     );
     let letter = (any::<u64>(), any::<i64>(), any::<i64>(), any::<i64>(), ".{0,5}");
     let letter = letter.prop_map(
@@ -377,7 +387,8 @@ fn rule_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
         generate::txn().prop_map(Command::ServerTxn),
-        generate::txn().prop_map(publish),
+        generate::txn().prop_map(publication).prop_map(Command::Publish),
+        release(),
         validated.prop_map(|(schema_revision, violations, command)| {
             let violation = |(put, report)| PutViolation { put, report };
             Command::Validated(Validated {

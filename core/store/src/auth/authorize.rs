@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Access, AuthError};
 use cfgstore_common::namespace::CANARY_PREFIX;
 
+use super::{Access, AuthError};
 use crate::caller::Caller;
 use crate::command::{Command, DeleteRange, Put, Txn, TxnOp};
 use crate::key::KeyRange;

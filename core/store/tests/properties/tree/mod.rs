@@ -8,6 +8,8 @@ mod keys;
 mod limits;
 mod model;
 mod protection;
+mod release_rights;
+mod releases;
 mod server_keys;
 mod sessions;
 mod transcript;

@@ -7,10 +7,11 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::fixture::*;
+use super::releases::{release, start};
 use super::server_keys::{every_kind, server_txn};
 use crate::{config, generate};
 
-fn protect(prefix: &str, approvals: u32) -> Command {
+pub fn protect(prefix: &str, approvals: u32) -> Command {
     let rule = Protection {
         requires_release: false,
         prefix: bytes(prefix),
@@ -24,7 +25,7 @@ fn protect(prefix: &str, approvals: u32) -> Command {
     })])
 }
 
-fn publish(write: Command, approvers: &[&str], emergency: bool) -> Command {
+pub fn publish(write: Command, approvers: &[&str], emergency: bool) -> Command {
     let Command::ServerTxn(txn) = server_txn([write]) else {
         unreachable!()
     };
@@ -43,7 +44,7 @@ fn refused(result: Result<Outcome, CommandError>) {
 }
 
 /// Returns the commands that `every_kind` lacks: the other ones of the tree, and those of the server.
-fn further_kinds(key: &str, end: &str) -> Vec<Command> {
+pub fn further_kinds(key: &str, end: &str) -> Vec<Command> {
     let import = |nodes, remove| {
         TreeCommand::Import(Import {
             nodes,
@@ -105,7 +106,7 @@ proptest! {
         let protected = |state: State| {
             let all = Range { key: "\0".into(), range_end: "\0".into(), ..Range::default() };
             let mut records = state.range(&all).unwrap().records;
-            records.retain(|record| record.key() != b"/_cfgstore/tree");
+            records.retain(|record| !record.key().starts_with(b"/_cfgstore/"));
             records.retain(|record| prefixes.iter().any(|prefix| record.key().starts_with(prefix.as_bytes())));
             records
         };
@@ -113,7 +114,8 @@ proptest! {
         for (mut random, key, end, revision, auth, internal) in steps {
             zk.caller.internal = internal;
             generate::resolve_command(&mut random, zk.store.revision());
-            for command in every_kind(key, end, revision, auth).into_iter().chain(further_kinds(key, end)).chain([random]) {
+            let of_releases = [start(1, &[key]), release([put(key, 0)]), release([delete_keys(key, end)])];
+            for command in every_kind(key, end, revision, auth).into_iter().chain(further_kinds(key, end)).chain(of_releases).chain([random]) {
                 zk.now_ms += 10;
                 let _ = zk.apply(command.clone());
                 prop_assert_eq!(&protected(zk.store.state()), &expected, "{:?}", command);

@@ -57,7 +57,9 @@ fn kind(command: &Command) -> usize {
         Command::Rollback(_) => 12,
         Command::Auth(_) => 13,
         Command::Tree(_) => 14,
-        Command::ServerTxn(_) | Command::Publish(_) => unreachable!("no client sends it"),
+        Command::ServerTxn(_) | Command::Publish(_) | Command::Release(_) => {
+            unreachable!("no client sends it")
+        }
     }
 }
 
