@@ -124,6 +124,22 @@ def add_change_sets(server):
     server.v3("changesets/publish", id=4, emergency_reason="outage")
 
 
+def add_releases(server):
+    """Change set 6 stays at its second step, 7 is withdrawn, and 8 is published."""
+    server.cfgctl("notify", "set", "releases", "--prefix", "/quiet/", "--kinds", "released,withdrawn", "--dogstatsd")
+    server.cfgctl("put", "/shop/live/6/old", 1)
+    server.v3("protection/set", rule={"prefix": b64("/shop/live/"), "require_release": True})
+    for number in "678":
+        entries = [{"key": b64(f"/shop/live/{number}"), "value": b64(number)}]
+        pruned = {"key": b64(f"/shop/live/{number}"), "range_end": b64(f"/shop/live/{number}0")}
+        server.v3("changesets/propose", description=f"für {number}", apply={"entries": entries, **pruned})
+        steps = ["10%"] if number == "8" else ["label:ring=0", "12.5%", "hosts:50%"]
+        server.v3("releases/start", id=number, plan={"steps": steps, "manual": True, "slow_ms": 250})
+    server.v3("releases/advance", id=6, step=1)
+    server.v3("releases/withdraw", id=7, reason="wrong prices")
+    server.v3("releases/advance", id=8, step=1)
+
+
 def purge_log(server):
     """Logs writes that change nothing until the first segment is gone, so that the data depends on a snapshot."""
     code = """$c = new Cfgstore\\Client();
@@ -163,8 +179,9 @@ def create(workspace, target):
     levels = [0] + [1] * knows(workspace, "\n  user ", "cfgctl") + [2] * knows(workspace, "zookeeper", "cfgstored")
     levels += [3] * knows(workspace, "draft-04", "cfgctl", "schema", "bind")
     levels += [4] * knows(workspace, "\n  protect ", "cfgctl")
+    levels += [5] * knows(workspace, "\n  release ", "cfgctl")
     for level in levels:
-        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-"][level]
+        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-"][level]
         for ending in ("killed", "stopped"):
             root = workspace.directory / f"{label}{ending}"
             root.mkdir(mode=0o700)
@@ -181,6 +198,8 @@ def create(workspace, target):
                 add_draft(server, root)
             if level >= 4:
                 add_change_sets(server)
+            if level >= 5:
+                add_releases(server)
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

@@ -45,7 +45,27 @@ def read_mirror(server, keyring):
     return json.loads(server.workspace.php(code, *settings))
 
 
-def read_store(server, keyring, level, zookeeper=None):
+def read_releases(server, tokens, is_restored):
+    """A restored store withdraws release 6 by itself, so this waits for that, and omits the time at which it did."""
+
+    def get(number):
+        return server.v3("changesets/get", id=number)["change_set"]
+
+    if is_restored:
+        wait_for("the withdrawal of the restored release", lambda: get(6)["state"] == "WITHDRAWN")
+    content = {"change sets": [get(number) for number in (6, 7, 8)]}
+    if is_restored:
+        del content["change sets"][0]["steps"][-1]["time_unix_ms"]
+    content["is frozen"] = b"frozen" in server.http("/v3/kv/put", json.dumps({"key": b64("/shop/live/6/old")}))[1]
+    server.token = tokens["shop"]
+    for key in ("/shop/live/6", "/types/null"):
+        status, body = server.http("/v3/kv/range", json.dumps({"key": b64(f"/_cfgstore/canary/{key}")}))
+        content[f"candidate of {key} for shop"] = [status, json.loads(body).get("kvs")]
+    server.token = tokens["root"]
+    return content
+
+
+def read_store(server, keyring, level, zookeeper=None, is_restored=False):
     content = {}
     if level >= 1:
         tokens = {name: server.v3("auth/authenticate", name=name, password=p)["token"] for name, p in PASSWORDS.items()}
@@ -57,10 +77,13 @@ def read_store(server, keyring, level, zookeeper=None):
         content["auth"] = server.v3("auth/status")
         content["users"] = {n: server.v3("auth/user/get", name=n) for n in server.v3("auth/user/list")["users"]}
         content["roles"] = {n: server.v3("auth/role/get", role=n) for n in server.v3("auth/role/list")["roles"]}
-    now = server.v3("kv/range", **EVERYTHING)
-    revision = int(now["header"]["revision"])
-    content.update(revision=revision, keys=now["kvs"], revisions={})
-    for past in range(1, revision + 1):
+    if level >= 5:
+        content["releases"] = read_releases(server, tokens, is_restored)
+    revision = int(server.v3("kv/range", key=b64("x"))["header"]["revision"])
+    # The withdrawal after a restore is a revision that differs each time.
+    stored = revision - 1 if is_restored and level >= 5 else revision
+    content.update(revision=revision, keys=server.v3("kv/range", **EVERYTHING, revision=stored)["kvs"], revisions={})
+    for past in range(1, stored + 1):
         status, body = server.http("/v3/kv/range", json.dumps({**EVERYTHING, "revision": past}))
         compacted = status != 200 and b"compacted" in body
         content["revisions"][str(past)] = "compacted" if compacted else digest(json.loads(body).get("kvs"))
@@ -142,7 +165,7 @@ def open_fixture(workspace, root, about):
         workspace.run(workspace.build / "cfgctl", "snapshot", "restore", "backup.db", "--data-dir=store", cwd=root)
     url, flags = zookeeper_flags(level)
     server = workspace.start(root / "store", *flags)
-    content = read_store(server, keyring, level, url)
+    content = read_store(server, keyring, level, url, is_restored=kind == "backup")
     if kind == "store":
         content["cluster"] = server.v3("maintenance/status")["header"]["cluster_id"]
     go_on(server, content["revision"])

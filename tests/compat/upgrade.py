@@ -23,8 +23,8 @@ from zookeeper import ZooKeeper
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
 LACKS = {
-    "e4e3073": {"recipes", "users", "logins", "queues", "zookeeper", "drafts", "change_sets"},
-    "df00768": {"drafts", "change_sets"},
+    "e4e3073": {"recipes", "users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"},
+    "df00768": {"drafts", "change_sets", "releases"},
 }
 # The text of the FailedPrecondition that a member of the new build responds with.
 REFUSAL = "runs a version of cfgstore without this feature"

@@ -22,7 +22,7 @@ class Writes:
     # The kinds that need a higher feature level come later, so that each is the first to use its level.
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
-        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts", "change_sets"),
+        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -195,6 +195,15 @@ class Writes:
         entries = [{"key": b64(key), "value": b64("2")}]
         proposed = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})
         self.v3("changesets/publish", id=proposed["change_set"]["id"])
+        self.expected[key] = "2"
+
+    def releases(self):
+        key = self.prefix + "released"
+        entries = [{"key": b64(key), "value": b64("2")}]
+        number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
+        self.v3("releases/start", id=number, plan={"steps": ["10%"], "manual": True})
+        self.every_member_refuses(key, "1", b"frozen")
+        self.v3("releases/advance", id=number, step=1)
         self.expected[key] = "2"
 
 
