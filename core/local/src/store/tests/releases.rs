@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cfgstore_mirror::releases::Page;
 use cfgstore_releases::{Candidate, MAX_MIRROR_AGE_MS, OnHost, Share, canary_key, release_key};
 
 use super::*;
@@ -46,6 +47,8 @@ fn releasing(release: ReleaseMode, share: Share, restored: bool) -> (TempDir, Pu
         restored,
     };
     publisher.publish_full(origin, entries).unwrap();
+    let mirror = dir.path().join("mirror");
+    Page::open(&mirror, &PublisherOptions::directory(&mirror)).unwrap();
     publisher.heartbeat(boot_ms(), true).unwrap();
     (dir, publisher, store)
 }
@@ -112,6 +115,13 @@ fn a_unit_and_its_views_keep_their_lot() {
     // The bounds are seven standard deviations away.
     let canaries = views.iter().filter(|(_, first)| first == CANARY).count();
     assert!((150..350).contains(&canaries), "{canaries}");
+}
+
+#[test]
+fn a_unit_that_cannot_be_counted_reads_the_stable_values() {
+    let (dir, _publisher, store) = releasing(Request, Share::ALL, false);
+    std::fs::remove_file(dir.path().join("mirror/releases.1")).unwrap();
+    assert_eq!(in_unit(&store), STABLE);
 }
 
 #[test]
