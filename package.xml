@@ -45,8 +45,10 @@
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
    <file name="core/cli/src/arguments/operate.rs" role="src"/>
    <file name="core/cli/src/arguments/paths.rs" role="src"/>
+   <file name="core/cli/src/arguments/releases.rs" role="src"/>
    <file name="core/cli/src/arguments/schema.rs" role="src"/>
    <file name="core/cli/src/arguments/security.rs" role="src"/>
+   <file name="core/cli/src/arguments/services.rs" role="src"/>
    <file name="core/cli/src/arguments/tls.rs" role="src"/>
    <file name="core/cli/src/arguments/ui.rs" role="src"/>
    <file name="core/cli/src/arguments/users.rs" role="src"/>
@@ -70,9 +72,11 @@
    <file name="core/cli/src/change_sets/text.rs" role="src"/>
    <file name="core/cli/src/completion.rs" role="src"/>
    <file name="core/cli/src/completion/bash.sh" role="src"/>
+   <file name="core/cli/src/completion/ids.rs" role="src"/>
    <file name="core/cli/src/completion/keys.rs" role="src"/>
    <file name="core/cli/src/completion/script.fish" role="src"/>
    <file name="core/cli/src/completion/script.zsh" role="src"/>
+   <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
    <file name="core/cli/src/doctor.rs" role="src"/>
    <file name="core/cli/src/doctor/cluster.rs" role="src"/>
@@ -129,10 +133,18 @@
    <file name="core/cli/src/paths.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
    <file name="core/cli/src/protect.rs" role="src"/>
+   <file name="core/cli/src/releases.rs" role="src"/>
+   <file name="core/cli/src/releases/follow.rs" role="src"/>
+   <file name="core/cli/src/releases/json.rs" role="src"/>
+   <file name="core/cli/src/releases/text.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
    <file name="core/cli/src/schema.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
    <file name="core/cli/src/server_process.rs" role="src"/>
+   <file name="core/cli/src/services.rs" role="src"/>
+   <file name="core/cli/src/services/registration.rs" role="src"/>
+   <file name="core/cli/src/services/stored.rs" role="src"/>
+   <file name="core/cli/src/services/text.rs" role="src"/>
    <file name="core/cli/src/signals.rs" role="src"/>
    <file name="core/cli/src/snapshot.rs" role="src"/>
    <file name="core/cli/src/stop.rs" role="src"/>
@@ -179,6 +191,7 @@
    <file name="core/client/src/by_path.rs" role="src"/>
    <file name="core/client/src/call.rs" role="src"/>
    <file name="core/client/src/change_sets/mod.rs" role="src"/>
+   <file name="core/client/src/change_sets/releases.rs" role="src"/>
    <file name="core/client/src/change_sets/types.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
    <file name="core/client/src/cluster.rs" role="src"/>
@@ -245,6 +258,10 @@
    <file name="core/client/src/schemas.rs" role="src"/>
    <file name="core/client/src/security.rs" role="src"/>
    <file name="core/client/src/selection.rs" role="src"/>
+   <file name="core/client/src/services/instance.rs" role="src"/>
+   <file name="core/client/src/services/mod.rs" role="src"/>
+   <file name="core/client/src/services/query.rs" role="src"/>
+   <file name="core/client/src/services/registration.rs" role="src"/>
    <file name="core/client/src/status.rs" role="src"/>
    <file name="core/client/src/sys/daemon.rs" role="src"/>
    <file name="core/client/src/sys/fork_local.rs" role="src"/>
@@ -266,6 +283,7 @@
    <file name="core/client/src/watch/types.rs" role="src"/>
    <file name="core/client/src/zookeeper.rs" role="src"/>
    <file name="core/common/Cargo.toml" role="src"/>
+   <file name="core/common/src/duration.rs" role="src"/>
    <file name="core/common/src/hash.rs" role="src"/>
    <file name="core/common/src/key.rs" role="src"/>
    <file name="core/common/src/key_lease.rs" role="src"/>
@@ -349,6 +367,7 @@
    <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/frozen.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/history.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/key.css" role="src"/>
@@ -374,7 +393,20 @@
    <file name="core/console/web/src/screens/overview/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/overview/overview.css" role="src"/>
    <file name="core/console/web/src/screens/overview/proposals.tsx" role="src"/>
+   <file name="core/console/web/src/screens/overview/releases.tsx" role="src"/>
    <file name="core/console/web/src/screens/overview/start.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/actions.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/charts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/counts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/judge.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/meter.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/plan.ts" role="src"/>
+   <file name="core/console/web/src/screens/release/release.css" role="src"/>
+   <file name="core/console/web/src/screens/release/samples.ts" role="src"/>
+   <file name="core/console/web/src/screens/release/start-dialog.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/status.tsx" role="src"/>
+   <file name="core/console/web/src/screens/release/steps.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/dead-letters.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/notification-dialog.tsx" role="src"/>
@@ -387,6 +419,12 @@
    <file name="core/console/web/src/screens/rules/rules.css" role="src"/>
    <file name="core/console/web/src/screens/rules/schema-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/rules/schemas.tsx" role="src"/>
+   <file name="core/console/web/src/screens/services/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/services/instances.ts" role="src"/>
+   <file name="core/console/web/src/screens/services/list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/services/parts.tsx" role="src"/>
+   <file name="core/console/web/src/screens/services/service.tsx" role="src"/>
+   <file name="core/console/web/src/screens/services/services.css" role="src"/>
    <file name="core/console/web/src/shell/app.tsx" role="src"/>
    <file name="core/console/web/src/shell/login.tsx" role="src"/>
    <file name="core/console/web/src/shell/shell.css" role="src"/>
@@ -419,6 +457,7 @@
    <file name="core/console/web/src/ui/index.ts" role="src"/>
    <file name="core/console/web/src/ui/layout.tsx" role="src"/>
    <file name="core/console/web/src/ui/paged.tsx" role="src"/>
+   <file name="core/console/web/src/ui/plot.tsx" role="src"/>
    <file name="core/console/web/src/ui/states.tsx" role="src"/>
    <file name="core/console/web/src/ui/time.tsx" role="src"/>
    <file name="core/console/web/src/ui/toast.tsx" role="src"/>
@@ -426,6 +465,66 @@
    <file name="core/console/web/static/icon.svg" role="src"/>
    <file name="core/console/web/static/index.html" role="src"/>
    <file name="core/console/web/tsconfig.json" role="src"/>
+   <file name="core/consul/Cargo.toml" role="src"/>
+   <file name="core/consul/src/blocking.rs" role="src"/>
+   <file name="core/consul/src/budget.rs" role="src"/>
+   <file name="core/consul/src/connection.rs" role="src"/>
+   <file name="core/consul/src/fields.rs" role="src"/>
+   <file name="core/consul/src/head.rs" role="src"/>
+   <file name="core/consul/src/kv/barrier.rs" role="src"/>
+   <file name="core/consul/src/kv/calls.rs" role="src"/>
+   <file name="core/consul/src/kv/entry.rs" role="src"/>
+   <file name="core/consul/src/kv/follower.rs" role="src"/>
+   <file name="core/consul/src/kv/fuzz.rs" role="src"/>
+   <file name="core/consul/src/kv/layout.rs" role="src"/>
+   <file name="core/consul/src/kv/mod.rs" role="src"/>
+   <file name="core/consul/src/kv/model.rs" role="src"/>
+   <file name="core/consul/src/kv/operation.rs" role="src"/>
+   <file name="core/consul/src/kv/overlay.rs" role="src"/>
+   <file name="core/consul/src/kv/question.rs" role="src"/>
+   <file name="core/consul/src/kv/read.rs" role="src"/>
+   <file name="core/consul/src/kv/snapshot.rs" role="src"/>
+   <file name="core/consul/src/kv/topics.rs" role="src"/>
+   <file name="core/consul/src/kv/transaction.rs" role="src"/>
+   <file name="core/consul/src/kv/write.rs" role="src"/>
+   <file name="core/consul/src/lib.rs" role="src"/>
+   <file name="core/consul/src/request.rs" role="src"/>
+   <file name="core/consul/src/response.rs" role="src"/>
+   <file name="core/consul/src/router.rs" role="src"/>
+   <file name="core/consul/src/services/agent.rs" role="src"/>
+   <file name="core/consul/src/services/cache.rs" role="src"/>
+   <file name="core/consul/src/services/changes.rs" role="src"/>
+   <file name="core/consul/src/services/definition.rs" role="src"/>
+   <file name="core/consul/src/services/fuzz.rs" role="src"/>
+   <file name="core/consul/src/services/lists.rs" role="src"/>
+   <file name="core/consul/src/services/mod.rs" role="src"/>
+   <file name="core/consul/src/services/question.rs" role="src"/>
+   <file name="core/consul/src/services/shapes.rs" role="src"/>
+   <file name="core/consul/src/services/status.rs" role="src"/>
+   <file name="core/consul/src/session/definition.rs" role="src"/>
+   <file name="core/consul/src/session/ending.rs" role="src"/>
+   <file name="core/consul/src/session/holdings.rs" role="src"/>
+   <file name="core/consul/src/session/mod.rs" role="src"/>
+   <file name="core/consul/src/stream.rs" role="src"/>
+   <file name="core/discovery/Cargo.toml" role="src"/>
+   <file name="core/discovery/src/caller.rs" role="src"/>
+   <file name="core/discovery/src/catalogue.rs" role="src"/>
+   <file name="core/discovery/src/entry.rs" role="src"/>
+   <file name="core/discovery/src/files.rs" role="src"/>
+   <file name="core/discovery/src/lib.rs" role="src"/>
+   <file name="core/discovery/src/probe.rs" role="src"/>
+   <file name="core/discovery/src/publisher.rs" role="src"/>
+   <file name="core/discovery/src/registry.rs" role="src"/>
+   <file name="core/discovery/src/saved.rs" role="src"/>
+   <file name="core/discovery/src/settings.rs" role="src"/>
+   <file name="core/discovery/src/table.rs" role="src"/>
+   <file name="core/dns/Cargo.toml" role="src"/>
+   <file name="core/dns/src/lib.rs" role="src"/>
+   <file name="core/dns/src/name.rs" role="src"/>
+   <file name="core/dns/src/reply.rs" role="src"/>
+   <file name="core/dns/src/request.rs" role="src"/>
+   <file name="core/dns/src/transport.rs" role="src"/>
+   <file name="core/dns/src/zone.rs" role="src"/>
    <file name="core/documents/Cargo.toml" role="src"/>
    <file name="core/documents/src/budget.rs" role="src"/>
    <file name="core/documents/src/diff.rs" role="src"/>
@@ -498,6 +597,13 @@
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
+   <file name="core/local/src/releases.rs" role="src"/>
+   <file name="core/local/src/releases/counter.rs" role="src"/>
+   <file name="core/local/src/releases/lots.rs" role="src"/>
+   <file name="core/local/src/releases/steps.rs" role="src"/>
+   <file name="core/local/src/services.rs" role="src"/>
+   <file name="core/local/src/services/random.rs" role="src"/>
+   <file name="core/local/src/services/tracker.rs" role="src"/>
    <file name="core/local/src/source.rs" role="src"/>
    <file name="core/local/src/source/follow.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
@@ -506,6 +612,8 @@
    <file name="core/local/src/store/lock.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
    <file name="core/local/src/store/read.rs" role="src"/>
+   <file name="core/local/src/store/released.rs" role="src"/>
+   <file name="core/local/src/store/services.rs" role="src"/>
    <file name="core/local/src/store/state.rs" role="src"/>
    <file name="core/local/src/store/status.rs" role="src"/>
    <file name="core/local/src/store/write.rs" role="src"/>
@@ -527,6 +635,11 @@
    <file name="core/mirror/src/ranges.rs" role="src"/>
    <file name="core/mirror/src/reader.rs" role="src"/>
    <file name="core/mirror/src/recent.rs" role="src"/>
+   <file name="core/mirror/src/releases/format.rs" role="src"/>
+   <file name="core/mirror/src/releases/mod.rs" role="src"/>
+   <file name="core/mirror/src/releases/page.rs" role="src"/>
+   <file name="core/mirror/src/releases/records.rs" role="src"/>
+   <file name="core/mirror/src/releases/tally.rs" role="src"/>
    <file name="core/mirror/src/snapshot.rs" role="src"/>
    <file name="core/mirror/src/sweep.rs" role="src"/>
    <file name="core/mirror/src/sys.rs" role="src"/>
@@ -588,7 +701,9 @@
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/releases.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/schemas.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/services.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/zookeeper.proto" role="src"/>
    <file name="core/proto/proto/grpc/health/v1.proto" role="src"/>
    <file name="core/proto/proto/kv.proto" role="src"/>
@@ -597,6 +712,11 @@
    <file name="core/proto/proto/v3lock.proto" role="src"/>
    <file name="core/proto/src/lib.rs" role="src"/>
    <file name="core/proto/src/rpc.rs" role="src"/>
+   <file name="core/releases/Cargo.toml" role="src"/>
+   <file name="core/releases/src/judge.rs" role="src"/>
+   <file name="core/releases/src/lib.rs" role="src"/>
+   <file name="core/releases/src/records.rs" role="src"/>
+   <file name="core/releases/src/steps.rs" role="src"/>
    <file name="core/replica/Cargo.toml" role="src"/>
    <file name="core/replica/benches/group_commit.rs" role="src"/>
    <file name="core/replica/benches/restart.rs" role="src"/>
@@ -683,12 +803,15 @@
    <file name="core/replica/src/simulation/checks/clients.rs" role="src"/>
    <file name="core/replica/src/simulation/checks/leases.rs" role="src"/>
    <file name="core/replica/src/simulation/checks/log.rs" role="src"/>
+   <file name="core/replica/src/simulation/checks/releases.rs" role="src"/>
    <file name="core/replica/src/simulation/checks/sessions.rs" role="src"/>
    <file name="core/replica/src/simulation/clock.rs" role="src"/>
    <file name="core/replica/src/simulation/faults.rs" role="src"/>
    <file name="core/replica/src/simulation/host.rs" role="src"/>
    <file name="core/replica/src/simulation/mod.rs" role="src"/>
    <file name="core/replica/src/simulation/network.rs" role="src"/>
+   <file name="core/replica/src/simulation/release_scenarios.rs" role="src"/>
+   <file name="core/replica/src/simulation/releases.rs" role="src"/>
    <file name="core/replica/src/simulation/runs.rs" role="src"/>
    <file name="core/replica/src/simulation/scenarios.rs" role="src"/>
    <file name="core/replica/src/simulation/sessions.rs" role="src"/>
@@ -790,7 +913,9 @@
    <file name="core/server/src/config/compaction.rs" role="src"/>
    <file name="core/server/src/config/discovery.rs" role="src"/>
    <file name="core/server/src/config/exposure.rs" role="src"/>
+   <file name="core/server/src/config/labels.rs" role="src"/>
    <file name="core/server/src/config/mod.rs" role="src"/>
+   <file name="core/server/src/config/services.rs" role="src"/>
    <file name="core/server/src/config/tls.rs" role="src"/>
    <file name="core/server/src/config/zookeeper.rs" role="src"/>
    <file name="core/server/src/context.rs" role="src"/>
@@ -800,7 +925,11 @@
    <file name="core/server/src/convert/mod.rs" role="src"/>
    <file name="core/server/src/convert/request.rs" role="src"/>
    <file name="core/server/src/convert/response.rs" role="src"/>
-   <file name="core/server/src/duration.rs" role="src"/>
+   <file name="core/server/src/discovery/caller.rs" role="src"/>
+   <file name="core/server/src/discovery/calls.rs" role="src"/>
+   <file name="core/server/src/discovery/mod.rs" role="src"/>
+   <file name="core/server/src/discovery/permissions.rs" role="src"/>
+   <file name="core/server/src/discovery/visitors.rs" role="src"/>
    <file name="core/server/src/embedded/inherited.rs" role="src"/>
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
@@ -836,6 +965,11 @@
    <file name="core/server/src/features/notifications/stats.rs" role="src"/>
    <file name="core/server/src/features/notifications/task.rs" role="src"/>
    <file name="core/server/src/features/protection/mod.rs" role="src"/>
+   <file name="core/server/src/features/releases/fleet.rs" role="src"/>
+   <file name="core/server/src/features/releases/judge.rs" role="src"/>
+   <file name="core/server/src/features/releases/mod.rs" role="src"/>
+   <file name="core/server/src/features/releases/plan.rs" role="src"/>
+   <file name="core/server/src/features/releases/steps.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/flags/agent.rs" role="src"/>
    <file name="core/server/src/flags/auth.rs" role="src"/>
@@ -848,6 +982,7 @@
    <file name="core/server/src/flags/notifications.rs" role="src"/>
    <file name="core/server/src/flags/otlp.rs" role="src"/>
    <file name="core/server/src/flags/peers.rs" role="src"/>
+   <file name="core/server/src/flags/services.rs" role="src"/>
    <file name="core/server/src/flags/sources.rs" role="src"/>
    <file name="core/server/src/flags/tls.rs" role="src"/>
    <file name="core/server/src/flags/values.rs" role="src"/>
@@ -879,6 +1014,8 @@
    <file name="core/server/src/host/pools/mod.rs" role="src"/>
    <file name="core/server/src/host/pools/series.rs" role="src"/>
    <file name="core/server/src/host/pools/totals.rs" role="src"/>
+   <file name="core/server/src/host/releases/mod.rs" role="src"/>
+   <file name="core/server/src/host/releases/records.rs" role="src"/>
    <file name="core/server/src/host/report.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>
@@ -890,6 +1027,8 @@
    <file name="core/server/src/lib.rs" role="src"/>
    <file name="core/server/src/listeners/accept.rs" role="src"/>
    <file name="core/server/src/listeners/console.rs" role="src"/>
+   <file name="core/server/src/listeners/consul.rs" role="src"/>
+   <file name="core/server/src/listeners/dns.rs" role="src"/>
    <file name="core/server/src/listeners/endpoint.rs" role="src"/>
    <file name="core/server/src/listeners/mod.rs" role="src"/>
    <file name="core/server/src/listeners/socket.rs" role="src"/>
@@ -1065,6 +1204,7 @@
    <file name="core/store/src/error.rs" role="src"/>
    <file name="core/store/src/events.rs" role="src"/>
    <file name="core/store/src/feature.rs" role="src"/>
+   <file name="core/store/src/frozen.rs" role="src"/>
    <file name="core/store/src/history.rs" role="src"/>
    <file name="core/store/src/jobs.rs" role="src"/>
    <file name="core/store/src/key.rs" role="src"/>
@@ -1176,6 +1316,7 @@
    <file name="php-ext/config.m4" role="src"/>
    <file name="php-ext/src/api/change_set.rs" role="src"/>
    <file name="php-ext/src/api/change_set/parts.rs" role="src"/>
+   <file name="php-ext/src/api/change_set/release.rs" role="src"/>
    <file name="php-ext/src/api/client.rs" role="src"/>
    <file name="php-ext/src/api/client/array_access.rs" role="src"/>
    <file name="php-ext/src/api/client/constructor.rs" role="src"/>
@@ -1192,6 +1333,9 @@
    <file name="php-ext/src/api/recipes.rs" role="src"/>
    <file name="php-ext/src/api/retention.rs" role="src"/>
    <file name="php-ext/src/api/schema.rs" role="src"/>
+   <file name="php-ext/src/api/services.rs" role="src"/>
+   <file name="php-ext/src/api/services/lookup.rs" role="src"/>
+   <file name="php-ext/src/api/services/watch.rs" role="src"/>
    <file name="php-ext/src/api/session.rs" role="src"/>
    <file name="php-ext/src/api/status.rs" role="src"/>
    <file name="php-ext/src/api/transaction.rs" role="src"/>
@@ -1216,10 +1360,13 @@
    <file name="php-ext/src/read/clock.rs" role="src"/>
    <file name="php-ext/src/read/frozen.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>
+   <file name="php-ext/src/read/lottery.rs" role="src"/>
    <file name="php-ext/src/read/mod.rs" role="src"/>
    <file name="php-ext/src/read/reader.rs" role="src"/>
    <file name="php-ext/src/read/registry.rs" role="src"/>
+   <file name="php-ext/src/read/released.rs" role="src"/>
    <file name="php-ext/src/read/scope.rs" role="src"/>
+   <file name="php-ext/src/read/services.rs" role="src"/>
    <file name="php-ext/src/read/slots.rs" role="src"/>
    <file name="php-ext/src/read/store.rs" role="src"/>
    <file name="php-ext/src/read/value.rs" role="src"/>

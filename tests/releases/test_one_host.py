@@ -29,7 +29,12 @@ class OneHost(harness.Case):
                 self.assertEqual(self.pool.pages(100), {STABLE: 100})
 
     def test_a_change_that_hangs_is_withdrawn_while_its_requests_still_run(self):
-        self.assertIn("requests with the change took longer than 3s", self.withdrawn("hang", slow_ms=3_000))
+        self.assertRegex(self.withdrawn("hang", slow_ms=2_000), "with the change (took longer than 2s|hang)")
+
+    def test_a_change_that_fills_a_small_pool_is_withdrawn_without_enough_evidence(self):
+        release = Release(self.host, "hang").start("100%", slow_ms=200)
+        with Traffic([self.pool]):
+            self.assertIn("requests with the change hang", release.wait_for("WITHDRAWN")["release"]["reason"])
 
     def test_the_share_is_the_ordered_one_and_every_request_is_counted_and_whole(self):
         release = Release(self.host, "better").start("10%", "100%", manual=True, slow_ms=600_000)
@@ -67,9 +72,9 @@ class OneHost(harness.Case):
         changes = [(change["key"], change["revision"]) for change in map(json.loads, watch.log().splitlines())]
         self.assertEqual(changes[1:], [("/shop/mode", published), ("/shop/partner", published)])
 
-    def test_a_release_goes_on_after_a_restart_of_the_store(self):
-        release = Release(self.host, "throw").start("10%", max_errors=1)
+    def test_the_requests_that_failed_while_the_store_was_down_count(self):
+        release = Release(self.host, "throw").start("100%")
         self.host.kill()
+        self.assertEqual(self.pool.pages(20), {None: 20})
         self.host.start()
-        with Traffic([self.pool]):
-            release.wait_for("WITHDRAWN")
+        self.assertIn("20 of 20 requests", release.wait_for("WITHDRAWN")["release"]["reason"])

@@ -6,6 +6,8 @@
 //! reaches [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
 //!
 //! **The ceiling** covers the steps without a lot, and damage that reaches both groups.
+//!
+//! **A stall** needs its own rule. Each worker that hangs gives one count, so a small pool is full before the test has enough.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -17,6 +19,9 @@ pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
 /// The time over which the ceiling counts.
 pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
 const CEILING_FAILURES: u64 = 20;
+const STALLED_REQUESTS: u64 = 3;
+/// A stall lasts this many times the limit for slow requests.
+const STALL_PERIODS: u32 = 5;
 const TOLERATED_RATIO: f64 = 1.25;
 const RATIOS: [f64; 4] = [2.0, 4.0, 16.0, 256.0];
 
@@ -51,6 +56,11 @@ impl Tally {
             stable: both(self.stable, other.stable),
             canary: both(self.canary, other.canary),
         }
+    }
+
+    /// Returns the higher of each two counts.
+    pub fn highest(self, other: Tally) -> Tally {
+        self.combine(other, u64::max)
     }
 
     /// Returns what has been added to `earlier`.
@@ -89,6 +99,10 @@ pub struct Facts {
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
+    /// The slow requests of the running step that still run, at the index of their [`Group`](crate::Group).
+    pub overdue: [u64; 2],
+    /// For how long canary requests have been overdue while none has ended.
+    pub stalled: Duration,
     /// Who may have counted requests that have not arrived, such as `host web1`.
     pub missing: Option<String>,
 }
@@ -126,7 +140,8 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
 
 /// Returns the verdict, and its reason as a sentence with the counts.
 pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
-    if let Some(reason) = by_test(facts, limits).or_else(|| by_ceiling(facts.recent, limits.max_errors)) {
+    let failure = by_test(facts, limits).or_else(|| by_ceiling(facts.recent, limits.max_errors));
+    if let Some(reason) = failure.or_else(|| by_stall(facts, limits)) {
         return (Verdict::Failed, reason);
     }
     let tally = facts.steps.last().map(|(_, tally)| *tally).unwrap_or_default();
@@ -182,6 +197,14 @@ fn by_ceiling(recent: Tally, max_errors: Share) -> Option<String> {
     Some(format!(
         "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
     ))
+}
+
+/// Stable requests that hang too point to another cause.
+fn by_stall(facts: &Facts, limits: &Limits) -> Option<String> {
+    let ([stable, canary], period) = (facts.overdue, limits.slow * STALL_PERIODS);
+    (canary >= STALLED_REQUESTS && canary > 2 * stable && facts.stalled >= period).then(|| {
+        format!("{canary} requests with the change hang, and {stable} without it; none with it has ended for {period:?}.")
+    })
 }
 
 /// A slow request may not have ended yet.

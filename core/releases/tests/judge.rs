@@ -111,11 +111,33 @@ fn each_verdict_has_a_sentence_with_its_counts() {
             recent: tally(counts),
             elapsed: Duration::from_secs(secs),
             missing: missing.map(str::to_owned),
+            ..Facts::default()
         };
         let (found, reason) = judge(&facts, &LIMITS);
         assert!(
             found == verdict && reason.contains(text),
             "{counts:?}: {found:?}: {reason}"
+        );
+    }
+}
+
+#[test]
+fn a_stall_needs_three_canary_requests_that_hang_alone_and_for_long() {
+    for (overdue, secs, is_withdrawn) in [
+        ([0, 3], 5, true),
+        ([0, 2], 99, false),
+        ([0, 3], 4, false),
+        ([2, 3], 99, false),
+    ] {
+        let facts = Facts {
+            overdue,
+            stalled: Duration::from_secs(secs),
+            ..Facts::default()
+        };
+        assert_eq!(
+            judge(&facts, &LIMITS).0 == Verdict::Failed,
+            is_withdrawn,
+            "{overdue:?} {secs}"
         );
     }
 }

@@ -31,6 +31,7 @@ fn report(server: &Server, step: u32, failed: u64) {
             step,
             stable: counts(900, 0),
             canary: counts(100, failed),
+            ..ReleaseCounts::default()
         }],
         ..HostReport::default()
     };

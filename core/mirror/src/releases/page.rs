@@ -76,14 +76,12 @@ impl Seen {
 
 impl Page {
     /// Opens or creates the page in the directory of a publisher with these options, and lets the mirror's readers
-    /// write to it. Its present counts are skipped, because an earlier process has reported them.
+    /// write to it. The first scan includes what they have counted while no publisher ran.
     pub fn open(dir: &Path, options: &PublisherOptions) -> Result<Page, PublishError> {
-        let mut page = Page {
+        Ok(Page {
             file: open_page(&dir.join(PAGE_NAME), PAGE_BYTES, options.reader, options.gid)?,
             slots: BTreeMap::new(),
-        };
-        page.skip();
-        Ok(page)
+        })
     }
 
     /// Makes later scans omit everything that has been counted so far.
@@ -129,6 +127,15 @@ impl Page {
             }
         }
         gains
+    }
+
+    /// Returns the group of each request of a step that was slow and still running at the last scan.
+    pub fn overdue(&self, id: StepId) -> impl Iterator<Item = Group> {
+        let rows = self.slots.values().flatten();
+        rows.filter_map(move |seen| match seen.row.state {
+            State::Open(group) if seen.row.id == id && seen.is_slow && !seen.is_dead => Some(group),
+            _ => None,
+        })
     }
 
     /// Returns the slots that had a running request at the last scan, and have no owner now.

@@ -144,12 +144,14 @@ fn a_step_keeps_its_counts_until_it_is_wanted() {
 }
 
 #[test]
-fn a_new_publisher_skips_what_the_last_one_has_reported() {
+fn a_new_publisher_finds_the_earlier_counts_unless_it_skips_them() {
     let (dir, _page) = page();
     let (mut running, dead) = (busy(&dir, NEVER), busy(&dir, NEVER));
     busy(&dir, NEVER).end(true);
     drop(dead);
+    assert_eq!(scan(&mut reopen(&dir), 0), [1, 1, 0]);
     let mut page = reopen(&dir);
+    page.skip();
     let _successor = Tally::claim(dir.path()).unwrap();
     running.end(false);
     assert_eq!([scan(&mut page, 0), scan(&mut page, 0)], [[1, 0, 0], [0; 3]]);

@@ -100,7 +100,6 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         roles: roles.collect(),
         auth_enabled: rights.auth_enabled,
         has_releases: rights.has_releases,
-        ..Default::default()
     }
 }
 

@@ -9,7 +9,7 @@ use cfgstore_common::printable;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::{Counts, Facts, Tally, Verdict, evidence, judge};
-use cfgstore_releases::{Target, cutoff};
+use cfgstore_releases::{Group, Target, cutoff};
 use cfgstore_store::{Caller, KeyRange};
 use pb::release_progress::Verdict as Shown;
 
@@ -24,7 +24,7 @@ const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
 pub struct Fleet {
     entries: Vec<Arc<Entry>>,
     is_complete: bool,
-    now: Instant,
+    pub now: Instant,
 }
 
 impl Fleet {
@@ -53,7 +53,11 @@ impl Fleet {
 
     fn alive(&self, within: Duration) -> impl Iterator<Item = &Entry> {
         let entries = self.entries.iter().map(Arc::as_ref);
-        entries.filter(move |entry| !entry.report.stopped && self.now - entry.received <= within)
+        entries.filter(move |entry| self.is_alive(entry, within))
+    }
+
+    fn is_alive(&self, entry: &Entry, within: Duration) -> bool {
+        !entry.report.stopped && self.now - entry.received <= within
     }
 
     /// Ranks the hosts that run PHP, if there are any. A share of idle hosts would try nothing.
@@ -68,48 +72,55 @@ impl Fleet {
 
     /// Writes the counts of the running step into `release`, and returns what the judge needs.
     pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
-        let step = release.steps.len() as u32;
-        let counts_of = |entry: &Entry| {
-            let counts = entry
-                .report
-                .releases
-                .iter()
-                .find(|counts| (counts.id, counts.step) == (id, step))?;
-            Some(tally(counts.stable, counts.canary))
-        };
-        let tallies = Vec::from_iter(self.entries.iter().filter_map(|entry| counts_of(entry)));
-        let sum = tallies.iter().fold(Tally::default(), |sum, tally| sum + *tally);
-        release.hosts = tallies.len() as u32;
+        let (step, mut by_host, mut overdue) = (release.steps.len(), HashMap::<u64, Tally>::new(), [0; 2]);
+        for (entry, counts) in self
+            .entries
+            .iter()
+            .filter_map(|entry| Some((entry, counts_of(entry, id, step)?)))
+        {
+            // After a restart, a host reports its earlier requests again.
+            let of_host = by_host.entry(entry.report.identity).or_default();
+            *of_host = of_host.highest(tally(counts.stable, counts.canary));
+            if self.is_alive(entry, ALIVE) {
+                overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
+                overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
+            }
+        }
+        let sum = by_host.values().fold(Tally::default(), |sum, tally| sum + *tally);
+        release.hosts = by_host.len() as u32;
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
             (running.stable, running.canary) = (Some(to_wire(sum.stable)), Some(to_wire(sum.canary)));
             elapsed = Duration::from_millis(now_unix_ms().saturating_sub(running.began_unix_ms as u64));
         }
-        // A host that was alive when the step began may have fallen silent because of it.
-        let max_silence = elapsed.saturating_sub(plan.limits.wait).min(ALIVE);
-        let was_restarted = |entry: &Entry| {
-            let is_successor = |other: &Entry| {
-                other.report.identity == entry.report.identity && other.received > entry.received
-            };
-            self.entries.iter().any(|other| is_successor(other))
-        };
-        let silent = self.alive(elapsed + ALIVE).find(|entry| {
-            let takes_part = counts_of(entry).is_some() || !entry.report.pools.is_empty();
-            takes_part
-                && self.now.saturating_duration_since(entry.received) > max_silence
-                && !was_restarted(entry)
-        });
         let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
-        Facts {
+        let mut facts = Facts {
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
-            recent: Tally::default(),
             elapsed,
-            missing: match silent {
-                Some(entry) => Some(format!("host {}", printable(&entry.report.name))),
-                None => {
-                    (!self.is_complete).then(|| "the hosts that have not reached this member yet".to_owned())
-                }
-            },
+            overdue,
+            ..Facts::default()
+        };
+        facts.missing = self.missing(id, &facts, elapsed.saturating_sub(plan.limits.wait).min(ALIVE));
+        facts
+    }
+
+    /// Names a host that takes part in the running step, and has been silent for longer than `max_silence`. One that was
+    /// alive when the step began may have fallen silent because of it.
+    pub fn missing(&self, id: i64, facts: &Facts, max_silence: Duration) -> Option<String> {
+        let was_restarted = |entry: &Entry| {
+            let mut others = self.entries.iter();
+            others.any(|other| {
+                other.report.identity == entry.report.identity && other.received > entry.received
+            })
+        };
+        let silent = self.alive(facts.elapsed + ALIVE).find(|entry| {
+            let takes_part =
+                counts_of(entry, id, facts.steps.len()).is_some() || !entry.report.pools.is_empty();
+            takes_part && !self.is_alive(entry, max_silence) && !was_restarted(entry)
+        });
+        match silent {
+            Some(entry) => Some(format!("host {}", printable(&entry.report.name))),
+            None => (!self.is_complete).then(|| "the hosts that have not reached this member yet".to_owned()),
         }
     }
 
@@ -135,6 +146,11 @@ impl Fleet {
         });
         verdict
     }
+}
+
+fn counts_of(entry: &Entry, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {
+    let mut all = entry.report.releases.iter();
+    all.find(|counts| (counts.id, counts.step as usize) == (id, step))
 }
 
 fn tally(stable: Option<pb::RequestCounts>, canary: Option<pb::RequestCounts>) -> Tally {

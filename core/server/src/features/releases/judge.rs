@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cfgstore_releases::Group;
 use cfgstore_releases::judge::{CEILING_PERIOD, Tally, Verdict};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
@@ -13,8 +14,8 @@ use super::Releases;
 use super::fleet::Fleet;
 use super::plan::ReleasePlan;
 use super::steps::{Steps, running};
-use crate::features::change_sets::Plan;
 use crate::features::change_sets::view::View;
+use crate::features::change_sets::{Plan, confidential};
 use crate::features::history::edit;
 use crate::workers::Workers;
 
@@ -23,17 +24,40 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 const RESTORED: &str = "The store was restored from a backup.";
 
-/// The sums of one step over the period of the ceiling.
+/// What the judge remembers of a running step.
 struct Window {
     step: usize,
     /// The oldest is the last one from before the period. A new leader begins with zeros, so it counts the whole step.
     samples: VecDeque<(Instant, Tally)>,
+    /// Since when canary requests have been overdue, while the number of the ended ones has stayed at this value.
+    stall: Option<(Instant, u64)>,
+    /// Since when the step has had its time and its requests. Every host must report after that.
+    ready: Option<Instant>,
+    /// The users and roles of which it is known that they hide the candidates.
+    checked_auth: u64,
+    has_warned: bool,
 }
 
 impl Window {
     fn new(step: usize, now: Instant) -> Window {
         let samples = VecDeque::from([(now, Tally::default())]);
-        Window { step, samples }
+        Window {
+            step,
+            samples,
+            stall: None,
+            ready: None,
+            checked_auth: 0,
+            has_warned: false,
+        }
+    }
+
+    /// Returns for how long canary requests have been overdue while none has ended.
+    fn stalled(&mut self, is_overdue: bool, ended: u64, now: Instant) -> Duration {
+        self.stall.take_if(|(_, before)| !is_overdue || *before != ended);
+        match is_overdue {
+            true => now - self.stall.get_or_insert((now, ended)).0,
+            false => Duration::ZERO,
+        }
     }
 
     /// Returns what has been added in the period.
@@ -69,17 +93,19 @@ pub(super) async fn run(releases: Arc<Releases>) {
                     .unwrap_or_else(|| Window::new(0, Instant::now())),
             );
             let look = move || (decide(&own, &own.ctx.member.state(), id, &mut window), window);
-            let Ok((decision, window)) = worker.run_when_free(look).await else {
+            let Ok((decision, mut window)) = worker.run_when_free(look).await else {
                 return;
             };
-            windows.insert(id, window);
-            if let Err(status) = async { enact(&releases, mandate, decision?).await }.await {
-                tracing::debug!(
+            if let Err(status) = async { enact(&releases, mandate, decision?).await }.await
+                && !std::mem::replace(&mut window.has_warned, true)
+            {
+                tracing::warn!(
                     release = id,
                     reason = status.message(),
-                    "a decision did not take effect"
+                    "the judge's decision did not take effect; retrying"
                 );
             }
+            windows.insert(id, window);
         }
         tokio::time::sleep(if ids.is_empty() {
             IDLE_INTERVAL
@@ -88,6 +114,11 @@ pub(super) async fn run(releases: Arc<Releases>) {
         })
         .await;
     }
+}
+
+fn because(effect: &str, cause: &Status) -> String {
+    let cause = cause.message().trim_start_matches("cfgstore: ");
+    format!("{effect}: {}.", cfgstore_notify::one_line(cause, 200))
 }
 
 fn caller(comment: Option<String>) -> Caller {
@@ -114,7 +145,26 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
     let plan = ReleasePlan::read(&release.plan)?;
     let mut facts = fleet.observe(id, &mut release, &plan);
     let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
-    facts.recent = window.add(facts.steps.len(), sum, Instant::now());
+    facts.recent = window.add(facts.steps.len(), sum, fleet.now);
+    facts.stalled = window.stalled(
+        facts.overdue[Group::Canary as usize] > 0,
+        sum.canary.requests,
+        fleet.now,
+    );
+    if facts.elapsed >= plan.limits.wait && sum.canary.requests >= plan.limits.min_requests {
+        let since_ready = fleet.now - *window.ready.get_or_insert(fleet.now);
+        facts.missing = facts
+            .missing
+            .take()
+            .or_else(|| fleet.missing(id, &facts, since_ready));
+    }
+    // A revoked permission can leave a role that reads all candidates without the right to one of their keys.
+    if window.checked_auth != state.auth().revision() {
+        if let Err(status) = confidential::check_candidates(state, &view.differences) {
+            return steps.withdraw(&because("It cannot go on", &status)).map(Some);
+        }
+        window.checked_auth = state.auth().revision();
+    }
     match fleet.judge(&mut release, &facts, &plan) {
         Verdict::Failed => steps.withdraw(&release.reason).map(Some),
         Verdict::Passed if !plan.is_manual && !release.paused => {
@@ -127,10 +177,8 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
             match checked.and_then(|()| steps.advance(0, &release.reason)) {
                 // An approval was lost, or a schema was bound at the moment of the start. Neither mends itself.
                 Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
-                    let cause = status.message().trim_start_matches("cfgstore: ");
-                    let cause = cfgstore_notify::one_line(cause, 200);
                     steps
-                        .withdraw(&format!("It passed, but cannot be published: {cause}."))
+                        .withdraw(&because("It passed, but cannot be published", &status))
                         .map(Some)
                 }
                 planned => planned.map(Some),

@@ -14,7 +14,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Caller, Command, State, Txn};
+use cfgstore_releases::judge::Verdict;
+use cfgstore_store::{AlarmKind, Caller, Command, State, Txn};
 use pb::change_set_step::Kind;
 use tonic::{Response, Status};
 
@@ -171,7 +172,10 @@ impl Releases {
         if is_running {
             let plan = ReleasePlan::read(&release.plan)?;
             let facts = fleet.observe(id, release, &plan);
-            fleet.judge(release, &facts, &plan);
+            let is_full = [AlarmKind::NoSpace, AlarmKind::DiskFull].map(|kind| state.has_alarm(kind));
+            if fleet.judge(release, &facts, &plan) == Verdict::Passed && is_full.contains(&true) {
+                release.reason += " It cannot go on while the store is full.";
+            }
         }
         Ok(Response::new(pb::ChangeSetResponse {
             header: Some(self.ctx.header(state.revision())),

@@ -122,16 +122,16 @@ impl Steps<'_> {
                 "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
             ));
         }
+        let approved = view
+            .keys()
+            .try_for_each(|key| view.state.check_approved(key, &view.consent()));
+        approved.map_err(|error| errors::of_command(error.into()))?;
         release.paused = false;
         if begun < plan.steps.len() {
             let next = self.begin_step(&mut release, &plan);
             return Ok(self.command(Kind::Advanced, reason, release, Vec::new(), vec![next]));
         }
         let compare = steps::bases(view, "nothing was published")?;
-        let approved = view
-            .keys()
-            .try_for_each(|key| view.state.check_approved(key, &view.consent()));
-        approved.map_err(|error| errors::of_command(error.into()))?;
         release.reason = if reason.is_empty() {
             "It was published by hand."
         } else {

@@ -14,8 +14,8 @@ use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::{Page, StepId};
 use cfgstore_mirror::{PublisherOptions, Snapshot};
 use cfgstore_proto::cfgstore::v1::{ReleaseCounts, RequestCounts};
-use cfgstore_releases::MAX_RELEASES;
 use cfgstore_releases::judge::{Counts, Tally};
+use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
 pub(super) use self::records::HostSteps;
@@ -87,6 +87,25 @@ impl Releases {
     }
 }
 
+/// Adds the requests that hang, as of the last scan.
+fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
+    for mirror in layout.mirrors() {
+        let page = mirror.releases.page.lock().ignore_poison();
+        for counts in &mut *counts {
+            let (release, step) = (counts.id, counts.step);
+            for group in page
+                .iter()
+                .flat_map(|page| page.overdue(StepId { release, step }))
+            {
+                match group {
+                    Group::Stable => counts.overdue_stable += 1,
+                    Group::Canary => counts.overdue_canary += 1,
+                }
+            }
+        }
+    }
+}
+
 /// What this process has counted. A step may leave the mirror and return, so ended ones stay for a while.
 #[derive(Default)]
 struct Totals {
@@ -124,6 +143,7 @@ impl Totals {
                 step: id.step,
                 stable: Some(group(tally.stable)),
                 canary: Some(group(tally.canary)),
+                ..ReleaseCounts::default()
             })
         };
         shown.steps.iter().filter_map(of_step).collect()
@@ -148,7 +168,9 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
         };
         let shown = main.borrow().clone();
         is_urgent |= totals.add(&shown, gains);
-        *layout.release_counts.lock().ignore_poison() = totals.to_wire(&shown);
+        let mut counts = totals.to_wire(&shown);
+        add_overdue(&layout, &mut counts);
+        *layout.release_counts.lock().ignore_poison() = counts;
         if reported.elapsed()
             >= if is_urgent {
                 MIN_REPORT_PAUSE

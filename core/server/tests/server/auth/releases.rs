@@ -266,6 +266,26 @@ async fn only_the_readers_of_a_key_read_its_candidate() {
 }
 
 #[tokio::test]
+async fn a_revocation_that_would_expose_a_candidate_withdraws_its_release() {
+    let (_server, [root, a, _]) = team().await;
+    root.grant("b", "READ", "a").await;
+    root.grant("b", "READ", "").await;
+    begin(&a, MANUAL).await;
+    root.ok(
+        "Auth/RoleRevokePermission",
+        "'role':'b','key':<a/>,'range_end':<a0>",
+    )
+    .await;
+    let ended = wait_for(&a, "the withdrawal", |set| set["state"] == "WITHDRAWN").await;
+    assert!(
+        ended["release"]["reason"]
+            .to_string()
+            .contains("may read the candidates"),
+        "{ended}"
+    );
+}
+
+#[tokio::test]
 async fn a_rule_can_demand_approvals_and_a_release() {
     let (_server, [root, a, b]) = team().await;
     root.grant("b", "READ", "a").await;
