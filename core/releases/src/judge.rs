@@ -153,6 +153,20 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
         );
         return (Verdict::WaitingForTraffic, reason);
     }
+    // With little traffic, the ceiling never has its failures within one minute.
+    if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
+        let most = limits.max_errors;
+        return match canary.failed >= CEILING_FAILURES {
+            true => (
+                Verdict::Failed,
+                format!("In this step, {so_far}; the limit is {most}."),
+            ),
+            false => (
+                Verdict::WaitingForTraffic,
+                format!("Waiting for more traffic: {so_far}; a step passes with at most {most}."),
+            ),
+        };
+    }
     if let Some(left) = limits
         .wait
         .checked_sub(facts.elapsed)

@@ -102,6 +102,7 @@ fn each_verdict_has_a_sentence_with_its_counts() {
         (&tenth, [[100, 10, 0], [900, 90, 0]], 300, None, Failed, "90 of 900 requests without the change failed, which is more than 5%"),
         (&label, [[19, 19, 0], [900, 0, 0]], 300, None, WaitingForTraffic, "19 of the 100"),
         (&label, [[20, 20, 0], [900, 0, 0]], 1, None, Failed, "20 of 20 requests with the change failed"),
+        (&label, [[100, 19, 0], [0, 0, 0]], 300, None, WaitingForTraffic, "a step passes with at most 5%"),
         (&label, [[400, 20, 0], [0, 0, 0]], 300, None, Passed, "20 of 400"),
         (&tenth, [[u64::MAX; 3], [u64::MAX, 0, 0]], 1, None, Failed, "with the change failed"),
     ];
@@ -119,6 +120,15 @@ fn each_verdict_has_a_sentence_with_its_counts() {
             "{counts:?}: {found:?}: {reason}"
         );
     }
+}
+
+#[test]
+fn failures_that_are_spread_over_a_long_step_withdraw_too() {
+    let facts = Facts {
+        steps: vec![(Target::Requests(Share::ALL), tally([[100, 20, 0], [0, 0, 0]]))],
+        ..Facts::default()
+    };
+    assert_eq!(judge(&facts, &LIMITS).0, Verdict::Failed);
 }
 
 #[test]

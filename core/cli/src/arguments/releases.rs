@@ -21,6 +21,7 @@ pub enum ReleaseCommand {
         follow: Follow,
     },
     /// Print a release with its counts and the judge's verdict, or list the running ones
+    #[command(alias = "list")]
     Status {
         /// The release, which has the id of its change set
         #[arg(required_if_eq("follow", "true"))]
@@ -51,7 +52,13 @@ pub enum ReleaseCommand {
         /// The release
         id: i64,
         /// The reason, which is recorded and notified
-        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+        #[arg(
+            long,
+            alias = "comment",
+            default_value = "",
+            hide_default_value = true,
+            value_name = "TEXT"
+        )]
         reason: String,
     },
 }

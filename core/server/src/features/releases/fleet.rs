@@ -29,7 +29,7 @@ pub struct Fleet {
 
 impl Fleet {
     /// A host could falsify its counts, so only those count whose users may read a key of the release.
-    pub fn of(hosts: &Hosts, view: &View<'_>) -> Fleet {
+    pub fn of(hosts: &Hosts, view: &View<'_>, cluster_id: u64) -> Fleet {
         let (now, mut readers) = (Instant::now(), HashMap::new());
         let may_read = |user: &Option<String>| {
             let caller = Caller {
@@ -42,7 +42,11 @@ impl Fleet {
         };
         let mut entries = hosts.entries(now);
         entries.retain(|entry| {
-            entry.report.identity != 0 && *readers.entry(entry.user.clone()).or_insert_with_key(may_read)
+            // After a restore, a host may still count for a release of the earlier store that had the same id.
+            let is_of_this_store = [0, cluster_id].contains(&entry.report.cluster_id);
+            is_of_this_store
+                && entry.report.identity != 0
+                && *readers.entry(entry.user.clone()).or_insert_with_key(may_read)
         });
         Fleet {
             entries,

@@ -132,7 +132,7 @@ fn caller(comment: Option<String>) -> Caller {
 fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> Result<Option<Plan>, Status> {
     let caller = caller(None);
     let view = View::find(state, &caller, id)?;
-    let fleet = Fleet::of(&releases.hosts, &view);
+    let fleet = Fleet::of(&releases.hosts, &view, releases.ctx.cluster_id());
     let steps = Steps {
         view: &view,
         fleet: &fleet,

@@ -134,7 +134,7 @@ impl Releases {
             let view = View::find(state, caller, id)?;
             view.check_writer()?;
             plan(&Steps {
-                fleet: &Fleet::of(&own.hosts, &view),
+                fleet: &Fleet::of(&own.hosts, &view, own.ctx.cluster_id()),
                 view: &view,
                 cluster_id: own.ctx.cluster_id(),
             })
@@ -164,7 +164,7 @@ impl Releases {
     fn describe(&self, caller: &Caller, id: i64) -> Reply {
         let state = self.ctx.member.state();
         let view = View::find(&state, caller, id)?;
-        let fleet = Fleet::of(&self.hosts, &view);
+        let fleet = Fleet::of(&self.hosts, &view, self.ctx.cluster_id());
         let mut set = view.into_message();
         set.differences.clear();
         let is_running = set.state() == pb::change_set::State::Releasing;

@@ -40,7 +40,7 @@ impl ReleasePlan {
             ),
             (
                 (1e-6..=1.0).contains(&max_errors),
-                "the ceiling for failures must be between 0.0001% and 100%",
+                "the ceiling for failures must be a share from 0.0001% to 100%; as a number, 5% is 0.05",
             ),
         ] {
             if !is_valid {
