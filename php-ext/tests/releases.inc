@@ -1,6 +1,6 @@
 <?php
 
-// Helpers for the tests of releases.
+// Functions for the tests of releases.
 
 /** Proposes values, where null deletes a key, and starts a release that only the test advances. */
 function start_release(Cfgstore\Client $client, array $values, array $steps = ['50%']): Cfgstore\ChangeSet
