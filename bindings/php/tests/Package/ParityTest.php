@@ -182,7 +182,7 @@ final class ParityTest extends TestCase
         $this->compare(function (Client|FakeClient $client) {
             $services = $client->services();
             $anywhere = fn (array $list) => array_map(fn ($one) => array_replace($one, ['host' => '']), $list);
-            $checks = [['ttl' => '10m', 'name' => 'n', 'notes' => '0'], ['ttl' => 600, 'id' => '7']];
+            $checks = [['ttl' => '10m', 'name' => 'n', 'notes' => '0'], ['ttl' => '600', 'id' => '7']];
             $register = fn () => $services->register('P/~:', 1, ['V2'], $checks, meta: ['b' => '', 'a' => 'x']);
             $steps = [
                 $register,
@@ -204,7 +204,7 @@ final class ParityTest extends TestCase
             $wrong = [
                 ['port' => 65536], ['tags' => [1]], ['id' => "a\n"], ['address' => 'a:80'], ['meta' => ['a' => 1]],
                 ['weights' => ['passing' => 0]], ['weights' => ['critical' => 1]], ['check' => ['/health']],
-                ['check' => ['ttl' => '10']], ['check' => ['ttl' => 0.5]], ['check' => ['command' => ['true']]],
+                ['check' => ['ttl' => '10x']], ['check' => ['ttl' => 0.5]], ['check' => ['command' => ['true']]],
                 ['check' => ['ttl' => 5, 'tcp' => true]], ['check' => ['ttl' => 5, 'interval' => 5]],
                 ['meta' => ['a' => str_repeat('x', 16384)]],
             ];

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, Read};
 use std::process::{Child, Stdio};
+use std::time::{Duration, Instant};
 
 use cfgstore_client::fleet::ReportStream;
 use cfgstore_client::{Address, Client, Options};
@@ -189,7 +190,13 @@ fn a_follower_exits_with_0_when_the_judge_publishes() {
         "step 1 of 2 (10%): Waiting for traffic: 0 of the 100",
     );
     for step in 1..=2 {
-        report(server, step, 0);
+        // The judge waits for a report from after the step had its requests.
+        let deadline = Instant::now() + Duration::from_secs(90);
+        let waiting = format!("release 1: step {step} of 2");
+        while server.ok(&words("release status 1")).starts_with(&waiting) {
+            assert!(Instant::now() < deadline, "step {step} has not passed");
+            report(server, step, 0);
+        }
         let mut lines = output.by_ref().lines().map(Result::unwrap);
         assert!(lines.any(|line| line.contains(" by the judge: The step has passed: 0 of 100")));
     }

@@ -92,6 +92,7 @@ final class HealthCheck
 
     private static function seconds(mixed $time): ?float
     {
+        $time = is_string($time) && is_numeric($time) ? (float) $time : $time;
         if (is_string($time) && preg_match_all('/\G(\d*\.?\d+)(h|ms|m|s|us|ns)/', $time, $parts)) {
             $seconds = static fn (string $number, string $unit): float => (float) $number * self::UNIT_SECS[$unit];
             $time = implode($parts[0]) === $time ? array_sum(array_map($seconds, $parts[1], $parts[2])) : $time;
