@@ -153,6 +153,17 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
         );
         return (Verdict::WaitingForTraffic, reason);
     }
+    if let Some(left) = limits
+        .wait
+        .checked_sub(facts.elapsed)
+        .filter(|left| !left.is_zero())
+    {
+        let secs = left.as_millis().div_ceil(1_000);
+        return (
+            Verdict::WaitingForTime,
+            format!("The step lasts {secs} s more; so far, {so_far}."),
+        );
+    }
     // With little traffic, the ceiling never has its failures within one minute.
     if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
         let most = limits.max_errors;
@@ -166,17 +177,6 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
                 format!("Waiting for more traffic: {so_far}; a step passes with at most {most}."),
             ),
         };
-    }
-    if let Some(left) = limits
-        .wait
-        .checked_sub(facts.elapsed)
-        .filter(|left| !left.is_zero())
-    {
-        let secs = left.as_millis().div_ceil(1_000);
-        return (
-            Verdict::WaitingForTime,
-            format!("The step lasts {secs} s more; so far, {so_far}."),
-        );
     }
     if let Some(missing) = &facts.missing {
         return (

@@ -126,6 +126,7 @@ fn each_verdict_has_a_sentence_with_its_counts() {
 fn failures_that_are_spread_over_a_long_step_withdraw_too() {
     let facts = Facts {
         steps: vec![(Target::Requests(Share::ALL), tally([[100, 20, 0], [0, 0, 0]]))],
+        elapsed: LIMITS.wait,
         ..Facts::default()
     };
     assert_eq!(judge(&facts, &LIMITS).0, Verdict::Failed);
