@@ -10,8 +10,8 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::ptr::NonNull;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -277,23 +277,6 @@ fn byte_lock_call(file: &File, command: libc::c_int, offset: u64) -> io::Result<
         0 => Ok(lock),
         _ => Err(io::Error::last_os_error()),
     }
-}
-
-static FORKS: AtomicU32 = AtomicU32::new(0);
-
-/// Makes [`forks`] differ between this process and its future children.
-pub(crate) fn count_forks() {
-    extern "C" fn in_child() {
-        FORKS.fetch_add(1, Ordering::Relaxed);
-    }
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| drop(cfgstore_os::on_fork_in_child(in_child)));
-}
-
-/// Detects a fork without the system call that the process id would cost.
-#[inline]
-pub(crate) fn forks() -> u32 {
-    FORKS.load(Ordering::Relaxed)
 }
 
 /// Sleeps until `word` is woken, the timeout expires or a signal arrives. Returns immediately if the low 32

@@ -10,7 +10,7 @@ mod process;
 pub use accounts::{User, effective_user_id, group_id, group_name};
 pub use files::{free_bytes, is_out_of_space, try_lock, unlock};
 pub use poll::{Epoll, Event, is_readable};
-pub use process::{block_all_signals, clock_ticks_per_sec, close, on_fork_in_child};
+pub use process::{block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child};
 
 /// Returns the milliseconds since 1970 by this host's clock, or 0 if the clock is before that year.
 pub fn now_unix_ms() -> u64 {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::fd::RawFd;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// Registers `handler` to run in each forked child before `fork` returns. It must be async-signal-safe.
 pub fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
@@ -10,6 +11,26 @@ pub fn on_fork_in_child(handler: extern "C" fn()) -> io::Result<()> {
         0 => Ok(()),
         error => Err(io::Error::from_raw_os_error(error)),
     }
+}
+
+static FORKS: AtomicU32 = AtomicU32::new(0);
+
+/// Makes [`forks`] differ between this process and its future children.
+pub fn count_forks() {
+    extern "C" fn in_child() {
+        FORKS.fetch_add(1, Ordering::Relaxed);
+    }
+    // Nobody waits for this flag, so a child cannot inherit a held lock. A second handler would do no harm.
+    static IS_COUNTING: AtomicBool = AtomicBool::new(false);
+    if !IS_COUNTING.load(Ordering::Acquire) && on_fork_in_child(in_child).is_ok() {
+        IS_COUNTING.store(true, Ordering::Release);
+    }
+}
+
+/// Detects a fork without the system call that the process id would cost. It needs [`count_forks`].
+#[inline]
+pub fn forks() -> u32 {
+    FORKS.load(Ordering::Relaxed)
 }
 
 /// Closes a raw descriptor. Only for a forked child, in which the owner of the descriptor never uses it again.

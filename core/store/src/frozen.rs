@@ -13,6 +13,11 @@ use crate::record::Record;
 use crate::state::State;
 
 impl State {
+    /// Returns whether a release runs.
+    pub fn has_frozen_keys(&self) -> bool {
+        self.has_frozen_keys
+    }
+
     /// Returns the candidates of the frozen keys in a range.
     pub fn candidates(&self, keys: KeyRange<'_>) -> Vec<&Record> {
         self.first_candidates(keys, usize::MAX)

@@ -33,7 +33,7 @@ impl Tally {
     /// # Errors
     /// Fails if the page is missing, read-only or full, or if the process may not write files of its size.
     pub fn claim(mirror_dir: &Path) -> io::Result<Tally> {
-        sys::count_forks();
+        cfgstore_os::count_forks();
         let file = open(mirror_dir)?;
         let offset = (0..SLOTS)
             .map(offset_of)
@@ -46,7 +46,7 @@ impl Tally {
             offset,
             rows: format::decode(&slot[..size]).unwrap_or_default(),
             last_series: sys::random_u64()?,
-            forks: sys::forks(),
+            forks: cfgstore_os::forks(),
         };
         tally.close_inherited(sys::boot_ms());
         // This also allocates the slot, so that a full file system fails here and not at the end of a request.
@@ -69,7 +69,7 @@ impl Tally {
     /// because its copy of the lock hides the death of the parent.
     #[inline]
     pub fn is_own(&self) -> bool {
-        self.forks == sys::forks()
+        self.forks == cfgstore_os::forks()
     }
 
     /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call

@@ -14,7 +14,7 @@ use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::host::mirrors::Rights;
+use crate::host::mirrors::{Rights, key_ranges};
 
 /// Bounds of the interval between attempts to reach the members.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -68,17 +68,14 @@ pub(super) async fn follow(client: Client, roles: Vec<String>, standing: watch::
 }
 
 fn from_wire(response: WatchAccessResponse) -> Rights {
-    let ranges = |ranges: Vec<ReadableRange>| {
-        KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
-    };
     Rights {
         // The users of cfgstore begin at revision 1.
         is_etcd: response.auth_revision == 0,
-        readable: ranges(response.readable),
+        readable: key_ranges(response.readable),
         roles: response
             .roles
             .into_iter()
-            .map(|role| (role.role, ranges(role.readable)))
+            .map(|role| (role.role, key_ranges(role.readable)))
             .collect(),
         auth_enabled: response.auth_enabled,
         has_releases: response.has_releases,

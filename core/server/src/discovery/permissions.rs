@@ -10,13 +10,14 @@ use bytes::Bytes;
 use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::Caller;
 use cfgstore_mirror::KeyRanges;
-use cfgstore_proto::cfgstore::v1::{IdentityResponse, ReadableRange};
+use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use ring::digest::{Context, SHA256};
 use tokio::time::{Instant, timeout};
 use tonic::codegen::http::HeaderMap;
 use tonic::{Code, Status};
 
 use crate::grpc::request::decode;
+use crate::host::mirrors::key_ranges;
 use crate::host::rules::LocalAccess;
 
 /// A change of permissions takes effect after this time.
@@ -129,13 +130,8 @@ async fn ask(caller: &dyn Caller) -> Result<Arc<Keys>, Status> {
         ),
         _ => status,
     })?)?;
-    let ranges = |ranges: Vec<ReadableRange>| {
-        Arc::new(KeyRanges::from_pairs(
-            ranges.into_iter().map(|range| (range.key, range.range_end)),
-        ))
-    };
     Ok(Arc::new(Keys {
-        readable: ranges(response.readable),
-        writable: ranges(response.writable),
+        readable: Arc::new(key_ranges(response.readable)),
+        writable: Arc::new(key_ranges(response.writable)),
     }))
 }

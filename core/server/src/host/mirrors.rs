@@ -14,7 +14,7 @@ use cfgstore_mirror::{
     Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
     boot_ms,
 };
-use cfgstore_proto::cfgstore::v1::ReleaseCounts;
+use cfgstore_proto::cfgstore::v1::{ReadableRange, ReleaseCounts};
 use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
 
@@ -50,6 +50,11 @@ impl Rights {
             rule.name
         ))
     }
+}
+
+/// Reads the ranges in which members report rights.
+pub(crate) fn key_ranges(ranges: Vec<ReadableRange>) -> KeyRanges {
+    KeyRanges::from_pairs(ranges.into_iter().map(|range| (range.key, range.range_end)))
 }
 
 /// The modes with which an administrator admits the server's group.

@@ -212,11 +212,7 @@ impl ChangeSets {
         let respond = move || {
             let mut set = View::find(&state, &caller, id)?.into_message();
             if set.state() == pb::change_set::State::Open {
-                let txn = Txn {
-                    success: steps::writes(&set.differences),
-                    ..Txn::default()
-                };
-                set.violations = Some(ctx.validator.violations(&state, &Command::Txn(txn)));
+                set.violations = Some(steps::violations(&ctx, &state, &set.differences));
             }
             let header = Some(ctx.header(state.revision()));
             bounded(

@@ -3,7 +3,7 @@
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Caller, Command, Compare, Consent, KeyRange, Publication, Txn, TxnOp};
+use cfgstore_store::{Caller, Command, Compare, Consent, KeyRange, Publication, State as Store, Txn, TxnOp};
 use pb::change_set::State;
 use pb::change_set_step::Kind;
 use prost::Message;
@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::view::View;
 use super::{Plan, records};
-use crate::context::PUT_COST_BYTES;
+use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::history;
 use crate::{auth, errors};
 
@@ -47,6 +47,15 @@ pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {
     let write =
         |difference: &pb::Difference| records::write(difference.key.clone(), difference.proposed.clone());
     differences.iter().map(write).collect()
+}
+
+/// Returns the violations of the schemas that publishing would cause. The caller must be on a worker.
+pub fn violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) -> pb::Violations {
+    let txn = Txn {
+        success: writes(differences),
+        ..Txn::default()
+    };
+    ctx.validator.violations(state, &Command::Txn(txn))
 }
 
 pub fn cost_of_values(view: &View<'_>) -> usize {

@@ -9,14 +9,12 @@ mod table;
 mod traffic;
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
-use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{AuthError, Caller, KeyRange, State, prefix_range_end};
+use cfgstore_store::{AuthError, Caller, KeyRange, State};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
@@ -216,27 +214,18 @@ impl Hosts {
 }
 
 /// A host without a user is the member's own, or it reported while everybody could read everything.
-fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
-    let caller = Caller {
+pub(super) fn caller_of(user: Option<String>) -> Caller {
+    Caller {
         internal: user.is_none(),
         user,
         ..Caller::default()
-    };
-    auth::visible_ranges(state, &caller)
-        .ok()
-        .is_none_or(|is_visible| is_visible(keys))
+    }
 }
 
-fn has_running_release(state: &State) -> bool {
-    let mut is_found = false;
-    if state.auth().has_releases() {
-        let end = prefix_range_end(RELEASE_PREFIX);
-        state.each_key(KeyRange::new(RELEASE_PREFIX, &end), |_| {
-            is_found = true;
-            ControlFlow::Break(())
-        });
-    }
-    is_found
+fn may_read_any(state: &State, user: Option<String>, keys: KeyRange<'_>) -> bool {
+    auth::visible_ranges(state, &caller_of(user))
+        .ok()
+        .is_none_or(|is_visible| is_visible(keys))
 }
 
 /// The stream of one agent.
@@ -259,7 +248,7 @@ impl Session {
         let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
         // The other members may not know this host, or that it runs PHP. The leader needs its counts.
         let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
-            || has_running_release(&self.hosts.ctx.member.state());
+            || self.hosts.ctx.member.state().has_frozen_keys();
         let entry = Entry::new(self.user.clone(), report, Instant::now());
         self.hosts.count(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;

@@ -10,12 +10,13 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::{Counts, Facts, Tally, Verdict, evidence, judge};
 use cfgstore_releases::{Group, Target, cutoff};
-use cfgstore_store::{Caller, KeyRange};
+use cfgstore_store::KeyRange;
 use pb::release_progress::Verdict as Shown;
 
 use super::plan::ReleasePlan;
 use crate::features::change_sets::view::View;
-use crate::features::hosts::{Entry, Hosts};
+use crate::features::hosts::{Entry, Hosts, caller_of};
+use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
 const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
@@ -32,11 +33,7 @@ impl Fleet {
     pub fn of(hosts: &Hosts, view: &View<'_>, cluster_id: u64) -> Fleet {
         let (now, mut readers) = (Instant::now(), HashMap::new());
         let may_read = |user: &Option<String>| {
-            let caller = Caller {
-                internal: user.is_none(),
-                user: user.clone(),
-                ..Caller::default()
-            };
+            let caller = caller_of(user.clone());
             let access = view.state.auth().access(&caller);
             access.is_ok_and(|access| view.keys().any(|key| access.may_read(KeyRange::Single(key))))
         };
@@ -94,7 +91,8 @@ impl Fleet {
         release.hosts = by_host.len() as u32;
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
-            (running.stable, running.canary) = (Some(to_wire(sum.stable)), Some(to_wire(sum.canary)));
+            (running.stable, running.canary) =
+                (Some(counts_to_wire(sum.stable)), Some(counts_to_wire(sum.canary)));
             elapsed = Duration::from_millis(now_unix_ms().saturating_sub(running.began_unix_ms as u64));
         }
         let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
@@ -171,18 +169,4 @@ fn tally(stable: Option<pb::RequestCounts>, canary: Option<pb::RequestCounts>) -
         }
     });
     Tally { stable, canary }
-}
-
-fn to_wire(
-    Counts {
-        requests,
-        failed,
-        slow,
-    }: Counts,
-) -> pb::RequestCounts {
-    pb::RequestCounts {
-        requests,
-        failed,
-        slow,
-    }
 }

@@ -15,12 +15,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::Verdict;
-use cfgstore_store::{AlarmKind, Caller, Command, State, Txn};
+use cfgstore_store::{AlarmKind, Caller, State};
 use pb::change_set_step::Kind;
 use tonic::{Response, Status};
 
 use super::change_sets::view::View;
-use super::change_sets::{ChangeSets, Plan, steps::writes};
+use super::change_sets::{self, ChangeSets, Plan};
 use super::hosts::Hosts;
 use crate::context::Context;
 use crate::grpc::Request;
@@ -94,13 +94,7 @@ impl Releases {
         // If the judge comes first, the second attempt must not end a further step.
         let step = std::sync::atomic::AtomicU32::new(step);
         let advance = move |steps: &Steps<'_>| {
-            let begun = steps
-                .view
-                .set
-                .release
-                .as_ref()
-                .map_or(0, |release| release.steps.len() as u32);
-            let _ = step.compare_exchange(0, begun, Relaxed, Relaxed);
+            let _ = step.compare_exchange(0, steps.begun() as u32, Relaxed, Relaxed);
             steps.advance(step.load(Relaxed), "")
         };
         self.step(&request, id, "advance", advance).await
@@ -185,11 +179,7 @@ impl Releases {
 
     /// Candidates lie outside every schema, so this checks them under their real keys. The caller must be on a worker.
     fn check_schemas(&self, view: &View<'_>) -> Result<(), Status> {
-        let txn = Txn {
-            success: writes(&view.differences),
-            ..Txn::default()
-        };
-        match self.ctx.validator.violations(view.state, &Command::Txn(txn)) {
+        match change_sets::steps::violations(&self.ctx, view.state, &view.differences) {
             found if found.count > 0 => Err(violations::refusal(found)),
             _ => Ok(()),
         }

@@ -96,14 +96,7 @@ impl Steps<'_> {
 
     /// Ends the step `step`, or the running one for 0. `reason` is that of the judge.
     pub fn advance(&self, step: u32, reason: &str) -> Result<Plan, Status> {
-        let (view, begun) = (
-            self.view,
-            self.view
-                .set
-                .release
-                .as_ref()
-                .map_or(0, |release| release.steps.len()),
-        );
+        let (view, begun) = (self.view, self.begun());
         let has_ended = (1..begun).contains(&(step as usize)) && view.set.state() == State::Releasing;
         if has_ended || view.set.state() == State::Published && begun > 0 {
             return Ok(self.unchanged());
@@ -122,9 +115,10 @@ impl Steps<'_> {
                 "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
             ));
         }
+        let consent = view.consent();
         let approved = view
             .keys()
-            .try_for_each(|key| view.state.check_approved(key, &view.consent()));
+            .try_for_each(|key| view.state.check_approved(key, &consent));
         approved.map_err(|error| errors::of_command(error.into()))?;
         release.paused = false;
         if begun < plan.steps.len() {
@@ -146,8 +140,7 @@ impl Steps<'_> {
     }
 
     pub fn pause(&self, is_paused: bool) -> Result<Plan, Status> {
-        self.observed()?;
-        let mut release = self.view.set.release.clone().unwrap_or_default();
+        let mut release = self.stored()?;
         if std::mem::replace(&mut release.paused, is_paused) == is_paused {
             return Ok(self.unchanged());
         }
@@ -182,21 +175,36 @@ impl Steps<'_> {
         ))
     }
 
+    /// Returns the number of steps that have begun, which is that of the running one.
+    pub fn begun(&self) -> usize {
+        self.view
+            .set
+            .release
+            .as_ref()
+            .map_or(0, |release| release.steps.len())
+    }
+
     pub fn is_of_this_store(&self) -> bool {
         let stored = self.view.state.get(&release_key(self.view.set.id));
         let step = stored.and_then(|record| Running::decode(record.value()));
         step.is_some_and(|step| step.cluster_id == self.cluster_id)
     }
 
-    /// Returns the running release with its present counts.
-    fn observed(&self) -> Result<(pb::ReleaseProgress, ReleasePlan), Status> {
+    /// Returns the release as it is stored. Fails unless it runs.
+    fn stored(&self) -> Result<pb::ReleaseProgress, Status> {
         let set = &self.view.set;
-        let Some(mut release) = set.release.clone().filter(|_| set.state() == State::Releasing) else {
+        let Some(release) = set.release.clone().filter(|_| set.state() == State::Releasing) else {
             steps::check_open(set)?;
             return Err(not_started(set.id));
         };
+        Ok(release)
+    }
+
+    /// Returns the running release with its present counts.
+    fn observed(&self) -> Result<(pb::ReleaseProgress, ReleasePlan), Status> {
+        let mut release = self.stored()?;
         let plan = ReleasePlan::read(&release.plan)?;
-        let facts = self.fleet.observe(set.id, &mut release, &plan);
+        let facts = self.fleet.observe(self.view.set.id, &mut release, &plan);
         self.fleet.judge(&mut release, &facts, &plan);
         (release.verdict, release.reason) = Default::default();
         Ok((release, plan))

@@ -87,6 +87,14 @@ impl Releases {
     }
 }
 
+pub(crate) fn counts_to_wire(counts: Counts) -> RequestCounts {
+    RequestCounts {
+        requests: counts.requests,
+        failed: counts.failed,
+        slow: counts.slow,
+    }
+}
+
 /// Adds the requests that hang, as of the last scan.
 fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
     for mirror in layout.mirrors() {
@@ -132,17 +140,12 @@ impl Totals {
     }
 
     fn to_wire(&self, shown: &Shown) -> Vec<ReleaseCounts> {
-        let group = |counts: Counts| RequestCounts {
-            requests: counts.requests,
-            failed: counts.failed,
-            slow: counts.slow,
-        };
         let of_step = |(id, _): &(StepId, bool)| {
             self.steps.get(id).map(|tally| ReleaseCounts {
                 id: id.release,
                 step: id.step,
-                stable: Some(group(tally.stable)),
-                canary: Some(group(tally.canary)),
+                stable: Some(counts_to_wire(tally.stable)),
+                canary: Some(counts_to_wire(tally.canary)),
                 ..ReleaseCounts::default()
             })
         };
