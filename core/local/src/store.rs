@@ -100,7 +100,7 @@ struct Pin {
 pub struct ReadGuard(Guard<Arc<State>>);
 
 impl ReadGuard {
-    /// Returns a number for caches, or `None` if reads go to the server. Guards with the same number read the
+    /// Returns a number for caches, or `None` if results must not be cached. Guards with the same number read the
     /// same values, except for released keys. It changes with every snapshot, and at each check of the keyring and the staleness.
     #[inline]
     pub fn serial(&self) -> Option<u64> {
@@ -204,6 +204,7 @@ impl Store {
             let newest = self.shared.newest()?;
             let mut pinned = State::clone(&newest);
             pinned.pinned_at = Some(self.shared.position(&newest)?);
+            self.carry_releases(&mut pinned);
             // This fails if a write has moved the pin meanwhile. `newest` may lack that write.
             self.pin.state.compare_and_swap(&old, Arc::new(pinned));
         }
@@ -230,6 +231,7 @@ impl Store {
 
     /// Moves reads, even pinned ones, to the newest revision on this host, and returns it.
     pub fn refresh(&self) -> Result<i64> {
+        self.drop_ended_releases();
         self.move_pin();
         self.revision()
     }
@@ -238,7 +240,7 @@ impl Store {
     /// call. It costs one linearizable request.
     pub fn sync(&self) -> Result<i64> {
         self.catch_up()?;
-        self.revision()
+        self.refresh()
     }
 
     /// Keeps reads at the revision that they see now, and returns it.

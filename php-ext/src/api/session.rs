@@ -50,6 +50,10 @@ impl Session {
         });
         if let Some(current) = current {
             self.scope.store.require(current.revision, current.cluster_id);
+            if written.is_err() {
+                // A retry that was based on a candidate would conflict for ever.
+                self.scope.store.drop_ended_releases();
+            }
         }
         written
     }

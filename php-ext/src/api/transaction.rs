@@ -115,6 +115,7 @@ impl Transaction {
             // As after a commit, a retry must read the value that won.
             if matches!(&proposed, Err(Failure::Store(error)) if error.kind == ErrorKind::Conflict) {
                 session.catch_up()?;
+                session.scope.store.drop_ended_releases();
             }
             Ok(proposed?.id)
         })

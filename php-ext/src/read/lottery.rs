@@ -7,8 +7,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_local::releases::{Counter, Group, Lots, OnHost, ReleaseMode, Steps};
+use cfgstore_mirror::Snapshot;
 
 use super::now_ms;
+use super::store::NO_VIEW;
 use crate::engine::sys;
 use crate::module::globals;
 
@@ -34,6 +36,85 @@ pub struct Choice {
     mode: ReleaseMode,
 }
 
+/// The releases of a store's current view.
+pub struct Releases {
+    steps: RefCell<Option<Rc<Steps>>>,
+    /// Replaces `steps` for a request whose view has moved.
+    carried: RefCell<Option<Rc<Steps>>>,
+    /// See [`Steps::after_move`].
+    wants_newest: Cell<bool>,
+    /// `None` until a read needs it, and again when the view, the request or the settings change.
+    choice: RefCell<Option<Rc<Choice>>>,
+    /// The stamp of `choice`, otherwise [`NO_VIEW`].
+    stamp: Cell<u64>,
+}
+
+impl Default for Releases {
+    fn default() -> Releases {
+        Releases {
+            steps: RefCell::default(),
+            carried: RefCell::default(),
+            wants_newest: Cell::new(false),
+            choice: RefCell::default(),
+            stamp: Cell::new(NO_VIEW),
+        }
+    }
+}
+
+impl Releases {
+    #[inline(always)]
+    pub fn stamp(&self) -> u64 {
+        self.stamp.get()
+    }
+
+    #[inline]
+    fn of_request(&self) -> Option<Rc<Steps>> {
+        (self.carried.borrow().clone()).or_else(|| self.steps.borrow().clone())
+    }
+
+    #[inline]
+    pub fn choice(&self) -> Option<Rc<Choice>> {
+        let steps = self.of_request()?;
+        let mut choice = self.choice.borrow_mut();
+        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.choice(steps)));
+        self.stamp.set(choice.stamp);
+        Some(choice.clone())
+    }
+
+    #[inline]
+    pub fn forget_choice(&self) {
+        if self.stamp.replace(NO_VIEW) != NO_VIEW {
+            self.choice.take();
+        }
+    }
+
+    /// Returns whether that can change anything. It takes effect with [`Releases::move_to`].
+    pub fn ask_for_newest(&self) -> bool {
+        self.wants_newest.set(self.of_request().is_some());
+        self.wants_newest()
+    }
+
+    pub fn wants_newest(&self) -> bool {
+        self.wants_newest.get()
+    }
+
+    /// Follows the view to `snapshot`, which has these steps.
+    pub fn move_to(&self, steps: Option<Steps>, snapshot: &Snapshot, is_in_request: bool) {
+        let (before, wants_newest) = (self.of_request(), self.wants_newest.take());
+        let carry = || Steps::after_move(before.as_deref(), steps.as_ref(), snapshot, wants_newest);
+        self.carried
+            .replace(is_in_request.then(carry).flatten().map(Rc::new));
+        self.steps.replace(steps.map(Rc::new));
+        self.forget_choice();
+    }
+
+    #[inline]
+    pub fn end_request(&self) {
+        self.carried.take();
+        self.forget_choice();
+    }
+}
+
 impl Lottery {
     #[inline]
     pub fn begin(&self) {
@@ -49,7 +130,7 @@ impl Lottery {
         }
     }
 
-    pub fn choice(&self, steps: Rc<Steps>) -> Choice {
+    fn choice(&self, steps: Rc<Steps>) -> Choice {
         let lots = if globals().unit.draws_lots() && !sys::cfg_is_preloading() {
             let new = || Rc::new(RefCell::new(Lots::of_request(self.began_ms.get())));
             self.lots.borrow_mut().get_or_insert_with(new).clone()

@@ -46,10 +46,15 @@ impl Reader {
             return Ok(Lots::cache_key(self.revision(), []));
         };
         let mut known = self.scope.releases.borrow_mut();
-        if known.0 != self.view {
+        let validity = if choice.steps.has_ended() {
+            choice.stamp
+        } else {
+            self.view
+        };
+        if known.0 != validity {
             let layers = self.scope.layers.prefixes().iter().map(Vec::as_slice);
             let steps = choice.steps.below(&self.snapshot(), layers);
-            *known = (self.view, steps.map_err(|error| from_mirror(&error))?);
+            *known = (validity, steps.map_err(|error| from_mirror(&error))?);
         }
         let groups = known.1.iter().map(|step| (step.id, choice.group(step)));
         Ok(Lots::cache_key(self.revision(), groups))

@@ -22,7 +22,7 @@ pub struct Scope {
     pub(super) key_buffer: Cell<Vec<u8>>,
     /// Whether some slot holds request memory.
     pub(super) has_request_values: Cell<bool>,
-    /// The last view for which a cache key was made during a release, and its releases with keys in the scope.
+    /// The last view or stamp for which a cache key was made during a release, and its releases with keys in the scope.
     pub(super) releases: RefCell<(u64, Vec<OnHost>)>,
 }
 

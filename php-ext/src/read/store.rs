@@ -13,7 +13,7 @@ use cfgstore_local::{MinRevision, Settings, Source};
 use cfgstore_mirror::Snapshot;
 
 use super::clock::{now_ms, wall_second};
-use super::lottery::Choice;
+use super::lottery::{Choice, Releases};
 use super::services::Lookups;
 use crate::failure::{Failure, Result};
 use crate::interrupts;
@@ -42,12 +42,7 @@ pub struct Store {
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,
     request: RequestState,
-    /// The releases that run in the view.
-    steps: RefCell<Option<Rc<Steps>>>,
-    /// `None` until a read needs it, and again when the view, the request or the settings change.
-    choice: RefCell<Option<Rc<Choice>>>,
-    /// The stamp of `choice`, otherwise [`NO_VIEW`].
-    stamp: Cell<u64>,
+    releases: Releases,
 }
 
 /// A copy of [`cfgstore_local::View`]. All fields are zero before the first read.
@@ -85,9 +80,7 @@ impl Store {
             second: Cell::default(),
             validity: Cell::new((ptr::null(), 0)),
             request: RequestState::default(),
-            steps: RefCell::default(),
-            choice: RefCell::default(),
-            stamp: Cell::new(NO_VIEW),
+            releases: Releases::default(),
         })
     }
 
@@ -127,23 +120,19 @@ impl Store {
 
     #[inline(always)]
     pub(super) fn stamp(&self) -> u64 {
-        self.stamp.get()
+        self.releases.stamp()
     }
 
     /// Returns `None` if no release runs in the view.
     #[inline]
     pub(super) fn choice(&self) -> Option<Rc<Choice>> {
-        let steps = self.steps.borrow().clone()?;
-        let mut choice = self.choice.borrow_mut();
-        let choice = choice.get_or_insert_with(|| Rc::new(globals().lottery.choice(steps)));
-        self.stamp.set(choice.stamp);
-        Some(choice.clone())
+        self.releases.choice()
     }
 
-    #[inline]
-    fn forget_choice(&self) {
-        if self.stamp.replace(NO_VIEW) != NO_VIEW {
-            self.choice.take();
+    /// Makes the next read drop the candidates of the releases that have ended during this request.
+    pub fn drop_ended_releases(&self) {
+        if self.releases.ask_for_newest() {
+            self.invalidate();
         }
     }
 
@@ -169,7 +158,7 @@ impl Store {
     #[inline]
     pub fn apply_settings(&self) {
         self.reconsider();
-        self.forget_choice();
+        self.releases.forget_choice();
     }
 
     fn reconsider(&self) {
@@ -290,12 +279,15 @@ impl Store {
         if newest.number != self.view() {
             globals().registry.retired.count_view();
         }
-        if (newest.number, newest.is_confirmed) != (self.view(), self.view.get().is_confirmed) {
-            self.steps
-                .replace(Steps::of(&self.source(), &newest).map(Rc::new));
-            self.forget_choice();
-        }
         let snapshot = self.snapshot();
+        if (newest.number, newest.is_confirmed) != (self.view(), self.view.get().is_confirmed)
+            || self.releases.wants_newest()
+        {
+            let is_in_request =
+                self.request.has_read.get() && self.stays_at_revision() && globals().unit.draws_lots();
+            let steps = Steps::of(&self.source(), &newest);
+            self.releases.move_to(steps, &snapshot, is_in_request);
+        }
         self.validity
             .set((ptr::from_ref(snapshot.withdrawn_before()), snapshot.generation()));
         self.view.set(View {
@@ -345,6 +337,7 @@ impl Store {
     }
 
     pub fn refresh(&self) -> Result<i64> {
+        self.drop_ended_releases();
         self.release_view();
         self.ensure_view()?;
         self.tag_trace()?;
@@ -369,7 +362,8 @@ impl Store {
     #[inline]
     pub fn end_unit(&self) {
         self.unpin();
-        self.apply_settings();
+        self.reconsider();
+        self.releases.end_request();
         self.request.has_read.set(false);
     }
 

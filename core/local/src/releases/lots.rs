@@ -89,7 +89,7 @@ impl Lots {
     fn draw(&self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
         let age_ms = (self.began_ms).map(|began_ms| coarse_now_ms().saturating_sub(began_ms));
         match (mode, age_ms) {
-            _ if !steps.is_confirmed => Group::Stable,
+            _ if !steps.may_join(step) => Group::Stable,
             (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
             (ReleaseMode::Canary, _) => Group::Canary,
             (ReleaseMode::Request, Some(age_ms)) => {

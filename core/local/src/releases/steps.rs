@@ -1,6 +1,7 @@
 //! The releases that run in one snapshot, and their candidates.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use cfgstore_mirror::{Entry, ReadError, Snapshot};
@@ -10,12 +11,29 @@ use crate::{Source, View};
 
 /// The running step of each release in a snapshot. Its methods must be given that snapshot.
 pub struct Steps {
-    running: Vec<OnHost>,
+    releases: Vec<Release>,
     pub(super) cluster_id: u64,
     pub(super) mirror_id: u64,
     pub(super) mirror_dir: PathBuf,
     /// See [`View::is_confirmed`].
     pub(super) is_confirmed: bool,
+}
+
+#[derive(Clone)]
+struct Release {
+    step: OnHost,
+    stage: Stage,
+    /// The last snapshot that had its candidates.
+    snapshot: Arc<Snapshot>,
+}
+
+/// Only a request whose view has moved knows stages other than the first.
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    Running,
+    /// It began after the request's first read, which may have returned a stable value.
+    Late,
+    Ended,
 }
 
 /// The candidate for one key.
@@ -48,13 +66,64 @@ impl Steps {
         let snapshot = source.snapshot()?;
         let records = snapshot.iter_prefix(RELEASE_PREFIX).flatten();
         let steps = records.filter_map(|record| OnHost::decode(record.value));
+        let releases = steps.take(MAX_RELEASES).map(|step| Release {
+            step,
+            stage: Stage::Running,
+            snapshot: snapshot.clone(),
+        });
         Some(Steps {
-            running: Some(Vec::from_iter(steps.take(MAX_RELEASES))).filter(|steps| !steps.is_empty())?,
+            releases: Some(Vec::from_iter(releases)).filter(|releases| !releases.is_empty())?,
             cluster_id: snapshot.cluster_id(),
             mirror_id: snapshot.mirror_id(),
             mirror_dir: source.mirror_dir()?.to_owned(),
             is_confirmed: view.is_confirmed,
         })
+    }
+
+    /// Returns the steps for a request that has read with `before`, and moves to `snapshot`, whose own steps are `now`.
+    ///
+    /// The request must not see a part of a release. So it joins none that has begun meanwhile. Unless it `wants_newest`,
+    /// it also keeps the candidates of one that has ended, for the keys that nobody has written since.
+    pub fn after_move(
+        before: Option<&Steps>,
+        now: Option<&Steps>,
+        snapshot: &Snapshot,
+        wants_newest: bool,
+    ) -> Option<Steps> {
+        let before = before.filter(|before| before.cluster_id == snapshot.cluster_id());
+        let [known, running] = [before, now].map(|steps| steps.map_or(&[][..], |steps| &steps.releases));
+        let ended = known.iter().filter(|release| {
+            let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
+            has_ended && release.stage != Stage::Late && !wants_newest && !release.snapshot.is_withdrawn()
+        });
+        let running =
+            running.iter().map(
+                |release| match before.and_then(|before| before.stage(release.step.id)) {
+                    Some(Stage::Running | Stage::Ended) => (release, Stage::Running),
+                    Some(Stage::Late) | None => (release, Stage::Late),
+                },
+            );
+        let releases = ended.map(|release| (release, Stage::Ended)).chain(running);
+        let releases = Vec::from_iter(releases.map(|(release, stage)| Release {
+            stage,
+            ..release.clone()
+        }));
+        let newest = now.or(before).filter(|_| !releases.is_empty())?;
+        Some(Steps {
+            releases,
+            mirror_dir: newest.mirror_dir.clone(),
+            ..*newest
+        })
+    }
+
+    /// Returns whether there are candidates that the snapshot lacks. Results must then not be shared with other requests.
+    pub fn has_ended(&self) -> bool {
+        self.ended().next().is_some()
+    }
+
+    /// Returns whether a request that has no lot for a release may still get its candidates.
+    pub(super) fn may_join(&self, step: &OnHost) -> bool {
+        self.is_confirmed && self.stage(step.id) == Some(Stage::Running)
     }
 
     /// Returns the candidate for a key, if it has one.
@@ -63,7 +132,18 @@ impl Steps {
         snapshot: &'a Snapshot,
         key: &[u8],
     ) -> Result<Option<Proposed<'a>>, ReadError> {
-        Ok((snapshot.get(&canary_key(key))?).and_then(|record| self.decode(record)))
+        let record_key = canary_key(key);
+        let find = |holder: &'a Snapshot| Ok(holder.get(&record_key)?.and_then(|record| self.decode(record)));
+        let written = |snapshot: &Snapshot| Ok(snapshot.get(key)?.map(|entry| entry.mod_revision));
+        for release in self.ended() {
+            if let Some(kept) = find(&release.snapshot)?
+                && kept.step.id == release.step.id
+                && written(&release.snapshot)? == written(snapshot)?
+            {
+                return Ok(Some(kept));
+            }
+        }
+        find(snapshot)
     }
 
     /// Returns the candidates for the keys that begin with `start`, in ascending order.
@@ -73,10 +153,13 @@ impl Steps {
         start: &[u8],
     ) -> Result<Vec<Proposed<'a>>, ReadError> {
         let (prefix, mut found) = (canary_key(start), Vec::new());
-        for record in snapshot.iter_prefix(&prefix) {
-            // The iterator's entries live only as long as its prefix.
-            found.extend((snapshot.get(record?.key)?).and_then(|record| self.decode(record)));
+        for holder in self.ended().map(|release| &*release.snapshot).chain([snapshot]) {
+            for record in holder.iter_prefix(&prefix) {
+                found.extend(self.candidate(snapshot, &record?.key[CANARY_PREFIX.len()..])?);
+            }
         }
+        found.sort_unstable_by_key(|candidate| candidate.key);
+        found.dedup_by_key(|candidate| candidate.key);
         Ok(found)
     }
 
@@ -96,10 +179,24 @@ impl Steps {
         Ok(steps)
     }
 
+    fn release(&self, id: i64) -> Option<&Release> {
+        self.releases.iter().find(|release| release.step.id == id)
+    }
+
+    fn stage(&self, id: i64) -> Option<Stage> {
+        self.release(id).map(|release| release.stage)
+    }
+
+    fn ended(&self) -> impl Iterator<Item = &Release> {
+        self.releases
+            .iter()
+            .filter(|release| release.stage == Stage::Ended)
+    }
+
     fn decode<'a>(&'a self, record: Entry<'a>) -> Option<Proposed<'a>> {
         let candidate = Candidate::decode(record.value)?;
         Some(Proposed {
-            step: self.running.iter().find(|step| step.id == candidate.release)?,
+            step: &self.release(candidate.release)?.step,
             key: record.key.strip_prefix(CANARY_PREFIX)?,
             value: candidate.value,
             revision: record.mod_revision,

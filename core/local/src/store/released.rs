@@ -10,6 +10,7 @@ use arc_swap::ArcSwapOption;
 use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::{Entry, KeyPrefix, ReadError};
 
+use super::state::State;
 use super::{ReadGuard, Store};
 use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps};
 use crate::sys::coarse_now_ms;
@@ -26,6 +27,14 @@ pub(super) struct Requests {
 pub(super) struct Request {
     lots: Mutex<Lots>,
     counter: Arc<Mutex<Counter>>,
+    /// `None` before the first read.
+    last_view: Mutex<Option<LastView>>,
+}
+
+/// What [`Steps::after_move`] needs to know of a unit's reads so far.
+struct LastView {
+    steps: Option<Arc<Steps>>,
+    wants_newest: bool,
 }
 
 impl ReadGuard {
@@ -55,6 +64,7 @@ impl Store {
             requests.running.store(Some(Arc::new(Request {
                 lots: Mutex::new(Lots::of_request(coarse_now_ms())),
                 counter: requests.counter.get_or_init(Arc::default).clone(),
+                last_view: Mutex::default(),
             })));
         }
     }
@@ -64,7 +74,39 @@ impl Store {
             && let Some(request) = self.pin.requests.running.swap(None)
         {
             request.lots.lock().ignore_poison().close();
+            request.last_view.lock().ignore_poison().take();
             request.counter.lock().ignore_poison().end(has_failed);
+        }
+    }
+
+    /// Adapts the state to which a pin moves to the releases that the running unit has seen.
+    pub(super) fn carry_releases(&self, pinned: &mut State) {
+        if self.shared.release != ReleaseMode::Off
+            && let (Some(request), Some(snapshot)) = (&*self.pin.requests.running.load(), &pinned.snapshot)
+        {
+            let mut last_view = request.last_view.lock().ignore_poison();
+            if let Some(LastView { steps, wants_newest }) = last_view.take() {
+                let steps =
+                    Steps::after_move(steps.as_deref(), pinned.steps.as_deref(), snapshot, wants_newest);
+                pinned
+                    .serial
+                    .take_if(|_| steps.as_ref().is_some_and(Steps::has_ended));
+                pinned.steps = steps.map(Arc::new);
+            }
+            *last_view = Some(LastView {
+                steps: pinned.steps.clone(),
+                wants_newest: false,
+            });
+        }
+    }
+
+    /// Makes the next move of the pin drop the candidates of the releases that have ended.
+    pub(super) fn drop_ended_releases(&self) {
+        if self.shared.release != ReleaseMode::Off
+            && let Some(request) = &*self.pin.requests.running.load()
+            && let Some(last_view) = &mut *request.last_view.lock().ignore_poison()
+        {
+            last_view.wants_newest = true;
         }
     }
 

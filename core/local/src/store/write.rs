@@ -57,6 +57,10 @@ impl Store {
         let shown = self.client().revision_after(result.as_ref().map(revision))?;
         if let Some(StoreRevision { cluster_id, revision }) = shown {
             self.shared.require(Position { cluster_id, revision });
+            if result.is_err() {
+                // A retry that was based on a candidate would conflict for ever.
+                self.drop_ended_releases();
+            }
             self.move_pin();
         }
         result
