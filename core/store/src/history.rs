@@ -8,6 +8,7 @@
 //! Any earlier record is a correct skip target. Skip links are therefore not persisted, and a reloaded chain
 //! may have different ones.
 
+use crate::key::KeyRange;
 use crate::record::{Record, Skip};
 use crate::state::State;
 
@@ -75,6 +76,17 @@ impl State {
     /// compacted. `record` must belong to this state.
     pub fn previous(&self, record: &Record) -> Option<&Record> {
         self.log.replaced_by(record.seq())
+    }
+
+    /// Returns every put in a range that a read or a watch can still reach, at any revision.
+    pub fn retained_puts(&self, keys: KeyRange<'_>) -> Vec<&Record> {
+        let earlier = |record: &&Record| match record.is_creation() {
+            true => self.log.get(record.prev_seq()),
+            false => self.previous(record),
+        };
+        let newest = self.live.records(keys).chain(self.tombstones.records(keys));
+        let all = newest.flat_map(|record| std::iter::successors(Some(record), earlier));
+        all.filter(|record| !record.is_tombstone()).collect()
     }
 
     /// Returns record `seq` of `key`, if it is retained.

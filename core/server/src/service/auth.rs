@@ -27,6 +27,7 @@ impl Auth {
         command: AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         request.describe(|_| object(&command));
+        change_sets::check_role_change(&self.0, &request.caller(), &command).await?;
         let done = self.0.propose(request.caller(), Command::Auth(command)).await?;
         Ok(Some(done.header))
     }
@@ -294,7 +295,6 @@ impl Auth {
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
         let pb::AuthRoleGrantPermissionRequest { name: role, perm } = request.get_ref().clone();
         let permission = from_wire(perm)?;
-        change_sets::check_grant(&self.0, &request.caller(), &role, &permission).await?;
         let header = self
             .change(&request, AuthCommand::RoleGrantPermission { role, permission })
             .await?;

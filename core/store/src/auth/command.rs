@@ -86,7 +86,10 @@ pub enum AuthCommand {
 
 impl Auth {
     /// Returns the version that results from a command, which is the same `Arc` if nothing changes.
-    pub(crate) fn after(self: &Arc<Auth>, command: &AuthCommand) -> Result<Arc<Auth>, AuthError> {
+    ///
+    /// # Errors
+    /// The error with which the command would be refused.
+    pub fn after(self: &Arc<Auth>, command: &AuthCommand) -> Result<Arc<Auth>, AuthError> {
         if self.is_in_effect(command) {
             return Ok(self.clone());
         }

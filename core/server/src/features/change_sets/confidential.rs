@@ -1,13 +1,13 @@
 //! Keeps a role from reading values in a stored change set whose keys it may not read.
 //!
-//! The records are keys below `/_cfgstore/change/`, which a permission on `/` covers. So neither a proposal nor a new
-//! permission may create such a case.
+//! The records are keys below `/_cfgstore/change/`, which a permission on `/` covers. So neither a proposal nor a change
+//! of a role may create such a case.
 
 use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_releases::canary_key;
-use cfgstore_store::{Caller, KeyRange, Permission, PermissionKind, State};
+use cfgstore_releases::{Candidate, canary_key};
+use cfgstore_store::{Access, AuthCommand, Caller, KeyRange, State, prefix_range_end};
 use tonic::Status;
 
 use super::records;
@@ -45,46 +45,69 @@ pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result
     Ok(())
 }
 
-pub(crate) async fn check_grant(
+/// Checks a grant or a revocation. A grant can also take a right away, because it replaces the one on the same range.
+pub(crate) async fn check_role_change(
     ctx: &Context,
     caller: &Caller,
-    role: &str,
-    permission: &Permission,
+    command: &AuthCommand,
 ) -> Result<(), Status> {
-    let reaches = |prefix| permission.keys().contains(prefix) || permission.key.starts_with(prefix);
-    let reaches_records = reaches(CHANGE_PREFIX) || reaches(CANARY_PREFIX);
-    if permission.kind == PermissionKind::Write || !reaches_records {
-        return Ok(());
-    }
-    let state = ctx.read_as_root(caller).await?;
-    let (role, permission) = (role.to_owned(), permission.clone());
-    let check = move || check_stored(&state, &role, permission.keys());
-    ctx.short_work.run(check).await?
-}
-
-fn check_stored(state: &State, role: &str, granted: KeyRange<'_>) -> Result<(), Status> {
-    let narrowed = with_only(role);
-    // The command itself refuses an unknown role, with etcd's message.
-    let Ok(access) = state.auth().access(&narrowed) else {
+    let (AuthCommand::RoleGrantPermission { role, .. } | AuthCommand::RoleRevokePermission { role, .. }) =
+        command
+    else {
         return Ok(());
     };
-    let may_read = |key: &Bytes| granted.contains(key) || access.may_read(KeyRange::Single(key));
-    for candidate in state.candidates(KeyRange::From(b"")) {
-        let key = candidate.key_bytes().slice(CANARY_PREFIX.len()..);
-        if granted.contains(candidate.key()) && !may_read(&key) {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: this permission covers the candidates below /_cfgstore/canary/, but the role may not read {}; grant a narrower prefix, or that key first",
-                auth::keys_text(KeyRange::Single(&key))
-            )));
+    let state = ctx.read_as_root(caller).await?;
+    let (narrowed, command) = (with_only(role), command.clone());
+    let check = move || {
+        // A command that fails does so by itself, with etcd's message.
+        if let Ok(changed) = state.auth().after(&command)
+            && let (Ok(before), Ok(after)) = (state.auth().access(&narrowed), changed.access(&narrowed))
+        {
+            return check_retained(&state, before, after);
+        }
+        Ok(())
+    };
+    // A client that keeps the workers busy must not make its own revocation fail.
+    ctx.short_work.run_when_free(check).await?
+}
+
+/// Deleted records count until a compaction, because a read can name an earlier revision.
+fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Result<(), Status> {
+    let reads = |access: Access<'_>, key: &[u8]| access.may_read(KeyRange::Single(key));
+    // What is exposed already must not block the changes that mend it.
+    let exposes = |record: &[u8], key: &[u8]| {
+        [before, after].map(|access| reads(access, record) && !reads(access, key)) == [false, true]
+    };
+    let retained = |prefix: &[u8]| {
+        let mut records = state.retained_puts(KeyRange::new(prefix, &prefix_range_end(prefix)));
+        records.retain(|record| state.is_server_key(record.key()));
+        records
+    };
+    let refusal = |what: &str, key: &[u8], id: i64| {
+        Err(Status::failed_precondition(format!(
+            "cfgstore: the role would have a permission that covers the {what}, but could not read {} of change set {id}; \
+             let it read that key, or replace that permission (such as the prefix /) by narrower ones first, or close and \
+             erase the change set and compact the store",
+            auth::keys_text(KeyRange::Single(key))
+        )))
+    };
+    for record in retained(CANARY_PREFIX) {
+        let key = &record.key()[CANARY_PREFIX.len()..];
+        if let Some(candidate) = Candidate::decode(record.value())
+            && exposes(record.key(), key)
+        {
+            return refusal("candidates below /_cfgstore/canary/", key, candidate.release);
         }
     }
-    for pb::ChangeSet { id, .. } in records::newest_first(state) {
-        if records::keys(id).iter().any(|key| granted.contains(key))
-            && let Some(hidden) = records::differences(state, id).and_then(|all| first_hidden(&all, may_read))
+    for record in retained(CHANGE_PREFIX) {
+        let Some(id) = records::id_of_entries(record.key()) else {
+            continue;
+        };
+        if let Some(covered) = records::keys(id).iter().find(|key| reads(after, key))
+            && let Some(differences) = records::decode_entries(record)
+            && let Some(hidden) = differences.iter().find(|found| exposes(covered, &found.key))
         {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: this permission covers the proposals below /_cfgstore/change/, but the role may not read {hidden} of change set {id}; grant a narrower prefix, grant that key first, or erase the change set"
-            )));
+            return refusal("proposals below /_cfgstore/change/", &hidden.key, id);
         }
     }
     Ok(())

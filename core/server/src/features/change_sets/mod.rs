@@ -23,7 +23,7 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
-pub(crate) use confidential::check_grant;
+pub(crate) use confidential::check_role_change;
 use view::View;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;

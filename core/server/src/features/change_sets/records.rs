@@ -26,6 +26,12 @@ pub fn entries_key(id: i64) -> Bytes {
     format!("{PREFIX}{id:019}/entries").into()
 }
 
+/// The inverse of [`entries_key`].
+pub fn id_of_entries(key: &[u8]) -> Option<i64> {
+    let name = str::from_utf8(key).ok()?.strip_prefix(PREFIX)?;
+    name.strip_suffix("/entries")?.parse().ok()
+}
+
 pub fn keys(id: i64) -> [Bytes; 2] {
     [entries_key(id), state_key(id)]
 }
@@ -63,8 +69,11 @@ pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
 }
 
 pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
-    let entries = pb::ChangeSet::decode(state.get(&entries_key(id))?.value_bytes());
-    Some(entries.ok()?.differences)
+    decode_entries(state.get(&entries_key(id))?)
+}
+
+pub fn decode_entries(record: &Record) -> Option<Vec<pb::Difference>> {
+    Some(pb::ChangeSet::decode(record.value_bytes()).ok()?.differences)
 }
 
 /// Returns the size that counts towards the limits. Each key adds to it, because each costs a listing some work.

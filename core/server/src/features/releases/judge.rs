@@ -158,7 +158,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
             .take()
             .or_else(|| fleet.missing(id, &facts, since_ready));
     }
-    // A revoked permission can leave a role that reads all candidates without the right to one of their keys.
+    // Changes of roles are checked before they are proposed, so one can race with the start or with another.
     if window.checked_auth != state.auth().revision() {
         if let Err(status) = confidential::check_candidates(state, &view.differences) {
             return steps.withdraw(&because("It cannot go on", &status)).map(Some);

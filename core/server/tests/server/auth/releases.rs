@@ -266,23 +266,80 @@ async fn only_the_readers_of_a_key_read_its_candidate() {
 }
 
 #[tokio::test]
-async fn a_revocation_that_would_expose_a_candidate_withdraws_its_release() {
+async fn no_change_of_a_role_exposes_a_candidate_at_any_revision() {
+    let (_server, [root, a, b]) = team().await;
+    root.grant("b", "READ", "a").await;
+    root.grant("b", "READ", "").await;
+    root.ok("Auth/RoleAdd", "'name':'c'").await;
+    let (grant, revoke) = ("Auth/RoleGrantPermission", "Auth/RoleRevokePermission");
+    let changes = [
+        (
+            grant,
+            "'name':'b','perm':{'permType':'WRITE','key':<a/>,'range_end':<a0>}",
+        ),
+        (revoke, "'role':'b','key':<a/>,'range_end':<a0>"),
+        (grant, "'name':'c','perm':{'key':</>,'range_end':<0>}"),
+    ];
+    let all_are_refused = async || {
+        for (name, fields) in changes {
+            refused(&root, &root, name, fields, "could not read a/k of change set 1").await;
+        }
+    };
+    all_are_refused().await;
+    let started = begin(&a, MANUAL).await;
+    all_are_refused().await;
+    root.ok(revoke, "'role':'b','key':<b/>,'range_end':<b0>").await;
+    release(&a, "Withdraw", "'id':1").await;
+    root.ok("ChangeSets/Erase", "'id':1").await;
+    all_are_refused().await;
+    let now = root.ok("KV/Range", "'key':<k>").await["header"]["revision"].take();
+    root.ok("KV/Compact", &format!("'revision':{now}")).await;
+    for (name, fields) in changes {
+        root.ok(name, fields).await;
+    }
+    let earlier = format!("'key':</_cfgstore/canary/a/k>,'revision':{}", started["revision"]);
+    refused(&root, &b, "KV/Range", &earlier, "compacted").await;
+}
+
+#[tokio::test]
+async fn a_grant_that_races_with_a_revocation_is_refused_or_ends_the_release() {
     let (_server, [root, a, _]) = team().await;
+    root.grant("b", "READ", "a").await;
+    begin(&a, MANUAL).await;
+    let raced = tokio::try_join!(
+        root.call(
+            "Auth/RoleGrantPermission",
+            "'name':'b','perm':{'key':</>,'range_end':<0>}"
+        ),
+        root.call(
+            "Auth/RoleRevokePermission",
+            "'role':'b','key':<a/>,'range_end':<a0>"
+        ),
+    );
+    let reason = match raced {
+        Ok(_) => wait_for(&a, "the withdrawal", |set| set["state"] == "WITHDRAWN")
+            .await
+            .to_string(),
+        Err(refusal) => refusal.to_string(),
+    };
+    assert!(reason.contains("the candidates below"), "{reason}");
+}
+
+#[tokio::test]
+async fn a_role_can_lose_a_released_key_after_its_wide_permission() {
+    let (_server, [root, a, b]) = team().await;
     root.grant("b", "READ", "a").await;
     root.grant("b", "READ", "").await;
     begin(&a, MANUAL).await;
-    root.ok(
-        "Auth/RoleRevokePermission",
-        "'role':'b','key':<a/>,'range_end':<a0>",
-    )
-    .await;
-    let ended = wait_for(&a, "the withdrawal", |set| set["state"] == "WITHDRAWN").await;
-    assert!(
-        ended["release"]["reason"]
-            .to_string()
-            .contains("may read the candidates"),
-        "{ended}"
-    );
+    for (range, expected) in [
+        ("'key':</>,'range_end':<0>", OK),
+        ("'key':<a/>,'range_end':<a0>", DENIED),
+    ] {
+        root.ok("Auth/RoleRevokePermission", &format!("'role':'b',{range}"))
+            .await;
+        b.expect("KV/Range", "'key':</_cfgstore/canary/a/k>", expected)
+            .await;
+    }
 }
 
 #[tokio::test]
