@@ -636,6 +636,7 @@
    <file name="core/mirror/src/reader.rs" role="src"/>
    <file name="core/mirror/src/recent.rs" role="src"/>
    <file name="core/mirror/src/releases/format.rs" role="src"/>
+   <file name="core/mirror/src/releases/host_steps.rs" role="src"/>
    <file name="core/mirror/src/releases/mod.rs" role="src"/>
    <file name="core/mirror/src/releases/page.rs" role="src"/>
    <file name="core/mirror/src/releases/records.rs" role="src"/>
@@ -810,6 +811,7 @@
    <file name="core/replica/src/simulation/host.rs" role="src"/>
    <file name="core/replica/src/simulation/mod.rs" role="src"/>
    <file name="core/replica/src/simulation/network.rs" role="src"/>
+   <file name="core/replica/src/simulation/readers.rs" role="src"/>
    <file name="core/replica/src/simulation/release_scenarios.rs" role="src"/>
    <file name="core/replica/src/simulation/releases.rs" role="src"/>
    <file name="core/replica/src/simulation/runs.rs" role="src"/>
@@ -1014,8 +1016,7 @@
    <file name="core/server/src/host/pools/mod.rs" role="src"/>
    <file name="core/server/src/host/pools/series.rs" role="src"/>
    <file name="core/server/src/host/pools/totals.rs" role="src"/>
-   <file name="core/server/src/host/releases/mod.rs" role="src"/>
-   <file name="core/server/src/host/releases/records.rs" role="src"/>
+   <file name="core/server/src/host/releases.rs" role="src"/>
    <file name="core/server/src/host/report.rs" role="src"/>
    <file name="core/server/src/host/rules.rs" role="src"/>
    <file name="core/server/src/http/access.rs" role="src"/>

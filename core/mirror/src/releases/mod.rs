@@ -5,6 +5,7 @@
 //! `docs/workers-format.md` specifies the format.
 
 mod format;
+mod host_steps;
 mod page;
 mod records;
 mod tally;
@@ -14,6 +15,7 @@ mod tests;
 pub use cfgstore_releases::{Group, OnHost};
 pub(crate) use format::PAGE_NAME;
 pub use format::StepId;
+pub use host_steps::HostSteps;
 pub use page::Page;
 pub use records::is_record;
 pub(crate) use records::{PREFIXES, is_held_by};

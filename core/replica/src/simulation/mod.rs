@@ -9,12 +9,14 @@
 //! - `network`, `clock` and [`SimDisk`](crate::disk::sim::SimDisk) simulate the hardware.
 //! - `syscalls` replaces the system's time and random numbers.
 //! - `workload`, `sessions` and `releases` run clients, `faults` injects faults, and `checks` verifies the invariants.
+//! - `readers` adds hosts with mirrors to the scenarios of releases.
 
 mod checks;
 mod clock;
 mod faults;
 mod host;
 mod network;
+mod readers;
 mod release_scenarios;
 mod releases;
 mod runs;

@@ -1,7 +1,10 @@
 //! Strikes at every move of a release, which random faults would do only by chance.
 
+use cfgstore_mirror::boot_ms;
+
 use super::checks::{self, LAST_STEP};
 use super::faults::{self, Fault};
+use super::readers::{STALE_MS, WebHost};
 use super::releases::{Move, take_proposed};
 use super::scenarios::scenario;
 use super::world::{FIRST, World, random};
@@ -40,8 +43,10 @@ fn is_under_way(world: &mut World, wanted: Move) -> bool {
 }
 
 /// Strikes during the start, at each step with the next one or the publication under way, and during a withdrawal.
-/// The releases must end each time. Returns the counts of the checks.
+/// The second of two hosts is cut off with each strike. The releases must end each time, and the hosts must return.
+/// Returns the counts of the checks.
 fn strike_at_every_move(world: &mut World, strike: impl Fn(&mut World, usize)) -> checks::Counts {
+    world.web_hosts = vec![WebHost::new(), WebHost::new()];
     let advances = (1..=LAST_STEP).map(Move::Advance);
     for wanted in [Move::Start].into_iter().chain(advances).chain([Move::Withdraw]) {
         take_proposed();
@@ -49,14 +54,25 @@ fn strike_at_every_move(world: &mut World, strike: impl Fn(&mut World, usize)) -
             break;
         }
         let (struck, leader) = (checks::release_steps(), world.leader().unwrap());
+        world.web_hosts[1].cut_off_until_ms = world.now_ms + 2 * LASTS_MS;
         strike(world, leader);
         world.run(world.now_ms + LASTS_MS);
         let have_ended = |_: &mut World| checks::release_steps().keys().all(|id| !struck.contains_key(id));
         run_until(world, "the end of the releases", have_ended);
+        let ended_ms = boot_ms();
+        run_until(world, "the return of the hosts", |world| {
+            world
+                .web_hosts
+                .iter()
+                .all(|host| host.is_confirmed_since(ended_ms))
+        });
     }
     run_until(world, "each outcome", |_| {
         let counts = checks::counts();
         counts.releases_published > 0 && counts.releases_withdrawn > 0 && counts.frozen_writes > 0
+    });
+    run_until(world, "a request in each group", |world| {
+        (world.web_hosts.iter()).all(|host| host.seen.canary > 0 && host.seen.stable > 0)
     });
     world.settle();
     checks::counts()
@@ -87,12 +103,27 @@ fn releases_survive_a_member_that_is_cut_off_at_every_step() {
 }
 
 #[test]
+fn a_host_that_becomes_stale_at_any_step_serves_the_stable_values() {
+    scenario(|world| {
+        strike_at_every_move(world, |world, _| {
+            world.web_hosts[1].cut_off_until_ms = world.now_ms + STALE_MS + LASTS_MS;
+        });
+        let [connected, away] = [0, 1].map(|host| world.web_hosts[host].seen);
+        assert!(
+            connected.stale == 0 && away.stale > 0 || checks::violation().is_some(),
+            "{connected:?} {away:?}"
+        );
+    });
+}
+
+#[test]
 fn a_restore_at_every_step_voids_the_running_releases() {
     scenario(|world| {
         let counts = strike_at_every_move(world, |world, _| assert!(faults::begin(world, Fault::Restore)));
         // Each backup but the first has a release, which a host has seen before its withdrawal.
         assert!(
-            counts.releases_void > u64::from(LAST_STEP) || checks::violation().is_some(),
+            counts.releases_void > u64::from(LAST_STEP) && world.web_hosts[0].seen.void > 0
+                || checks::violation().is_some(),
             "{counts:?}"
         );
     });

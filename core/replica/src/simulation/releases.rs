@@ -138,7 +138,7 @@ fn start(state: &State, cluster_id: u64) -> Command {
     command(id, Move::Start, bases.collect(), writes.collect())
 }
 
-fn candidates(state: &State, id: i64) -> Changes {
+pub(super) fn candidates(state: &State, id: i64) -> Changes {
     let records = checks::with_prefix(state, CANARY_PREFIX);
     let own = records.iter().filter_map(|record| {
         let candidate = Candidate::decode(record.value()).filter(|candidate| candidate.release == id)?;

@@ -8,6 +8,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::host::{Host, Stage};
+use super::readers::WebHost;
 use super::{checks, clock, faults, network, workload};
 use crate::disk::Disk;
 use crate::disk::sim::{POWER_IS_OFF, SimDisk};
@@ -44,6 +45,7 @@ pub(super) struct World {
     pub(super) turn_ms: u64,
     pub(super) hosts: Vec<Host>,
     pub(super) roles: Vec<Role>,
+    pub(super) web_hosts: Vec<WebHost>,
     /// Scheduled actions, by time.
     agenda: BTreeMap<(u64, u64), Action>,
     actions: u64,
@@ -76,6 +78,7 @@ impl World {
             turn_ms: TURN_MS,
             hosts: (0..HOSTS).map(Host::new).collect(),
             roles: vec![Role::Spare; HOSTS],
+            web_hosts: Vec::new(),
             agenda: BTreeMap::new(),
             actions: 0,
             token: "first".to_owned(),
@@ -196,6 +199,9 @@ impl World {
             self.hosts[host].run(self.now_ms, self.turn_ms);
             self.handle_exit(host);
         }
+        let mut web_hosts = std::mem::take(&mut self.web_hosts);
+        web_hosts.iter_mut().for_each(|host| host.turn(self));
+        self.web_hosts = web_hosts;
         self.now_ms += self.turn_ms;
         if self.now_ms.is_multiple_of(50) {
             let statuses = self.hosts.iter().filter_map(|host| host.status(self.now_ms));

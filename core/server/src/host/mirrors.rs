@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::host::HostPaths;
+use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{
     Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
     boot_ms,
@@ -21,7 +22,6 @@ use tokio::sync::{Notify, watch};
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
 use super::placed::Placed;
-use super::releases::HostSteps;
 use super::report::{data_dir_name, host_name};
 use super::rules::{Rule, Rules};
 

@@ -3,8 +3,6 @@
 //! The readers of a mirror can write anything into its page. A page therefore counts only for the releases of which
 //! its mirror has a candidate. Without a release, nothing here runs.
 
-mod records;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -18,7 +16,6 @@ use cfgstore_releases::judge::{Counts, Tally};
 use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
-pub(super) use self::records::HostSteps;
 use super::mirrors::Layout;
 
 /// These three add to the time until a withdrawal. The pause limits what a fleet with many failures costs the members.

@@ -1,13 +1,14 @@
-//! Turns the running steps of the store into what they mean for this host.
+//! Turns the running steps of the store into what they mean for one host.
 
 use std::collections::HashMap;
 
 use cfgstore_common::namespace::RELEASE_PREFIX;
-use cfgstore_mirror::{Change, Entry};
 use cfgstore_releases::{Host, Running};
 
+use crate::{Change, Entry};
+
 /// The form in the mirror of each stored step, unless that is void or unreadable.
-pub(crate) struct HostSteps<'a>(HashMap<&'a [u8], Vec<u8>>);
+pub struct HostSteps<'a>(HashMap<&'a [u8], Vec<u8>>);
 
 impl<'a> HostSteps<'a> {
     /// Converts the steps among `entries`, which come from the store `cluster_id`.
