@@ -29,6 +29,8 @@ impl Query {
 pub struct Choice {
     /// For each instance, the sum of the weights up to and including its own.
     ends: Vec<u64>,
+    /// Every weight is 1, which is the default. A choice then needs no search.
+    is_even: bool,
 }
 
 impl Choice {
@@ -43,9 +45,9 @@ impl Choice {
             };
             sum
         };
-        Choice {
-            ends: instances.iter().map(end).collect(),
-        }
+        let ends = Vec::from_iter(instances.iter().map(end));
+        let is_even = ends.iter().copied().eq(1..=sum);
+        Choice { ends, is_even }
     }
 
     /// Returns the position of an instance for a uniformly random number, or `None` if none is healthy.
@@ -53,7 +55,10 @@ impl Choice {
     pub fn pick(&self, random: u64) -> Option<usize> {
         let total = *self.ends.last().filter(|total| **total > 0)?;
         let point = ((u128::from(random) * u128::from(total)) >> 64) as u64;
-        Some(self.ends.partition_point(|end| *end <= point))
+        Some(match self.is_even {
+            true => point as usize,
+            false => self.ends.partition_point(|end| *end <= point),
+        })
     }
 }
 
@@ -90,6 +95,8 @@ mod tests {
             counts(&[("warning", 1, 0), ("critical", 1, 1), ("warning", 5, 0)]),
             [32, 0, 32]
         );
+        assert_eq!(counts(&[("passing", 1, 1); 4]), [16; 4]);
+        assert_eq!(counts(&[("passing", 2, 1), ("critical", 1, 1)]), [64, 0]);
         assert_eq!(counts(&[("critical", 1, 1)]), [0]);
     }
 }
