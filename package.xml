@@ -211,6 +211,7 @@
    <file name="core/client/src/fleet/report.rs" role="src"/>
    <file name="core/client/src/follow.rs" role="src"/>
    <file name="core/client/src/fork.rs" role="src"/>
+   <file name="core/client/src/gathering.rs" role="src"/>
    <file name="core/client/src/history.rs" role="src"/>
    <file name="core/client/src/host.rs" role="src"/>
    <file name="core/client/src/host/denial.rs" role="src"/>

@@ -157,13 +157,14 @@ def measure_php(agent, rounds):
 def measure_cpu(systems, options):
     services, keys = range(options.services), range(options.services * INSTANCES_PER_SERVICE)
     heading("CPU time per request", "cfgstore", "Consul")
-    # The rows without a target show Consul's cheaper modes, which a client must ask for.
+    # The rows without a target show Consul's other modes, which a client must ask for.
     for name, protocol, pattern, numbers, target in [
         ("DNS, A", Dns, "service{}.service.consul A", services, 0.25),
         ("DNS, SRV", Dns, "service{}.service.consul SRV", services, 0.25),
         ("health query", Http, "health/service/service{}?passing", services, 0.25),
         ("health query, stale", Http, "health/service/service{}?passing&stale", services, None),
         ("KV read", Http, "kv/bench/key{}", keys, 0.25),
+        ("KV read, consistent", Http, "kv/bench/key{}?consistent", keys, None),
         ("KV read, stale", Http, "kv/bench/key{}?stale", keys, None),
     ]:
         yield measure_row(systems, options, name, protocol, map(pattern.format, numbers), target)

@@ -25,6 +25,7 @@ use crate::TlsOptions;
 use crate::endpoint::Endpoint;
 use crate::first_read::{AlertFlag, FirstRead, Speaks};
 use crate::fork::SocketFd;
+use crate::gathering::Gathering;
 use crate::login::{TOKEN_HEADER, Token, has_token};
 use crate::options::Options;
 use crate::refusal::{Effect, Failure, NO_USER};
@@ -33,7 +34,7 @@ use crate::trace;
 
 /// HTTP/2 receive windows, in bytes.
 #[derive(Clone, Copy)]
-pub(crate) struct Windows {
+struct Windows {
     stream: u32,
     connection: u32,
 }
@@ -46,7 +47,7 @@ impl Windows {
         connection: 128 << 20,
     };
     /// Keeps thousands of stalled streams from exhausting the connection's window.
-    pub const FORWARDED: Windows = Windows {
+    const FORWARDED: Windows = Windows {
         stream: 256 << 10,
         connection: 1 << 30,
     };
@@ -129,13 +130,17 @@ impl Connection {
             }
             Endpoint::Unix(_) => (Box::new(socket), None),
         };
+        let (socket, windows): (Box<dyn Transport>, _) = match setup.forwards {
+            true => (Box::new(Gathering::new(socket)), Windows::FORWARDED),
+            false => (socket, Windows::OWN),
+        };
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
             // A late response to a cancelled call counts as an error, for the lifetime of the connection.
             .max_local_error_reset_streams(None)
-            .initial_stream_window_size(setup.windows.stream)
-            .initial_connection_window_size(setup.windows.connection);
+            .initial_stream_window_size(windows.stream)
+            .initial_connection_window_size(windows.connection);
         if !endpoint.is_unix() {
             builder
                 .keep_alive_interval(PING_AFTER)
@@ -288,7 +293,8 @@ impl Service<Request<Body>> for Connection {
 pub(crate) struct Setup {
     /// Whether the endpoint is the client's private agent.
     is_private: bool,
-    pub windows: Windows,
+    /// The connections carry the calls of other processes.
+    pub forwards: bool,
     may_spawn: bool,
     client_name: Option<HeaderValue>,
     pub connect_timeout: Duration,
@@ -301,7 +307,7 @@ impl Setup {
     pub fn new(options: &Options, may_spawn: bool) -> Setup {
         Setup {
             is_private: options.has_private_agent(),
-            windows: Windows::OWN,
+            forwards: false,
             may_spawn,
             client_name: client_name(&options.client_name),
             connect_timeout: options.connect_timeout,

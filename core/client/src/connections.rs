@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::address::Address;
 use crate::autostart::Autostart;
-use crate::connection::{Connection, Setup, Windows, jittered};
+use crate::connection::{Connection, Setup, jittered};
 use crate::endpoint::Endpoint;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::HostPaths;
@@ -81,9 +81,9 @@ impl Connections {
         self
     }
 
-    /// Sizes the windows so that a stalled stream does not block the others on its connection.
-    pub fn for_slow_readers(mut self) -> Connections {
-        self.setup.windows = Windows::FORWARDED;
+    /// Suits the connections to an agent, where a stalled stream must not block the others.
+    pub fn for_forwarding(mut self) -> Connections {
+        self.setup.forwards = true;
         self
     }
 

@@ -48,6 +48,7 @@ mod first_read;
 pub mod fleet;
 mod follow;
 mod fork;
+mod gathering;
 mod history;
 pub mod host;
 mod http;

@@ -59,7 +59,7 @@ impl Forwarder {
     pub fn new(options: &Options, cluster: &ClusterPin) -> Forwarder {
         let connections = || {
             Connections::new(options, true)
-                .for_slow_readers()
+                .for_forwarding()
                 .pinned_to(cluster.clone())
                 .without_retries()
         };
