@@ -10,6 +10,8 @@ PARTS ?=
 LTO ?= yes
 # PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
 PGO ?= no
+# `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
+export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-upgrade freeze-release soak fuzz
