@@ -1,18 +1,32 @@
 //! Asks the members for the store's present revision, once for all reads that are waiting.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
 
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::snapshot::Position;
 use crate::response::Refusal;
 
+/// Busy clients read again as soon as they have an answer. A question costs more than ten reads, so the next one waits
+/// up to this long for them. A single client never waits, and neither does a read after a pause.
+const GATHER: Duration = Duration::from_millis(1);
+
 #[derive(Default)]
 pub(super) struct Barrier {
-    started: AtomicU64,
-    /// The number and the result of the last question. Its lock is held while the next one is asked.
-    last: Mutex<Option<(u64, Result<Position, Refusal>)>>,
+    /// The number of the newest read.
+    arrived: watch::Sender<u64>,
+    /// Its lock is held while the next question is asked.
+    last: Mutex<Option<Asked>>,
+}
+
+struct Asked {
+    result: Result<Position, Refusal>,
+    /// The newest read that had arrived before the question.
+    covered: u64,
+    /// The value of `arrived` once each read that it served has a successor.
+    expected: u64,
+    gather_until: Instant,
 }
 
 impl Barrier {
@@ -21,21 +35,36 @@ impl Barrier {
         &self,
         ask: impl Future<Output = Result<Position, Refusal>>,
     ) -> Result<Position, Refusal> {
-        let too_early = self.started.load(SeqCst);
+        self.arrived.send_modify(|arrived| *arrived += 1);
+        let own = *self.arrived.borrow();
         let mut last = self.last.lock().await;
-        if let Some((_, result)) = last.as_ref().filter(|(number, _)| *number > too_early) {
-            return result.clone();
+        match &*last {
+            Some(last) if last.covered >= own => return last.result.clone(),
+            Some(last) if Instant::now() < last.gather_until => {
+                let mut arrived = self.arrived.subscribe();
+                let _ = timeout_at(
+                    last.gather_until,
+                    arrived.wait_for(|arrived| *arrived >= last.expected),
+                )
+                .await;
+            }
+            _ => {}
         }
         // Requests that have arrived on other connections can then share this question.
         tokio::task::yield_now().await;
-        let number = self.started.fetch_add(1, SeqCst) + 1;
+        let covered = *self.arrived.borrow();
         let result = ask.await;
         // The refusal of one caller says nothing about the others.
         if !result
             .as_ref()
             .is_err_and(|refusal| refusal.status.is_client_error())
         {
-            *last = Some((number, result.clone()));
+            *last = Some(Asked {
+                result: result.clone(),
+                covered,
+                expected: *self.arrived.borrow() + (covered - own + 1),
+                gather_until: Instant::now() + GATHER,
+            });
         }
         result
     }
@@ -44,7 +73,6 @@ impl Barrier {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::time::Duration;
 
     use futures_util::future::join_all;
     use tokio::time::sleep;
@@ -71,5 +99,30 @@ mod tests {
             join_all([0, 1, 2, 9, 11, 12].map(read_at)).await,
             [1, 2, 2, 2, 0, 4]
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_clients_come_to_share_each_question_and_a_single_one_never_waits() {
+        let (barrier, questions, step) = (Barrier::default(), Cell::new(0), Duration::from_secs(10));
+        let ask = || async {
+            questions.set(questions.get() + 1);
+            sleep(step).await;
+            Ok(Position::default())
+        };
+        let client = async |start_secs| {
+            sleep(Duration::from_secs(start_secs)).await;
+            for _ in 0..10 {
+                assert!(barrier.pass(ask()).await.is_ok());
+                // These turns stand for the way of the response and of the next request.
+                for _ in 0..5 {
+                    tokio::task::yield_now().await;
+                }
+            }
+        };
+        let began = Instant::now();
+        client(0).await;
+        assert_eq!((questions.take(), began.elapsed()), (10, 10 * step));
+        join_all([0, 1, 2].map(client)).await;
+        assert_eq!(questions.get(), 11);
     }
 }
