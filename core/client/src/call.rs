@@ -260,9 +260,9 @@ impl Attempts<'_> {
         };
         let next = Instant::now() + jittered(self.backoff);
         // Do not retry a write that is likely to hit the deadline: a definite failure would become an
-        // unknown outcome.
+        // unknown outcome. On a busy host, an attempt can take far longer than the previous one.
         let expected_duration = if call.writes {
-            began.elapsed()
+            began.elapsed().max(client.options().call_timeout / 20)
         } else {
             Duration::ZERO
         };
@@ -312,6 +312,28 @@ mod tests {
         assert_eq!(error.kind, ErrorKind::Unavailable, "{error}");
         assert!(error.message.contains("got no response"), "{error}");
         assert!(error.message.contains(REASON), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_refused_write_is_not_repeated_just_before_its_deadline() {
+        let dir = tempfile::tempdir().unwrap();
+        let (_listener, client) = client(&dir);
+        let connection = client.shared_connection(client.deadline()).await.unwrap();
+        tokio::time::pause();
+        for (left_ms, is_repeated) in [(1_000, true), (100, false)] {
+            let mut attempts = Attempts {
+                client: &client,
+                call: Call::write("put", b"a"),
+                deadline: Instant::now() + Duration::from_millis(left_ms),
+                backoff: Duration::from_millis(10),
+                last: None,
+                reason: None,
+                rejected_tokens: 0,
+            };
+            let refusal = RpcStatus::unavailable(crate::refusal::NOTHING_SENT);
+            let next = attempts.failed(&connection, Some(refusal), Instant::now());
+            assert_eq!(next.is_ok(), is_repeated, "{next:?}");
+        }
     }
 
     #[tokio::test]
