@@ -1,5 +1,5 @@
 --TEST--
-A request whose write or lock passes the start or the withdrawal of a release still reads all candidates or none
+A request whose write passes the start or the withdrawal of a release still reads all candidates or none
 --INI--
 cfgstore.data_dir=${CFGSTORE_TEST_DIR}/release_moves
 --FILE--
@@ -33,9 +33,9 @@ $print('the next request');
 $release->withdraw();
 $print('past the withdrawal');
 $other->put('k', 1);
-$other->lock('l')->release();
+$client->delete('unrelated');
 check('the own write is there', $other->get('k') === 1);
-$print('after a write and a lock');
+$print('after other writes');
 $view = $client->view();
 $client->beginRequest();
 $print('the next request');
@@ -57,6 +57,19 @@ echo strtok(failure($write), ':'), "\n";
 $write();
 $print('after a conflict');
 
+$calls = [
+    'a lock' => fn () => $other->lock('l'),
+    'a deletion' => fn () => $client->delete('new'),
+    'a transaction' => fn () => $client->transaction()->delete('new')->commit(),
+    'a rollback' => fn () => $client->rollback('new', $client->revision()),
+];
+foreach ($calls as $name => $call) {
+    $withdrawn();
+    $client->get('new');
+    $call();
+    $print("after $name");
+}
+
 $withdrawn();
 $client->put('a', 3);
 $print('a written key');
@@ -65,17 +78,24 @@ $release = $start();
 begin_with($client, 'a', 2);
 $release->advance();
 $print('past the publication');
+$client->delete('new');
+check('a published key can be deleted', !$client->has('new'));
 --EXPECT--
 past the start: 1110 {"a":1,"db":{"n":1},"gone":1} stable
 the next request: 2202 {"a":2,"db":{"n":2},"new":2} canary
 past the withdrawal: 2202 {"a":2,"db":{"n":2},"new":2} canary
 ok - the own write is there
-after a write and a lock: 2202 {"a":2,"db":{"n":2},"new":2} canary
+after other writes: 2202 {"a":2,"db":{"n":2},"new":2} canary
 the next request: 1110 {"a":1,"db":{"n":1},"gone":1} stable
 ok - a view keeps the candidates
 no lot before the withdrawal: 1110 {"a":1,"db":{"n":1},"gone":1} stable
 after refresh(): 1110 {"a":1,"db":{"n":1},"gone":1} stable
 ConflictException
 after a conflict: 1110 {"a":1,"db":{"n":1},"gone":1} stable
-a written key: 3202 {"a":3,"db":{"n":2},"new":2} canary
+after a lock: 1110 {"a":1,"db":{"n":1},"gone":1} stable
+after a deletion: 1110 {"a":1,"db":{"n":1},"gone":1} stable
+after a transaction: 1110 {"a":1,"db":{"n":1},"gone":1} stable
+after a rollback: 1110 {"a":1,"db":{"n":1},"gone":1} stable
+a written key: 3110 {"a":3,"db":{"n":1},"gone":1} stable
 past the publication: 2202 {"a":2,"db":{"n":2},"new":2} stable
+ok - a published key can be deleted

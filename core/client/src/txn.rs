@@ -77,6 +77,14 @@ impl Txn {
         &self.comment
     }
 
+    /// Returns the keys that it deletes.
+    pub fn deleted_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.then.iter().filter_map(|write| match write {
+            Write::Delete { key } => Some(&key[..]),
+            _ => None,
+        })
+    }
+
     /// Requires that the key was last changed at `revision`. 0 requires that it does not exist. A negative
     /// revision other than [`Txn::MUST_EXIST`] makes the transaction invalid.
     pub fn if_revision(mut self, key: impl AsRef<[u8]>, revision: i64) -> Txn {

@@ -240,7 +240,7 @@ impl Store {
     /// call. It costs one linearizable request.
     pub fn sync(&self) -> Result<i64> {
         self.catch_up()?;
-        self.refresh()
+        self.revision()
     }
 
     /// Keeps reads at the revision that they see now, and returns it.
@@ -294,6 +294,7 @@ impl Store {
         if self.shared.state.load().source.is_some() {
             self.shared.require_server_position()?;
         }
+        self.drop_ended_releases();
         self.move_pin();
         Ok(())
     }

@@ -101,7 +101,9 @@ pub fn rollback(
     let revision = check_revision(revision)?;
     let range = session.range(key, is_prefix)?;
     let comment = checked_comment(comment)?;
-    session.write(async |client| Ok(client.rollback(&range, revision, false, comment).await?.revision))
+    session.write_deletion(true, async |client| {
+        Ok(client.rollback(&range, revision, false, comment).await?.revision)
+    })
 }
 
 pub fn blame(session: &Session, key: &[u8]) -> Result<Vec<BlamedValue>> {

@@ -215,6 +215,7 @@ impl Share {
                 .scope
                 .store
                 .require(revision.revision, revision.cluster_id);
+            session.scope.store.drop_ended_releases();
             // PHP turns these keys into integers.
             let numbers: Vec<String> = parts.iter().map(|(part, _)| part.to_string()).collect();
             let mut locks = Vec::new();

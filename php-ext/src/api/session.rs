@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
+use cfgstore_client::paths::path;
 use cfgstore_client::trace::within;
 use cfgstore_client::{
     DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
@@ -58,10 +59,24 @@ impl Session {
         written
     }
 
+    /// Like [`Session::write`], for a request that may delete a key which [`is_released`](crate::read::Store::is_released).
+    pub fn write_deletion(
+        &self,
+        is_released: bool,
+        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<i64>,
+    ) -> Result<i64> {
+        let revision = self.write(request)?;
+        if is_released {
+            self.scope.store.drop_ended_releases();
+        }
+        Ok(revision)
+    }
+
     /// Ensures that later reads see everything that other clients have written so far.
     pub fn catch_up(&self) -> Result {
         let current = self.call(Client::store_revision)?;
         self.scope.store.require(current.revision, current.cluster_id);
+        self.scope.store.drop_ended_releases();
         Ok(())
     }
 
@@ -103,8 +118,13 @@ impl Session {
             if_revision: check_condition(if_revision, 2 + u32::from(json.is_some()))?,
             comment: checked_comment(comment)?.to_owned(),
         };
+        let mut keys = path::documents(name).map(|(key, _)| key).chain([name]);
+        let is_released =
+            json.is_none() && keys.any(|key| self.scope.store.is_released(&self.scope.prefixed(key)));
         let prefix = self.scope.prefix();
-        self.write(async |client| client.write_path(prefix, name, json.as_deref(), &options).await)
+        self.write_deletion(is_released, async |client| {
+            client.write_path(prefix, name, json.as_deref(), &options).await
+        })
     }
 
     pub fn expire(&self, key: &[u8], ttl: f64, if_revision: Option<i64>) -> Result<i64> {
@@ -119,7 +139,9 @@ impl Session {
             comment: checked_comment(comment)?.to_owned(),
         };
         let key = self.scope.full_key(key)?;
-        self.write(async |client| Ok(client.delete(key, &options).await?.revision))
+        self.write_deletion(self.scope.store.is_released(&key), async |client| {
+            Ok(client.delete(key, &options).await?.revision)
+        })
     }
 
     /// Returns the range of one key, or of all keys that start with it.

@@ -102,7 +102,8 @@ impl Transaction {
         method(|| {
             // A transaction is never sent twice, even if the request fails.
             let (session, txn) = self.open.take().ok_or_else(already_committed)?;
-            session.write(async |client| Ok(client.txn(txn).await?.revision))
+            let is_released = txn.deleted_keys().any(|key| session.scope.store.is_released(key));
+            session.write_deletion(is_released, async |client| Ok(client.txn(txn).await?.revision))
         })
     }
 
@@ -115,7 +116,6 @@ impl Transaction {
             // As after a commit, a retry must read the value that won.
             if matches!(&proposed, Err(Failure::Store(error)) if error.kind == ErrorKind::Conflict) {
                 session.catch_up()?;
-                session.scope.store.drop_ended_releases();
             }
             Ok(proposed?.id)
         })

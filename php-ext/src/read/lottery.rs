@@ -94,6 +94,11 @@ impl Releases {
         self.wants_newest()
     }
 
+    /// See [`Steps::has_key`].
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        self.of_request().is_some_and(|steps| steps.has_key(key))
+    }
+
     pub fn wants_newest(&self) -> bool {
         self.wants_newest.get()
     }

@@ -136,6 +136,11 @@ impl Store {
         }
     }
 
+    /// See [`Steps::has_key`].
+    pub fn is_released(&self, key: &[u8]) -> bool {
+        self.releases.has_key(key)
+    }
+
     #[inline(always)]
     fn is_unchanged(&self) -> bool {
         let view = self.view.get();

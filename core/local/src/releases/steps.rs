@@ -27,6 +27,25 @@ struct Release {
     snapshot: Arc<Snapshot>,
 }
 
+impl Release {
+    /// Returns whether the process may still read its keys, and none has been written, as at a publication.
+    fn still_applies_to(&self, later: &Snapshot) -> bool {
+        let mut own = self
+            .snapshot
+            .iter_prefix(CANARY_PREFIX)
+            .flatten()
+            .filter(|record| {
+                Candidate::decode(record.value).is_some_and(|candidate| candidate.release == self.step.id)
+            });
+        let is_unchanged = |record: Entry<'_>| {
+            let key = &record.key[CANARY_PREFIX.len()..];
+            let written = |snapshot: &Snapshot| Some(snapshot.get(key).ok()??.mod_revision);
+            written(&self.snapshot) == written(later)
+        };
+        !self.snapshot.is_withdrawn() && own.all(is_unchanged)
+    }
+}
+
 /// Only a request whose view has moved knows stages other than the first.
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
@@ -83,7 +102,7 @@ impl Steps {
     /// Returns the steps for a request that has read with `before`, and moves to `snapshot`, whose own steps are `now`.
     ///
     /// The request must not see a part of a release. So it joins none that has begun meanwhile. Unless it `wants_newest`,
-    /// it also keeps the candidates of one that has ended, for the keys that nobody has written since.
+    /// it also keeps the candidates of one that has ended, until one of its keys is written.
     pub fn after_move(
         before: Option<&Steps>,
         now: Option<&Steps>,
@@ -94,7 +113,7 @@ impl Steps {
         let [known, running] = [before, now].map(|steps| steps.map_or(&[][..], |steps| &steps.releases));
         let ended = known.iter().filter(|release| {
             let has_ended = now.and_then(|now| now.stage(release.step.id)).is_none();
-            has_ended && release.stage != Stage::Late && !wants_newest && !release.snapshot.is_withdrawn()
+            has_ended && release.stage != Stage::Late && !wants_newest && release.still_applies_to(snapshot)
         });
         let running =
             running.iter().map(
@@ -121,6 +140,13 @@ impl Steps {
         self.ended().next().is_some()
     }
 
+    /// Returns whether a key has a candidate. A request that deletes such a key must ask for the newest values, because
+    /// no snapshot shows the deletion of a key that only the release has created.
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        let record_key = canary_key(key);
+        (self.releases.iter()).any(|release| !matches!(release.snapshot.get(&record_key), Ok(None)))
+    }
+
     /// Returns whether a request that has no lot for a release may still get its candidates.
     pub(super) fn may_join(&self, step: &OnHost) -> bool {
         self.is_confirmed && self.stage(step.id) == Some(Stage::Running)
@@ -134,11 +160,9 @@ impl Steps {
     ) -> Result<Option<Proposed<'a>>, ReadError> {
         let record_key = canary_key(key);
         let find = |holder: &'a Snapshot| Ok(holder.get(&record_key)?.and_then(|record| self.decode(record)));
-        let written = |snapshot: &Snapshot| Ok(snapshot.get(key)?.map(|entry| entry.mod_revision));
         for release in self.ended() {
             if let Some(kept) = find(&release.snapshot)?
                 && kept.step.id == release.step.id
-                && written(&release.snapshot)? == written(snapshot)?
             {
                 return Ok(Some(kept));
             }

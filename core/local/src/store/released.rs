@@ -102,11 +102,20 @@ impl Store {
 
     /// Makes the next move of the pin drop the candidates of the releases that have ended.
     pub(super) fn drop_ended_releases(&self) {
+        self.drop_ended_releases_if(|_| true);
+    }
+
+    /// See [`Steps::has_key`].
+    pub(super) fn before_deleting(&self, key: &[u8]) {
+        self.drop_ended_releases_if(|steps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat()));
+    }
+
+    fn drop_ended_releases_if(&self, is_needed: impl FnOnce(&Steps) -> bool) {
         if self.shared.release != ReleaseMode::Off
             && let Some(request) = &*self.pin.requests.running.load()
             && let Some(last_view) = &mut *request.last_view.lock().ignore_poison()
         {
-            last_view.wants_newest = true;
+            last_view.wants_newest |= last_view.steps.as_deref().is_some_and(is_needed);
         }
     }
 

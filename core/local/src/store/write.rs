@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::blocking::{self, Lock};
+use cfgstore_client::paths::path;
 use cfgstore_client::{
     ChangeBatch, Client, DeleteOptions, Deleted, LockOptions, PathOptions, PutOptions, Range, Result,
     StoreRevision, Txn, TxnOutcome, WatchOptions,
@@ -21,11 +22,13 @@ impl Store {
 
     /// Deletes a key.
     pub fn delete(&self, key: &[u8], options: &DeleteOptions) -> Result<Deleted> {
+        self.before_deleting(key);
         self.after_write(self.client().delete(key, options), |deleted| deleted.revision)
     }
 
     /// Commits a transaction.
     pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
+        txn.deleted_keys().for_each(|key| self.before_deleting(key));
         self.after_write(self.client().txn(txn), |outcome| outcome.revision)
     }
 
@@ -36,6 +39,8 @@ impl Store {
 
     /// Removes what is at a path, and returns the new revision.
     pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
+        self.before_deleting(name);
+        path::documents(name).for_each(|(key, _)| self.before_deleting(key));
         self.write(async |client| client.write_path(b"", name, None, options).await)
     }
 
@@ -46,6 +51,7 @@ impl Store {
 
     /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
+        self.drop_ended_releases();
         self.write(async |client| Ok(client.rollback(range, revision, false, comment).await?.revision))
     }
 
@@ -74,6 +80,7 @@ impl Store {
     /// See [`blocking::Share::rebalance`]. Later reads include everything that earlier owners of the parts wrote. The
     /// locks end with their worker, and not with the unit of work of this call.
     pub fn rebalance(&self, share: &blocking::Share, wait: Duration) -> Result<Vec<(i64, HeldLock)>> {
+        self.drop_ended_releases();
         let parts = self
             .after_write(share.rebalance(wait), |found| found.revision.revision)?
             .parts;
