@@ -185,8 +185,9 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
         );
     }
     let bound = upper_bound(canary);
-    let reason =
-        format!("The step has passed: {so_far}, so the rate with the change is probably below {bound}.");
+    let reason = format!(
+        "The step has passed: {so_far}, so the failure rate with the change is probably below {bound}."
+    );
     (Verdict::Passed, reason)
 }
 

@@ -79,15 +79,23 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
         [before, after].map(|access| reads(access, record) && !reads(access, key)) == [false, true]
     };
     let retained = |prefix: &[u8]| {
-        let mut records = state.retained_puts(KeyRange::new(prefix, &prefix_range_end(prefix)));
+        let end = prefix_range_end(prefix);
+        let keys = KeyRange::new(prefix, &end);
+        if !after.reaches_any(keys) {
+            return Vec::new();
+        }
+        let mut records = state.retained_puts(keys);
         records.retain(|record| state.is_server_key(record.key()));
         records
     };
     let refusal = |what: &str, key: &[u8], id: i64| {
+        let removal = match records::get(state, id) {
+            Some(_) => "discard or withdraw the change set, erase it, and compact the store up to its newest revision".to_owned(),
+            None => format!("remove the old revisions of that change set with `cfgctl compaction {}`", state.revision()),
+        };
         Err(Status::failed_precondition(format!(
             "cfgstore: the role would have a permission that covers the {what}, but could not read {} of change set {id}; \
-             let it read that key, or replace that permission (such as the prefix /) by narrower ones first, or close and \
-             erase the change set and compact the store",
+             let it read that key, or first replace that permission (such as the prefix /) by narrower ones, or {removal}",
             auth::keys_text(KeyRange::Single(key))
         )))
     };
