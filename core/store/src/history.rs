@@ -62,12 +62,7 @@ impl State {
                 }
                 too_far = skip;
             }
-            record = if record.is_creation() {
-                // A missing predecessor is a compacted tombstone, so the key did not exist.
-                self.log.get(record.prev_seq())?
-            } else {
-                self.previous(record)?
-            };
+            record = self.predecessor(record)?;
         }
         (!record.is_tombstone()).then_some(record)
     }
@@ -78,12 +73,19 @@ impl State {
         self.log.replaced_by(record.seq())
     }
 
+    /// Like [`State::previous`], but a creation leads to the tombstone before it.
+    fn predecessor(&self, record: &Record) -> Option<&Record> {
+        if record.is_creation() {
+            // A missing predecessor is a compacted tombstone, so the key did not exist.
+            self.log.get(record.prev_seq())
+        } else {
+            self.previous(record)
+        }
+    }
+
     /// Returns every put in a range that a read or a watch can still reach, at any revision.
     pub fn retained_puts(&self, keys: KeyRange<'_>) -> Vec<&Record> {
-        let earlier = |record: &&Record| match record.is_creation() {
-            true => self.log.get(record.prev_seq()),
-            false => self.previous(record),
-        };
+        let earlier = |record: &&Record| self.predecessor(record);
         let newest = self.live.records(keys).chain(self.tombstones.records(keys));
         let all = newest.flat_map(|record| std::iter::successors(Some(record), earlier));
         all.filter(|record| !record.is_tombstone()).collect()
