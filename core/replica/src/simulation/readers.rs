@@ -1,7 +1,8 @@
 //! A host that serves requests during releases. Its mirror and its readers are the real ones, on the virtual clock.
 //!
 //! Its agent is a model, because the real one needs the members' client services. Like that one, it publishes the
-//! changes since its last revision, copies a store that it cannot follow, and confirms the mirror by linearizable reads.
+//! changes since its last revision, and copies a store that it cannot follow. It confirms the mirror by linearizable reads,
+//! whereas the real one relies on its open watch.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
