@@ -14,7 +14,7 @@ PGO ?= no
 export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-upgrade freeze-release soak fuzz
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
 
@@ -41,6 +41,7 @@ help:
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
+	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test runs the quick cells."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
@@ -146,6 +147,9 @@ test-consul: setup-test build
 
 test-releases: setup-test build
 	@CFGSTORE_BUILD_DIR=$(BUILD) tests/releases/run.py --full
+
+test-situations: setup-test build
+	@CFGSTORE_BUILD_DIR=$(BUILD) tests/situations/run.py --full
 
 test-upgrade: setup-test build
 	@scripts/test-upgrade.sh $(OLD)
