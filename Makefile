@@ -42,7 +42,7 @@ help:
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test runs the quick cells."
-	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default df00768; needs root)."
+	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default 194d852a; needs root)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make fuzz               Fuzzes the parser of each file format for ten minutes."

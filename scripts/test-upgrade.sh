@@ -4,7 +4,7 @@
 # The commit is built once, below target/upgrade. $CFGSTORE_OLD_BUILD_DIR names a ready build of it instead.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-name=${1:-df00768}
+name=${1:-194d852a}
 if ! commit=$(git rev-parse --verify --quiet "$name^{commit}"); then
     echo "test-upgrade: this clone has no commit $name; a shallow clone needs \`git fetch --unshallow\`" >&2
     exit 1

@@ -112,6 +112,10 @@ class Workspace:
             raise Failure(f"{Path(command[0]).name} ended with {done.returncode}: {said}")
         return done
 
+    def knows(self, word, program, *command):
+        """Whether the help of a program or of its command has this text."""
+        return word.encode() in self.run(self.build / program, *command, "--help").stdout
+
     def php(self, code, *settings):
         options = [f"extension={self.build}/cfgstore.so", "cfgstore.autostart=0", "cfgstore.timeout=60", *settings]
         return self.run("php", "-n", *(f"-d{option}" for option in options), "-r", code).stdout.decode()

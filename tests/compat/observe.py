@@ -5,16 +5,33 @@ import http.client
 import json
 import re
 import shutil
+import subprocess
 import sys
 
+from discovery import Discovery
 from harness import HERE, PATIENCE, Receiver, b64, new_url, wait_for
 
 SURFACE = HERE / "surface"
 
 
+def lines_of(name):
+    return [line for line in (SURFACE / name).read_text().splitlines() if line and not line.startswith("#")]
+
+
 def php(workspace):
     extension = f"-dextension={workspace.build}/cfgstore.so"
     return workspace.run("php", "-n", extension, HERE / "reflect.php").stdout.decode().splitlines()
+
+
+def composer(workspace):
+    """Runs the package of this checkout in the frameworks that scripts/test-frameworks.sh uses by default."""
+    facts, extensions = [], [f"-dextension={name}" for name in ("ctype", "mbstring", "tokenizer")]
+    for framework, suite, parts in ("laravel", "trixie", ["package", "laravel"]), ("symfony", "forky", ["symfony"]):
+        folder = subprocess.check_output([HERE.parents[1] / "scripts/get-framework.sh", framework, suite]).strip()
+        for part in parts:
+            printed = workspace.run("php", "-n", *extensions, HERE / f"composer/{part}.php", folder).stdout
+            facts += printed.decode().splitlines()
+    return facts
 
 
 def python(workspace):
@@ -140,7 +157,7 @@ def running(workspace):
     (root / "hook").chmod(0o700)
     receiver, refusing, url = Receiver(200), Receiver(503), new_url()
     flags = [f"--listen-client-urls={url}", f"--on-change=/told/={root}/hook", "--notify-give-up-after=1s"]
-    if b"zookeeper" in workspace.run(workspace.build / "cfgstored", "--help").stdout:
+    if workspace.knows("zookeeper", "cfgstored"):
         flags += [f"--listen-zookeeper-urls={new_url()}", "--metrics-prefixes=/shop/"]
     member = workspace.start(root / "member", *flags)
     agent = workspace.start(root / "agent", f"--endpoints={url}")
@@ -148,9 +165,7 @@ def running(workspace):
         code = "$c = new Cfgstore\\Client(); $c->lock('l'); try { $c->get('x'); } catch (Exception) {}"
         workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
     member.v3("lease/grant", ID=7, TTL=600)
-    for line in (SURFACE / "commands.txt").read_text().splitlines():
-        if line.startswith("#") or not line:
-            continue
+    for line in lines_of("commands.txt"):
         status, command = line.split(" ", 1)
         words = [{"RECEIVER": receiver.url, "REFUSING": refusing.url}.get(word, word) for word in command.split()]
         if words[:2] == ["notify", "dead-letters"]:
@@ -203,10 +218,35 @@ def running(workspace):
     return facts
 
 
-PARTS = {"running": running, "cfgstored": cfgstored, "cfgctl": cfgctl, "c": c, "python": python, "php": php}
+def discovery(workspace):
+    """Sends surface/consul.txt and then surface/dns.txt to a member."""
+    host, facts, session = Discovery(workspace, workspace.directory / "discovery"), [], ""
+    for line in lines_of("consul.txt"):
+        status, headers, body = host.call(*line.replace("SESSION", session).split(" ", 2))
+        found = [f"responds with {status}", *(f"header {h.lower()}" for h in headers if "consul" in h.lower())]
+        if body.startswith(("{", "[", '"')):
+            found += shape(json.loads(body))
+        elif status == 200 and body:
+            found.append(f"returns {body.strip()}")
+        if line.startswith("PUT session/create"):
+            session = json.loads(body)["ID"]
+        facts += [f"{line}: {fact}" for fact in found]
+    for question in lines_of("dns.txt"):
+        reply = host.dig(question)
+        records = [line.split() for line in reply.splitlines() if line and not line.startswith(";")]
+        # The serial number of SOA is a time.
+        found = [" ".join(record[:6] if record[3] == "SOA" else record) for record in records]
+        facts += [f"DNS {question}: {fact}" for fact in [*re.findall(r"status: (\w+)", reply), *found]]
+    facts += [fact for fact in metric_facts("a host", host.server.http("/metrics")[1].decode())
+              if re.search("_(consul|dns|services?)_", fact)]
+    host.server.kill()
+    return facts
+
+
+PARTS = {part.__name__: part for part in (running, composer, discovery, cfgstored, cfgctl, c, python, php)}
 
 
 def observe(workspace):
     """Returns the facts of each part. Those that start with "?" cannot be checked on this machine."""
-    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+    with concurrent.futures.ThreadPoolExecutor(len(PARTS)) as pool:
         return dict(zip(PARTS, pool.map(lambda part: set(part(workspace)), PARTS.values()), strict=True))

@@ -4,6 +4,7 @@ import json
 import tarfile
 from pathlib import Path
 
+from discovery import Discovery
 from harness import Failure, Receiver, b64, new_url, wait_for
 from stored import (
     FIXTURES,
@@ -12,6 +13,7 @@ from stored import (
     differences,
     open_fixture,
     read_mirror,
+    read_services,
     read_store,
     start_cluster,
     unpack,
@@ -24,10 +26,6 @@ VALUES = {
     "string": '"Grüße 🙂"'.encode(), "list": b'[1, [2], {}]', "text": b"no JSON", "binary": bytes(range(256)),
     "object": b'{"host": "db1", "port": 5432}', "large": b'"' + b"x" * 100_000 + b'"',
 }
-
-
-def knows(workspace, word, *command):
-    return word.encode() in workspace.run(workspace.build / command[0], *command[1:], "--help").stdout
 
 
 def fill(server, root):
@@ -59,12 +57,18 @@ def fill(server, root):
     server.v3("lease/grant", ID=7, TTL=86400)
     server.v3("lease/grant", ID=8, TTL=3600)
     server.v3("kv/put", key=b64("/registered/web1"), value=b64("true"), lease=7)
+    if workspace.knows("--ttl", "cfgctl", "put"):
+        for name in ("report", "prolonged", "kept"):
+            cfgctl("put", f"/claims/{name}", 1, "--ttl", 3650 * 86400 - 1)
+        cfgctl("put", "/claims/prolonged", 2, "--ttl", 3650 * 86400)
+        cfgctl("put", "/claims/kept", 2)
+        wait_for("the end of the replaced leases", lambda: len(server.v3("lease/leases")["leases"]) == 4)
     # No check writes below /told/ or /quiet/, so these rules have nothing more to send.
     refusing = Receiver(503)
     hook = ["--webhook", refusing.url + "/hook", "--secret", "env:CFGSTORE_SECRET_HOOK"]
     cfgctl("notify", "set", "site", "--prefix", "/told/", "--values", *hook)
     cfgctl("notify", "set", "chat", "--prefix", "/quiet/", "--slack", "env:CFGSTORE_SECRET_SLACK", "--channel", "#ops")
-    smtp = "smtp-" if knows(workspace, "--smtp-user", "cfgctl", "notify", "set") else ""
+    smtp = "smtp-" if workspace.knows("--smtp-user", "cfgctl", "notify", "set") else ""
     mail = ["--smtp", refusing.url.replace("http", "smtp"), "--from", "a@example.com", "--to", "b@example.com"]
     mail += [f"--{smtp}user", "mailer", f"--{smtp}password", "file:smtp"]
     cfgctl("notify", "set", "mail", "--prefix", "/quiet/", "--kinds", "put", *mail)
@@ -140,6 +144,21 @@ def add_releases(server):
     server.v3("releases/advance", id=8, step=1)
 
 
+def add_services(host):
+    """No check ever passes, so the states do not depend on the age of the fixture."""
+    checks = [{"TTL": "1h", "Notes": "für später"}, {"TCP": "127.0.0.1:28498", "Interval": "1h"}]
+    checks.append({"HTTP": "http://127.0.0.1:28498/", "Interval": "1h", "Method": "HEAD", "Header": {"A": ["b"]}})
+    described = {"Tags": ["v2"], "Meta": {"zone": "a"}, "Weights": {"Passing": 3, "Warning": 2}}
+    host.json("PUT", "agent/service/register", Name="payment", Port=8080, **described)
+    host.json("PUT", "agent/service/register", Name="payment", ID="checked", Port=28498, Checks=checks)
+    host.json("PUT", "agent/service/register", Name="payment", ID="spare", Address="127.0.0.2", Port=8081)
+    host.json("PUT", "agent/service/maintenance/spare?enable=true&reason=repair")
+    host.json("PUT", "kv/shop/flagged?flags=7", value=1)
+    for name, fields in {"timed": {"TTL": "24h", "Behavior": "delete"}, "lasting": {"Checks": []}, "host": {}}.items():
+        session = host.json("PUT", "session/create", Name=name, **fields)["ID"]
+        host.json("PUT", f"kv/shop/{name}?acquire={session}", value=1)
+
+
 def purge_log(server):
     """Logs writes that change nothing until the first segment is gone, so that the data depends on a snapshot."""
     code = """$c = new Cfgstore\\Client();
@@ -168,7 +187,7 @@ def create(workspace, target):
 
         archive = target / f"{name}.tar.gz"
         with tarfile.open(archive, "w:gz") as tar:
-            for member in ("keyring.json", *members):
+            for member in (*(path.name for path in root.glob("keyring.json")), *members):
                 tar.add(root / member, member, filter=portable)
         content = open_fixture(workspace, unpack(workspace, archive, f"again-{name}"), about)
         for fault in differences(original, content.get("a", content)):
@@ -176,13 +195,15 @@ def create(workspace, target):
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
 
-    levels = [0] + [1] * knows(workspace, "\n  user ", "cfgctl") + [2] * knows(workspace, "zookeeper", "cfgstored")
-    levels += [3] * knows(workspace, "draft-04", "cfgctl", "schema", "bind")
-    levels += [4] * knows(workspace, "\n  protect ", "cfgctl")
-    levels += [5] * knows(workspace, "\n  release ", "cfgctl")
+    levels = [0] + [1] * workspace.knows("\n  user ", "cfgctl") + [2] * workspace.knows("zookeeper", "cfgstored")
+    levels += [3] * workspace.knows("draft-04", "cfgctl", "schema", "bind")
+    levels += [4] * workspace.knows("\n  protect ", "cfgctl")
+    levels += [5] * workspace.knows("\n  release ", "cfgctl")
     for level in levels:
         label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-"][level]
-        for ending in ("killed", "stopped"):
+        # A level has the content of all lower ones, so those between need only a snapshot of each new version.
+        is_top, is_new = level == levels[-1], not any(FIXTURES.glob(f"*/{label}stopped.json"))
+        for ending in ["killed"] * (is_top or level == 0) + ["stopped"] * (is_top or is_new):
             root = workspace.directory / f"{label}{ending}"
             root.mkdir(mode=0o700)
             url, flags = zookeeper_flags(level)
@@ -221,6 +242,15 @@ def create(workspace, target):
             if (level, ending) == (0, "killed"):
                 pack("agent", root, ["agent"], {"kind": "agent"}, copy)
                 pack("seed", root, ["seed.snap"], {"kind": "seed"}, copy)
+
+    if workspace.knows("--listen-consul-urls", "cfgstored"):
+        root = workspace.directory / "services"
+        root.mkdir(mode=0o700)
+        host = Discovery(workspace, root / "store")
+        add_services(host)
+        original = read_services(host)
+        host.server.kill()
+        pack("services", root, ["store"], {"kind": "services"}, original)
 
     # The peer URLs are part of the data. Each release gets its own, so that its cluster can run beside the others.
     first = 28500 + 3 * len(list(FIXTURES.iterdir()))

@@ -10,6 +10,7 @@ import json
 import re
 import sys
 
+from discovery import Discovery
 from harness import HERE, Failure, b64, needs_root, new_url, new_workspace, report, wait_for
 from zookeeper import ZooKeeper
 
@@ -111,6 +112,20 @@ def read_store(server, keyring, level, zookeeper=None, is_restored=False):
     return shorten(content)
 
 
+def read_services(host):
+    """A host may publish its instances again, so this omits their revisions. It also omits what checks last said."""
+
+    def lasting(value):
+        if isinstance(value, dict):
+            return {k: lasting(v) for k, v in value.items() if k.lower() != "output" and not k.endswith("Index")}
+        return [lasting(item) for item in value] if isinstance(value, list) else value
+
+    content = {path: lasting(host.json("GET", path)) for path in ("agent/services", "agent/checks")}
+    content["registrations"] = lasting(host.server.json("service", "local"))
+    content["instances"] = lasting(host.server.json("service", "find", "payment", "--all"))
+    return content | {path: host.json("GET", path) for path in ("kv/shop/?recurse", "session/list")}
+
+
 def go_on(server, revision):
     """The store must also work: it enforces its schema and continues its revisions."""
     if server.cfgctl("put", "/limits/orders", '"many"', check=False).returncode == 0:
@@ -146,6 +161,11 @@ def open_fixture(workspace, root, about):
         agent = workspace.start(root / "agent", f"--endpoints={new_url()}", *seed)
         content = {"mirror": read_mirror(agent, keyring)}
         agent.kill()
+        return content
+    if kind == "services":
+        host = Discovery(workspace, root / "store")
+        content = read_services(host)
+        host.server.kill()
         return content
     if kind == "cluster":
         members = start_cluster(workspace, root, about["peers"])
@@ -215,8 +235,9 @@ def check(workspace, names):
     possible = needs_root.select("tests/compat/stored.py", fixtures, wanted)
     if wanted and not possible:
         return 0
-    with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        results = list(pool.map(one, possible))
+    # A cluster waits for an election, so the others run meanwhile.
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        results = list(pool.map(one, sorted(possible, key=lambda name: "cluster" not in name)))
     return report(sum(results), results.count(False))
 
 

@@ -3,6 +3,7 @@
 Each file of surface/RELEASE counts as one test.
 """
 
+import concurrent.futures
 import sys
 
 from facts import missing, promised
@@ -19,11 +20,15 @@ def breaks(workspace, lines, observed):
 
 
 def check(workspace, names):
-    observed, results = observe(workspace), []
-    for release in sorted(path for path in SURFACE.iterdir() if path.is_dir() and (not names or path.name in names)):
-        observed["c-client"] = set(run_c_client(workspace, release))
-        for part, facts in observed.items():
-            broken = breaks(workspace, (release / f"{part}.txt").read_text().splitlines(), facts)
+    releases = sorted(path for path in SURFACE.iterdir() if path.is_dir() and (not names or path.name in names))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        c_clients = pool.map(lambda release: set(run_c_client(workspace, release)), releases)
+        observed, results = observe(workspace), []
+    for release, c_client in zip(releases, c_clients, strict=True):
+        observed["c-client"] = c_client
+        for path in sorted(release.glob("*.txt")):
+            part = path.stem
+            broken = breaks(workspace, path.read_text().splitlines(), observed[part])
             # A command that fails also loses its fields, so its status comes first.
             for fact in sorted(broken, key=lambda fact: ": exits with" not in fact)[:MAX_SHOWN]:
                 print(f"FAIL {release.name}/{part}: {fact}")

@@ -29,6 +29,11 @@ def retry(what, call):
         raise Failure(f"{failure}: {errors[-1]}" if errors else failure) from None
 
 
+def host_name(build, name):
+    """The processes share a machine, but each needs a name of its own for its instances."""
+    return [f"--service-host={name}"] if build.knows("--service-host", "cfgstored") else []
+
+
 class Member:
     def __init__(self, name):
         self.name, self.peer_url, self.client_url = name, new_url(), new_url()
@@ -51,6 +56,7 @@ class Member:
             "--election-timeout=5000",
             "--bcrypt-cost=4",
             "--notify-give-up-after=1s",
+            *host_name(build, self.name),
         ]
         if zookeeper:
             flags += [f"--listen-zookeeper-urls={self.zookeeper_url}", "--zookeeper-prefix=/data/zk/"]
@@ -78,7 +84,8 @@ class Host:
     def start_agent(self, build):
         if self.agent:
             self.agent.stop()
-        self.agent = build.start(self.data_dir, "--endpoints=" + ",".join(m.client_url for m in self.members))
+        endpoints = ",".join(member.client_url for member in self.members)
+        self.agent = build.start(self.data_dir, f"--endpoints={endpoints}", *host_name(build, self.name))
 
     def start_fpm(self, build):
         if self.fpm:

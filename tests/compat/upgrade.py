@@ -17,15 +17,14 @@ from harness import Failure, b64, new_workspace, report
 from load import through_host, through_member
 from populate import purge_log
 from system import Host, Member, retry
-from writes import NUMBERS, Writes, change_members, require
+from writes import NUMBERS, Writes, change_members, require, wait_for_instances
 from zookeeper import ZooKeeper
 
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
-LACKS = {
-    "e4e3073": {"recipes", "users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"},
-    "df00768": {"drafts", "change_sets", "releases"},
-}
+LACKS = {"194d852a": set()}
+LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "change_sets", "releases"}
+LACKS["e4e3073"] = LACKS["df00768"] | {"recipes", "users", "logins", "queues", "zookeeper"}
 # The text of the FailedPrecondition that a member of the new build responds with.
 REFUSAL = "runs a version of cfgstore without this feature"
 
@@ -35,13 +34,17 @@ class Upgrade:
         self.old, self.new, self.lacks = old, new, lacks
         self.members = [Member(name) for name in "abc"]
         self.hosts = [Host(name, new.directory, self.members) for name in ("web1", "web2")]
+        self.registered = [] if "services" in lacks else list(self.hosts)
         self.expected, self.writers, self.passed = {}, [], 0
 
     def describe(self, member):
         return f"{'old' if member.build is self.old else 'new'} member {member.name}"
 
+    def has_old_member(self):
+        return any(member.build is self.old for member in self.members)
+
     def lacking(self):
-        return self.lacks if any(member.build is self.old for member in self.members) else set()
+        return self.lacks if self.has_old_member() else set()
 
     @contextlib.contextmanager
     def step(self, name):
@@ -75,6 +78,10 @@ class Upgrade:
             web2.start_agent(new)
             self.verify()
         self.write_everything(a, {c: new})
+        with self.step("the upgraded hosts remove the instances that they have registered before"):
+            while self.registered:
+                self.registered.pop().agent.cfgctl("service", "deregister", "web")
+            self.verify()
         for writer in self.writers:
             writer.ended.set()
         print("acknowledged under load:", ", ".join(f"{w.acknowledged} through {w.name}" for w in self.writers))
@@ -90,6 +97,8 @@ class Upgrade:
         for host in self.hosts:
             host.start_agent(self.old)
             host.start_fpm(self.old)
+        for host in self.registered:
+            host.agent.cfgctl("service", "register", "web")
         self.writers = [through_member(member, self.expected) for member in self.members]
         self.writers += [through_host(host, self.expected) for host in self.hosts]
         self.verify()
@@ -153,8 +162,8 @@ class Upgrade:
                 require(host.request("recipes", key) == 1, f"{host.name} did not complete its job")
 
     def join_and_leave(self, leader):
-        # An old member cannot join a store that has used what it lacks.
-        may_be_old = leader.build is self.new and self.lacking() == self.lacks
+        # Only an old member keeps the store at a feature level that another one can join.
+        may_be_old = leader.build is self.new and self.has_old_member()
         guest = Member(f"guest{next(NUMBERS)}")
         added = change_members(leader, "add", peerURLs=[guest.peer_url], isLearner=True)["member"]["ID"]
         guest.start(self.old if may_be_old else self.new, [*self.members, guest], state="existing")
@@ -175,6 +184,7 @@ class Upgrade:
         for writer in self.writers:
             writer.check_progress()
         self.compare(self.members)
+        wait_for_instances(self.members, "web", len(self.registered))
         expected = dict(self.expected)
         for host in self.hosts:
             retry(f"the mirror of {host.name}", lambda host=host: self.holds(host.name, mirror_of(host), expected))

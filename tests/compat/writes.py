@@ -22,7 +22,8 @@ class Writes:
     # The kinds that need a higher feature level come later, so that each is the first to use its level.
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
-        *("membership", "rollback", "users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"),
+        *("membership", "rollback", "expiring", "services"),
+        *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -148,6 +149,23 @@ class Writes:
         self.cfgctl("rollback", "--prefix", self.prefix + "undo/", "--to", revision, "--comment", "undo")
         self.expected.update({self.prefix + "undo/changed": "1", self.prefix + "undo/added": None})
 
+    def expiring(self):
+        for name, ttl in (("lasting", 86400), ("shortened", 86400), ("kept", 2), ("shortened", 2)):
+            self.cfgctl("put", self.prefix + name, 1, "--ttl", ttl)
+            if name == "kept":
+                self.put(name, "2")
+        wait_for("a key to expire", lambda: "kvs" not in self.v3("kv/range", key=b64(self.prefix + "shortened")))
+        self.expected.update({self.prefix + "lasting": "1", self.prefix + "shortened": None})
+
+    def services(self):
+        cfgctl = self.member.server.cfgctl
+        for instance in ("kept", "removed"):
+            cfgctl("service", "register", self.name, "--id", instance + self.name, "--ttl", "1h")
+            cfgctl("service", "heartbeat", instance + self.name)
+        wait_for_instances(self.members, self.name, 2)
+        cfgctl("service", "deregister", "removed" + self.name)
+        wait_for_instances(self.members, self.name, 1)
+
     def users(self):
         for name in (self.name, f"{self.name}-removed"):
             self.cfgctl("role", "add", name)
@@ -207,6 +225,15 @@ class Writes:
         self.expected[key] = "2"
 
 
+def wait_for_instances(members, service, count):
+    keys = {"key": b64(f"/services/{service}/"), "range_end": b64(f"/services/{service}0")}
+
+    def all_agree():
+        return all(len(member.server.v3("kv/range", **keys).get("kvs", [])) == count for member in members)
+
+    retry(f"{count} instances of {service}", all_agree)
+
+
 def change_members(member, action, **request):
-    """Members refuse a change until they have been connected for a while, and a learner until it has caught up."""
+    """Members refuse a change until a majority responds, and a promotion until the learner has caught up."""
     return retry(f"member {action}", lambda: member.server.v3(f"cluster/member/{action}", **request))
