@@ -5,8 +5,8 @@ declare(strict_types=1);
 namespace Cfgstore\Cache;
 
 use Cfgstore\ClientInterface;
-use Cfgstore\Connection;
 use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\ExpiringKey;
 use Psr\SimpleCache\CacheInterface;
 
 /**
@@ -41,7 +41,7 @@ final class SimpleCache implements CacheInterface
             throw new InvalidArgumentException('The cache needs a prefix, or clear() would delete all keys.');
         }
         $this->client = $client->withPrefix($prefix);
-        $this->clock = $clock ?? static fn (): float => microtime(true);
+        $this->clock = $clock ?? static fn (): float => ExpiringKey::now($client);
     }
 
     public function get(mixed $key, #[\SensitiveParameter] mixed $default = null): mixed
@@ -76,7 +76,8 @@ final class SimpleCache implements CacheInterface
     public function getMultiple(mixed $keys, #[\SensitiveParameter] mixed $default = null): iterable
     {
         $keys = self::keys($keys);
-        return array_combine($keys, array_map(fn (string $key): mixed => $this->get($key, $default), $keys));
+        $values = array_combine($keys, array_map(fn (string $key): mixed => $this->get($key, $default), $keys));
+        return array_filter(array_keys($values), is_int(...)) === [] ? $values : new StringKeys($values);
     }
 
     public function setMultiple(#[\SensitiveParameter] mixed $values, mixed $ttl = null): bool
@@ -110,9 +111,9 @@ final class SimpleCache implements CacheInterface
         } catch (\Exception) {
             return false;
         }
-        // The store rounds a ttl up and starts it again after a restart, so it only cleans up. This time decides.
+        // The store rounds a ttl up and deletes nothing during an outage, so it only cleans up. This time decides.
         $end = $seconds === null ? 'never' : sprintf('%.3F', ($this->clock)() + $seconds);
-        $ttl = min($seconds ?? PHP_INT_MAX, Connection::LONGEST_TTL_SECS);
+        $ttl = ExpiringKey::ttl($seconds);
         return self::succeeds(fn (): int => $this->client->putBytes($key, "$end $serialized", ttl: $ttl));
     }
 

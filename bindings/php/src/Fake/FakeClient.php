@@ -67,6 +67,12 @@ final class FakeClient implements ClientInterface
         $this->store->advance($seconds);
     }
 
+    /** Returns the Unix time of the store's clock, in seconds. */
+    public function now(): float
+    {
+        return $this->store->access(static fn (State $state): float => $state->now());
+    }
+
     public function withPrefix(string $prefix): self
     {
         $layers = array_map(static fn (string $layer): string => $layer . $prefix, $this->layers->prefixes);

@@ -31,7 +31,8 @@ final class SimpleCacheTest extends TestCase
         $this->assertTrue($cache->set('object', new \ArrayObject([1]), PHP_INT_MAX));
 
         $keys = ['null', 'false', 'a.b', '7', 'array', 'array.b'];
-        $this->assertSame($values + ['array.b' => 'none'], $cache->getMultiple(new \ArrayIterator($keys), 'none'));
+        $found = $cache->getMultiple(new \ArrayIterator($keys), 'none');
+        $this->assertSame($values + ['array.b' => 'none'], iterator_to_array($found));
         $this->assertTrue($cache->has('null'));
         $this->assertEquals(new \ArrayObject([1]), $cache->get('object'));
         $this->assertLessThanOrEqual(3600, $client->ttl('cache/null') ?? INF);
@@ -60,6 +61,23 @@ final class SimpleCacheTest extends TestCase
         $this->assertSame([false, true], [$cache->has('k'), $fake->has('cache/k')]);
         $this->assertTrue($cache->set('k', 1, 0));
         $this->assertSame([], $fake->all());
+    }
+
+    public function testTheFakesClockEndsAnItem(): void
+    {
+        $cache = new SimpleCache($fake = new FakeClient());
+        $cache->set('k', 1, 1);
+        $fake->advance(1.01);
+        $this->assertFalse($cache->has('k'));
+    }
+
+    public function testNumericKeysComeBackAsStrings(): void
+    {
+        $found = (new SimpleCache(new FakeClient()))->getMultiple(['123', 'a', '-1'], 'none');
+        foreach ($found as $key => $value) {
+            $keys[] = $key;
+        }
+        $this->assertSame([['123', 'a', '-1'], 'none', 3], [$keys, $found['123'], count($found)]);
     }
 
     public function testForeignBytesAndForbiddenClassesAreMisses(): void

@@ -4,10 +4,8 @@ declare(strict_types=1);
 
 namespace Cfgstore\Laravel\Cache;
 
-use Cfgstore\Connection;
-use Cfgstore\Exception\ConflictException;
-use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\Exception\TypeException;
+use Cfgstore\ExpiringKey;
 use Cfgstore\Laravel\Source;
 use Cfgstore\OwnedLock;
 use Illuminate\Cache\RetrievesMultipleKeys;
@@ -27,7 +25,6 @@ final class Store implements StoreContract, LockProvider
     private const VALUES = 'laravel-cache';
     private const LOCKS = 'locks';
     private const MAX_WRITES = 128;
-    private const MAX_ATTEMPTS = 1000;
 
     /** @param bool|list<class-string> $classes The classes that may be unserialized. */
     public function __construct(
@@ -37,10 +34,10 @@ final class Store implements StoreContract, LockProvider
     ) {
     }
 
-    /** Laravel means "for ever" by 0, and accepts times that are longer than the store's limit. */
-    public static function ttl(int|float $seconds): float
+    /** Laravel means "for ever" by 0. Version 8 passes on a time from the environment as a string. */
+    public static function ttl(int|float|string $seconds): float
     {
-        return min($seconds > 0 ? $seconds : INF, Connection::LONGEST_TTL_SECS);
+        return ExpiringKey::ttl($seconds > 0 ? (float) $seconds : null);
     }
 
     public function lock($name, $seconds = 0, $owner = null): Lock
@@ -56,27 +53,22 @@ final class Store implements StoreContract, LockProvider
 
     public function get($key): mixed
     {
-        $state = $this->source->state();
         // A job may be waiting for another process to write the value. config() has a view, which this does not move.
-        $state->refresh();
-        $bytes = $state->getBytes($this->key($key), null);
+        $this->source->state()->refresh();
+        $bytes = $this->item($key)->bytes();
         return $bytes === null ? null : $this->decode($bytes);
     }
 
     public function put($key, #[\SensitiveParameter] $value, $seconds): bool
     {
-        $this->source->state()->putBytes($this->key($key), self::encode($value), ttl: self::ttl($seconds));
-        return true;
+        return $this->item($key)->put(self::encode($value), self::ttl($seconds));
     }
 
     public function add($key, #[\SensitiveParameter] $value, $seconds): bool
     {
-        try {
-            $this->source->state()->putBytes($this->key($key), self::encode($value), 0, ttl: self::ttl($seconds));
-            return true;
-        } catch (ConflictException) {
-            return false;
-        }
+        $item = $this->item($key);
+        return $item->change(static fn (#[\SensitiveParameter] ?string $old, int $revision): bool
+            => $old === null && $item->put(self::encode($value), self::ttl($seconds), $revision));
     }
 
     public function forever($key, #[\SensitiveParameter] $value): bool
@@ -86,26 +78,26 @@ final class Store implements StoreContract, LockProvider
 
     public function touch($key, $seconds): bool
     {
-        try {
-            $this->source->state()->expire($this->key($key), self::ttl($seconds));
-            return true;
-        } catch (KeyNotFoundException) {
-            return false;
-        }
+        $item = $this->item($key);
+        return $item->change(static fn (#[\SensitiveParameter] ?string $bytes, int $revision): bool
+            => $bytes !== null && $item->put($bytes, self::ttl($seconds), $revision));
     }
 
     public function increment($key, $value = 1): int
     {
-        for ($attempt = 1;; $attempt++) {
-            try {
-                return $this->tryToAdd($this->key($key), (int) $value);
-            } catch (ConflictException | KeyNotFoundException $error) {
-                if ($attempt === self::MAX_ATTEMPTS) {
-                    throw $error;
-                }
-                $this->source->state()->sync();
+        $item = $this->item($key);
+        return $item->change(function (#[\SensitiveParameter] ?string $bytes, int $revision) use ($item, $key, $value) {
+            $old = $bytes === null ? 0 : $this->decode($bytes);
+            if (!is_numeric($old)) {
+                throw new TypeException("The cached value {$this->key($key)} is no number, so it cannot be counted.");
             }
-        }
+            $sum = (int) $old + (int) $value;
+            // Unlike put(), set() keeps the time at which the key expires.
+            $bytes === null
+                ? $item->put((string) $sum, null, $revision)
+                : $this->source->state()->set($this->key($key), $sum, ifRevision: $revision);
+            return $sum;
+        });
     }
 
     public function decrement($key, $value = 1): int
@@ -115,8 +107,7 @@ final class Store implements StoreContract, LockProvider
 
     public function forget($key): bool
     {
-        $this->source->state()->delete($this->key($key));
-        return true;
+        return $this->item($key)->delete();
     }
 
     /** Deletes the cached values, and leaves the locks. */
@@ -124,6 +115,7 @@ final class Store implements StoreContract, LockProvider
     {
         $state = $this->source->state();
         $state->sync();
+        // A value sorts before its end, so it is never left without it.
         foreach (array_chunk(array_keys($state->all($this->key(''))), self::MAX_WRITES) as $keys) {
             $transaction = $state->transaction();
             foreach ($keys as $key) {
@@ -139,22 +131,9 @@ final class Store implements StoreContract, LockProvider
         return $this->prefix;
     }
 
-    private function tryToAdd(string $key, int $amount): int
+    private function item(mixed $name): ExpiringKey
     {
-        $state = $this->source->state();
-        $view = $state->view();
-        $bytes = $view->getBytes($key, null);
-        if ($bytes === null) {
-            $state->put($key, $amount, ifRevision: 0, ttl: Connection::LONGEST_TTL_SECS);
-            return $amount;
-        }
-        $old = $this->decode($bytes);
-        if (!is_numeric($old)) {
-            throw new TypeException("The cached value $key cannot be incremented, because it is not a number.");
-        }
-        // Unlike put(), set() keeps the time at which the key expires.
-        $state->set($key, $sum = (int) $old + $amount, ifRevision: $view->entry($key)->revision);
-        return $sum;
+        return new ExpiringKey($this->source->state(), $this->key($name), mayCount: true);
     }
 
     /** Each prefix has a folder of its own, so that flush() of `t1` spares `t10`. */

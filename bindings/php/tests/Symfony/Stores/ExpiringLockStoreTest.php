@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Tests\Symfony\Stores;
 
+use Cfgstore\Connection;
 use Cfgstore\Symfony\Lock\ExpiringLockStore;
 use Cfgstore\Tests\Support\Wait;
 use Symfony\Component\Lock\Exception\LockAcquiringException;
@@ -17,8 +18,7 @@ use Symfony\Component\Lock\Tests\Store as Symfony;
 require_once __DIR__ . '/symfony-tests.php';
 
 /**
- * Three of Symfony's tests are replaced. Two expect a lock to be gone after a fixed sleep, but the store rounds a TTL
- * up to at least 2 s and may be late. The third needs a write to take less than a second.
+ * Three of Symfony's tests are replaced, because they need a write to take less than a second.
  */
 final class ExpiringLockStoreTest extends Symfony\AbstractStoreTestCase
 {
@@ -78,13 +78,20 @@ final class ExpiringLockStoreTest extends Symfony\AbstractStoreTestCase
         $this->assertNotContains(false, array_map(fn ($lock) => $lock->acquire(), $locks));
     }
 
+    public function testALongTtlIsTenYears(): void
+    {
+        $lock = (new LockFactory($this->getStore()))->createLock('a', 1e12);
+        $this->assertTrue($lock->acquire());
+        $this->assertEqualsWithDelta(Connection::LONGEST_TTL_SECS, $this->client->ttl('symfony/locks/a'), 600);
+    }
+
     public function testATtlOutOfRangeChangesNothing(): void
     {
         $lock = (new LockFactory($this->getStore()))->createLock('a', 600);
         $lock->acquire();
         $revision = $this->client->entry('symfony/locks/a')->revision;
         try {
-            $lock->refresh(1e12);
+            $lock->refresh(-1);
             $this->fail('The TTL is out of range.');
         } catch (LockAcquiringException $error) {
             $this->assertInstanceOf(\Cfgstore\Exception\InvalidArgumentException::class, $error->getPrevious());
