@@ -31,6 +31,23 @@ final class WpConfigTest extends TestCase
         $this->assertSame('own', $response->body);
     }
 
+    public function testThePageWorksWithAStockFile(): void
+    {
+        $page = file_get_contents(__DIR__ . '/../../../../docs/wordpress.md');
+        $store = new Store();
+        preg_match_all('/^ +cfgctl put (\S+) \'?(.*?)\'?$/m', $page, $puts, PREG_SET_ORDER);
+        array_map(fn (array $put) => $store->cfgctl('put', $put[1], $put[2]), $puts);
+
+        $file = file_get_contents(getenv('CFGSTORE_FRAMEWORK') . '/usr/share/wordpress/wp-config-sample.php');
+        preg_match('/delete.*?`(define\(.*?)`.*?```php\n(.*?)```/s', $page, $edit);
+        $lines = str_replace('/path/to/the/package', __DIR__ . '/../..', $edit[2]);
+        $file = str_replace([$edit[1], 'require_once ABSPATH'], ['', "$lines require_once ABSPATH"], $file);
+        $folder = Scratch::folder();
+        file_put_contents("$folder/wp-config.php", $file);
+        file_put_contents("$folder/wp-settings.php", '<?php echo DB_HOST;');
+        $this->assertSame('db1', Php::start(["$folder/wp-config.php"], $store->env())->succeed());
+    }
+
     public function testNestedLayersAreRefused(): void
     {
         $response = self::request((new Store())->env(), "Config::load(['/blog/prod/', '/blog/']);");
