@@ -156,6 +156,30 @@ final class Connection
     }
 
     /**
+     * Yields the bytes of a key in each layer that has it. $view has only those of the first, so later layers are read
+     * at the revision of the process. A fake has values only in its first layer.
+     *
+     * @param array<string, mixed> $options The options of the view's client.
+     *
+     * @return \Generator<string>
+     *
+     * @internal
+     */
+    public static function documents(
+        #[\SensitiveParameter] array $options,
+        ReaderInterface $view,
+        string $key,
+    ): \Generator {
+        $layers = self::option($options, 'fake', 'array', 'string') === null ? self::prefixes($options) : [''];
+        foreach ($layers as $index => $layer) {
+            $bytes = ($index === 0 ? $view : self::client($options, prefix: $layer))->getBytes($key, null);
+            if ($bytes !== null) {
+                yield $bytes;
+            }
+        }
+    }
+
+    /**
      * @param array<string, mixed> $options
      *
      * @return array{prefix: ?string, layers: ?list<string>, merge: bool}

@@ -26,8 +26,15 @@ final class CfgstoreServiceProvider extends ServiceProvider
     public function register(): void
     {
         // This is cheaper than make() followed by instance().
-        $this->app->extend('config', $this->install(...));
+        $this->app->extend('config', function (Config $config) use (&$old, &$new): Config {
+            $old = \WeakReference::create($config);
+            return $new = $this->install($config);
+        });
         Facade::clearResolvedInstance('config');
+        // The old repository still exists only if an earlier provider has kept it.
+        if ($old?->get() !== null && $old->get() !== $new) {
+            ReplacedRepository::connect($this->app, $old->get(), $new);
+        }
     }
 
     /** Adds the services that the settings ask for, and returns the repository that the application is to use. */

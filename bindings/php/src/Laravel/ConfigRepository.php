@@ -119,12 +119,16 @@ class ConfigRepository extends Repository
         }
         $path = \explode('.', $key);
         $value = $this->sections[$path[0]] ?? $this->combine($path[0]);
-        if ($value === null) {
+        // Laravel prefers an item whose own name has dots.
+        if ($value === null || (isset($path[1]) && \array_key_exists($key, $this->items))) {
             return parent::get($key, $default);
         }
-        foreach ($path as $name) {
-            if (\is_array($value) ? \array_key_exists($name, $value) : self::offers($value, $name)) {
+        foreach ($path as $depth => $name) {
+            if (\is_array($value) && \array_key_exists($name, $value)) {
                 $value = $value[$name];
+            } elseif ($value instanceof \ArrayAccess) {
+                // An object can change at any time, so the result is not remembered.
+                return Arr::get([$value], '0.' . \implode('.', \array_slice($path, $depth)), $default);
             } else {
                 return $default instanceof \Closure ? $default() : $default;
             }
@@ -133,11 +137,6 @@ class ConfigRepository extends Repository
             $this->results[$key] = $value;
         }
         return $value;
-    }
-
-    private static function offers(mixed $value, string $name): bool
-    {
-        return $value instanceof \ArrayAccess && Arr::exists($value, $name);
     }
 
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
@@ -150,7 +149,7 @@ class ConfigRepository extends Repository
         }
         $section = \array_key_exists($name, $this->items) ? [$name => $this->items[$name]] : [];
         if ($stored !== []) {
-            $section = self::overlay($section, $name, $stored);
+            $section = $this->overlay($section, $name, $stored);
             foreach ($this->overridden[$name] ?? [] as $key => $true) {
                 // A later set() of a parent may have removed it.
                 if (Arr::has($this->items, (string) $key)) {
@@ -172,45 +171,54 @@ class ConfigRepository extends Repository
      *
      * @return array<array-key, mixed>
      */
-    private static function overlay(array $section, string $name, array $stored): array
+    private function overlay(array $section, string $name, array $stored): array
     {
         // Most sections are one document.
         if (\count($stored) === 1 && isset($stored[$name])) {
-            return [$name => self::merge($section[$name] ?? null, $stored[$name])];
+            return [$name => $this->merge($section[$name] ?? null, $stored[$name], $name)];
         }
         $byPath = [];
         foreach ($stored as $key => $value) {
-            $byPath[\strtr((string) $key, '/', '.')] = $value;
+            $byPath[\strtr((string) $key, '/', '.')] = (string) $key;
         }
         \ksort($byPath, \SORT_STRING);
-        foreach ($byPath as $key => $value) {
-            $path = \explode('.', (string) $key, 64);
+        foreach ($byPath as $dotted => $key) {
+            $path = \explode('.', (string) $dotted, 64);
             if ($path[0] === $name) {
-                $section = self::place($section, $path, 0, $value);
+                $section = $this->place($section, $path, 0, $stored[$key], $key);
             }
         }
         return $section;
     }
 
     /** @param list<string> $path */
-    private static function place(mixed $old, array $path, int $depth, mixed $new): mixed
+    private function place(mixed $old, array $path, int $depth, mixed $new, string $key): mixed
     {
         if (!isset($path[$depth])) {
-            return self::merge($old, $new);
+            return $this->merge($old, $new, $key);
         }
         $old = \is_array($old) ? $old : [];
-        $old[$path[$depth]] = self::place($old[$path[$depth]] ?? null, $path, $depth + 1, $new);
+        $old[$path[$depth]] = $this->place($old[$path[$depth]] ?? null, $path, $depth + 1, $new, $key);
         return $old;
     }
 
-    /** Maps are merged, and everything else is replaced. PHP cannot tell `{}` from `[]`, so the old value decides. */
-    private static function merge(mixed $old, mixed $new): mixed
+    /**
+     * Maps are merged, and everything else is replaced.
+     *
+     * @param list<array-key> $path The place of $new in the stored $key.
+     */
+    private function merge(mixed $old, mixed $new, string $key, array $path = []): mixed
     {
-        if (!\is_array($old) || !\is_array($new) || \array_is_list($old) || ($new !== [] && \array_is_list($new))) {
+        if (!\is_array($old) || !\is_array($new) || \array_is_list($old)) {
+            return $new;
+        }
+        if (\array_is_list($new) && ($this->source->isList($key, $path) ?? $new !== [])) {
             return $new;
         }
         foreach ($new as $name => $value) {
-            $old[$name] = \is_array($value) ? self::merge($old[$name] ?? null, $value) : $value;
+            $old[$name] = \is_array($value)
+                ? $this->merge($old[$name] ?? null, $value, $key, [...$path, $name])
+                : $value;
         }
         return $old;
     }

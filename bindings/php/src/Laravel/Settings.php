@@ -6,6 +6,7 @@ namespace Cfgstore\Laravel;
 
 use Cfgstore\Connection;
 use Cfgstore\Exception\InvalidArgumentException;
+use Illuminate\Support\Str;
 use Symfony\Component\Console\Input\ArgvInput;
 
 /**
@@ -15,6 +16,17 @@ use Symfony\Component\Console\Input\ArgvInput;
  */
 final class Settings
 {
+    /**
+     * These commands use stored values if they can, but do no harm with the files alone. Those that reach a database,
+     * a queue or the routes' cache do not belong here. `test` only starts a process, which reads phpunit.xml.
+     */
+    private const NEED_NO_EXTENSION = [
+        '_complete', 'cache:table', 'config:publish', 'docs', 'dusk', 'env:decrypt', 'env:encrypt', 'event:cache',
+        'event:generate', 'event:list', 'inspire', 'install:api', 'install:broadcasting', 'lang:publish', 'make:*',
+        'notifications:table', 'optimize:clear', 'queue:*table', 'sail:*', 'session:table', 'storage:link',
+        'storage:unlink', 'stub:publish', 'test', 'view:cache', 'view:clear',
+    ];
+
     /**
      * Makes `fake` null, an array or an absolute path. Pages and commands have different working directories.
      *
@@ -70,9 +82,10 @@ final class Settings
         if (basename($_SERVER['argv'][0] ?? '') !== 'artisan') {
             return false;
         }
-        $command = (new ArgvInput())->getFirstArgument() ?? 'list';
-        // It empties the default cache, which stored values may name. Without the extension, there are none.
-        $clearsOwnCache = $command === 'optimize:clear' && !isset($settings['fake']) && !extension_loaded('cfgstore');
-        return $clearsOwnCache || in_array($command, $settings['offline_commands'], true);
+        // The value of this option is no command either.
+        $line = preg_replace('/\0--env\0[^\0]*/', '', implode("\0", $_SERVER['argv']));
+        $command = (new ArgvInput(explode("\0", $line)))->getFirstArgument() ?? 'list';
+        $canRead = isset($settings['fake']) || extension_loaded('cfgstore');
+        return Str::is([...$settings['offline_commands'], ...$canRead ? [] : self::NEED_NO_EXTENSION], $command);
     }
 }

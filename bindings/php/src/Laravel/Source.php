@@ -122,6 +122,26 @@ final class Source
         }
     }
 
+    /**
+     * Returns whether a part of a key that read() has returned is a list in JSON, or null if it is gone. PHP decodes
+     * `{}` and `[]` alike.
+     *
+     * @param list<array-key> $path
+     */
+    public function isList(string $key, array $path): ?bool
+    {
+        foreach (Connection::documents($this->settings, $this->view, $key) as $bytes) {
+            $value = json_decode($bytes);
+            foreach ($path as $name) {
+                $value = ((array) $value)[$name] ?? null;
+            }
+            if ($value !== null) {
+                return is_array($value);
+            }
+        }
+        return null;
+    }
+
     private function openView(): ReaderInterface
     {
         if ($this->failure !== null && ($this->held || Failure::isBeingReported())) {

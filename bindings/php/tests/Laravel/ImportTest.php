@@ -104,6 +104,14 @@ final class ImportTest extends ShopTestCase
         $this->assertArrayHasKey('$sealed', $client->get('/shop/prod/shop'));
     }
 
+    public function testACopyFromALaterLayerKeepsItsEmptyMaps(): void
+    {
+        $this->store->cfgctl('put', '/shop/base/shop', '{"map":{},"list":[]}');
+        $layered = new Shop($this->shop->env, 'CFGSTORE_LAYERS=/shop/prod/,/shop/base/');
+        $layered->artisan('cfgstore:import', 'shop', '--force');
+        $this->assertStringStartsWith('{"map":{},"list":[],', $this->store->client()->getBytes('/shop/prod/shop'));
+    }
+
     public function testRefusesToDamageAStoredDocument(): void
     {
         $client = $this->store->client('/shop/prod/');

@@ -60,7 +60,11 @@ final class RepositoryTest extends TestCase
             'an empty list replaces' => [['shop/hosts' => []], 'shop.hosts', []],
             'a map replaces a list' => [['shop/hosts' => ['x' => 1]], 'shop.hosts', ['x' => 1]],
             'an item of a list' => [['shop/hosts/1' => 'c'], 'shop.hosts', ['a', 'c']],
-            'an empty map changes nothing' => [['shop/theme' => []], 'shop.theme', $theme('blue')],
+            'an empty map changes nothing' => [['shop/theme' => (object) []], 'shop.theme', $theme('blue')],
+            'an empty document changes nothing' => [['shop' => (object) []], 'shop', self::FILES['shop']],
+            'an empty list replaces a map' => [['shop/theme' => []], 'shop.theme', []],
+            'so it does in a document' => [['shop' => ['theme' => []]], 'shop.theme', []],
+            'a map of numbers merges' => [['shop/theme' => (object) ['x']], 'shop.theme', $theme('blue') + ['x']],
             'null replaces' => [['shop/theme' => null], 'shop.theme', null],
             'a scalar hides a map' => [['shop/theme' => 5], 'shop.theme.font', 'default'],
             'a key below a scalar' => [['shop/name/short' => 'S'], 'shop.name', ['short' => 'S']],
@@ -95,10 +99,12 @@ final class RepositoryTest extends TestCase
     public function testBehavesLikeLaravelWhileNothingIsStored(): void
     {
         $files = self::FILES + ['object' => collect(['a' => ['b' => 1]]), 7 => 'seven'];
+        $files += ['x.y' => 'literal', 'x' => ['y' => 'nested', 'z.z' => 1], 'only.literal' => null];
         $calls = [
             ['get', null], ['get', ''], ['get', 7], ['get', 'shop.'], ['get', 'shop.none', 1], ['get', 'shop.name.0'],
             ['get', 'no.such', fn () => 'lazy'], ['get', 'object.a.b'], ['get', 'object.x', 2], ['has', 'shop.none'],
             ['get', ['shop.name', 'x' => 1]], ['has', ['shop.name', 'x']], ['has', []], ['offsetExists', 'shop.x'],
+            ['get', 'x.y'], ['get', 'x.z.z'], ['has', 'only.literal'], ['getMany', ['x.y', 'only.literal' => 1]],
             ['push', 'shop.hosts', 'z'], ['prepend', 'shop.hosts', 'y'], ['offsetUnset', 'shop.name'],
             ['set', ['a.b' => 1, 'shop.theme' => []]], ['offsetGet', 'shop'], ['get', 'a.b'], ['all'],
         ];
@@ -107,6 +113,24 @@ final class RepositoryTest extends TestCase
             $method = array_shift($arguments);
             $this->assertSame($theirs->$method(...$arguments), $ours->$method(...$arguments), $method);
         }
+        $files['object']['a'] = ['b' => 2];
+        $this->assertSame(2, $ours->get('object.a.b'));
+    }
+
+    /**
+     * @testWith [false, {"a": [], "b": {"x": 1}, "c": {"x": 1}, "d": [], "e": {"x": 1}}]
+     *           [true, {"a": [], "b": {"x": 1}, "c": [], "d": [], "e": {"x": 1}}]
+     */
+    public function testAnEmptyListDiffersFromAnEmptyMapInEveryLayer(bool $merge, array $expected): void
+    {
+        $client = self::$store->client($root = uniqid('/') . '/');
+        $client->putBytes('prod/s', '{"a": [], "b": {}}');
+        $client->putBytes('base/s', '{"a": {}, "b": [], "c": []}');
+        $client->putBytes('base/s/d', '[]');
+        $client->putBytes('base/s/e', '{}');
+        $settings = ['endpoints' => self::$store->socket(), 'layers' => "{$root}prod/,{$root}base/", 'merge' => $merge];
+        $files = ['s' => array_fill_keys(['a', 'b', 'c', 'd', 'e'], ['x' => 1])];
+        $this->assertSame($expected, (new ConfigRepository($files, new Source($settings, held: true)))->get('s'));
     }
 
     public function testSetWinsOverEveryRevision(): void

@@ -34,10 +34,29 @@ final class SettingsTest extends ShopTestCase
     public function testHarmlessCommandsNeedNoExtension(): void
     {
         $shop = new Shop(Php::withoutExtension());
-        foreach (['list', '--version', 'optimize:clear'] as $name) {
-            $this->assertSame(0, ($command = $shop->start($name))->wait(), $command->output());
+        $shop->writeConfig('view', '["paths" => [base_path("app")], "compiled" => storage_path("framework/views")]');
+        $lines = ['list', '--version', 'optimize:clear', 'make:model Order', '--env local view:cache', 'event:cache'];
+        foreach ($lines as $line) {
+            $this->assertSame(0, ($command = $shop->start(...explode(' ', $line)))->wait(), $command->output());
         }
-        $this->assertSame(1, $shop->start('route:cache')->wait());
+        // The example has no test runner.
+        ($test = $shop->start('test'))->wait();
+        $this->assertStringContainsString('Command "test" is not defined', $test->output());
+        $this->assertSame([1, 1], [$shop->start('route:cache')->wait(), $shop->start('migrate', '--force')->wait()]);
+    }
+
+    public function testHarmlessCommandsUseAStoreOrAFakeIfThereIsOne(): void
+    {
+        $this->store->put('/shop/prod/view/compiled', "{$this->shop->path}/stored");
+        $faked = new Shop(Php::withoutExtension(), 'CFGSTORE_FAKE=values');
+        mkdir("$faked->path/values");
+        file_put_contents("$faked->path/values/view.json", json_encode(['compiled' => "$faked->path/stored"]));
+        foreach ([$this->shop, $faked] as $shop) {
+            mkdir("$shop->path/stored");
+            touch("$shop->path/stored/page.php");
+            $shop->artisan('view:clear');
+            $this->assertFileDoesNotExist("$shop->path/stored/page.php");
+        }
     }
 
     public function testFalseIsNoFake(): void

@@ -7,6 +7,7 @@ namespace Cfgstore\Laravel\Facades;
 use Cfgstore\ClientInterface;
 use Cfgstore\Fake\FakeClient;
 use Cfgstore\Laravel\ConfigRepository;
+use Cfgstore\Laravel\ReplacedRepository;
 use Cfgstore\Laravel\Source;
 use Illuminate\Support\Facades\Facade;
 
@@ -27,8 +28,9 @@ final class Cfgstore extends Facade
         $source = self::$app->make(Source::class);
         $config = self::$app->make('config');
         if (!$config instanceof ConfigRepository) {
-            self::$app->instance('config', new ConfigRepository($config->all(), $source));
+            self::$app->instance('config', $new = new ConfigRepository($config->all(), $source));
             self::clearResolvedInstance('config');
+            ReplacedRepository::connect(self::$app, $config, $new);
         }
         self::clearResolvedInstance(ClientInterface::class);
         return $source->fake($values);

@@ -41,7 +41,7 @@ final class Document
         $bytes = $view->getBytes($name, null);
         $this->revision = $bytes === null ? 0 : $view->entry($name)->revision;
         // Unless layers are merged, a new key hides that of a later layer, so it starts as a copy.
-        $bytes ??= json_encode($mergesLayers ? null : $this->stored[$name] ?? null, self::JSON);
+        $bytes ??= $mergesLayers ? 'null' : Connection::documents($options, $view, $name)->current() ?? 'null';
         $this->content = json_decode($bytes);
         $this->obstacle = match (true) {
             json_last_error() !== JSON_ERROR_NONE => 'is not JSON. Delete it',

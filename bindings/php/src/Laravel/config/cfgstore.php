@@ -23,6 +23,7 @@ return [
     'fake_file' => env('CFGSTORE_FAKE_FILE'),
 
     // These artisan commands read only the files, so they work without a store and without the extension.
+    // A name may have a `*`.
     'offline_commands' => [
         'clear-compiled', 'completion', 'config:cache', 'config:clear', 'event:clear', 'help', 'key:generate', 'list',
         'package:discover', 'route:clear', 'vendor:publish',

@@ -1,0 +1,65 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Laravel;
+
+use Cfgstore\Tests\Support\Php;
+
+/** A package that is registered before ours may keep Laravel's own repository. */
+final class EarlierProviderTest extends ShopTestCase
+{
+    public function testEveryHolderReadsAndWritesTheOneConfiguration(): void
+    {
+        $this->store->put('/shop/prod/session/driver', 'cookie');
+        $seen = self::withEarlierProvider($this->shop)->run('
+            [$provider, $session] = [app()->getProvider(Illuminate\Earlier::class), app("session")];
+            $seen = [$session->getDefaultDriver(), $provider->config()->all() === config()->all()];
+            foreach (["closure" => app("held")(), "readonly" => $provider->fixed] as $name => $held) {
+                $seen[$name] = [$held->get("session.driver"), $held["session"], $held->get("session.none", 1)];
+                config(["$name.list" => [1], "$name.null" => null]);
+                $held->push("$name.list", 2);
+                $held->set(["$name.a.b" => 3, "top$name" => 4]);
+                $held["new$name.a"] = 5;
+                $seen[$name][] = [config($name), config("top$name"), config("new$name"), $held->has("$name.null")];
+            }
+            config(["session.driver" => "array"]);
+            return [...$seen, $session->getDefaultDriver(), $provider->fixed->get("session.driver")];');
+        $written = [['list' => [1, 2], 'null' => null, 'a' => ['b' => 3]], 4, ['a' => 5], true];
+        $held = ['cookie', ['driver' => 'cookie'], 1, $written];
+        $this->assertSame(['cookie', true, 'closure' => $held, 'readonly' => $held, 'array', 'array'], $seen);
+    }
+
+    public function testHoldersFollowAFake(): void
+    {
+        $this->assertSame(['array', 'array'], self::withEarlierProvider(new Shop(Php::withoutExtension(), ''))->run('
+            Cfgstore::fake(["session/driver" => "array"]);
+            return [app("session")->getDefaultDriver(), app("held")()->get("session.driver")];'));
+    }
+
+    public function testWithoutAHolderNobodyIsSearched(): void
+    {
+        $this->assertFalse($this->shop->run('return class_exists("Cfgstore\Laravel\ReplacedRepository", false);'));
+    }
+
+    /** Laravel registers the providers of its own namespace before all packages. */
+    private static function withEarlierProvider(Shop $shop): Shop
+    {
+        file_put_contents("$shop->path/config/earlier.php", '<?php namespace Illuminate;
+            class Earlier extends Support\ServiceProvider {
+                public readonly Config\Repository $fixed;
+                private Config\Repository $config;
+                public function config() { return $this->config; }
+                public function register() {
+                    $this->fixed = $this->config = $config = $this->app["config"];
+                    $this->app->instance("held", fn () => $config);
+                    $this->app->register(Session\SessionServiceProvider::class);
+                    $this->app["session"]->extend("other", fn () => null);
+                }
+            }
+            return [];');
+        $providers = str_replace('App\Shop', 'Illuminate\Earlier::class, App\Shop', $shop->read('config/app.php'));
+        file_put_contents("$shop->path/config/app.php", $providers);
+        return $shop;
+    }
+}
