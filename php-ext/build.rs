@@ -6,10 +6,11 @@ use std::env;
 use std::error::Error;
 use std::process::Command;
 
-const C_FILES: [&str; 7] = [
+const C_FILES: [&str; 8] = [
     "c/decode.c",
     "c/encode.c",
     "c/engine.c",
+    "c/outcome.c",
     "c/secrets.c",
     "c/stream.c",
     "c/trace.c",

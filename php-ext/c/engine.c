@@ -23,23 +23,6 @@ bool cfg_has_request_method(void)
 	return SG(request_info).request_method != NULL;
 }
 
-/* Some SAPIs keep the exit status of the previous request. */
-void cfg_reset_exit_status(void)
-{
-	EG(exit_status) = 0;
-}
-
-/*
- * A fatal error does not set the HTTP status if errors are displayed or the headers have been sent. It sets the
- * exit status and the last error, and a shutdown function can replace either.
- */
-bool cfg_request_has_failed(void)
-{
-	return SG(sapi_headers).http_response_code >= 500
-		|| EG(exit_status) == 255
-		|| (PG(last_error_message) && (PG(last_error_type) & E_FATAL_ERRORS));
-}
-
 /* The "real" peak would include memory that the worker has kept from earlier requests. */
 size_t cfg_peak_memory(void)
 {

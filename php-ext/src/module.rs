@@ -91,7 +91,10 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
     startup_guard(|| {
         settings::register(module)?;
         // SAFETY: only one thread runs at startup.
-        unsafe { sys::cfg_trace_startup() };
+        unsafe {
+            sys::cfg_trace_startup();
+            sys::cfg_outcome_startup();
+        }
         unit::hook_server();
         find_clock();
         api::register()
@@ -99,6 +102,8 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
 }
 
 extern "C" fn shutdown(_type: i32, module: i32) -> i32 {
+    // SAFETY: only one thread runs at shutdown.
+    unsafe { sys::cfg_outcome_shutdown() };
     // SAFETY: `startup` registered the entries under this number.
     unsafe { sys::zend_unregister_ini_entries(module) };
     SUCCESS
@@ -117,7 +122,8 @@ extern "C" fn request_startup(_type: i32, _module: i32) -> i32 {
 
 extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
     // PHP forgets the last error before the request ends.
-    globals().stats.set_outcome(sys::cfg_request_has_failed());
+    let is_fatal = sys::cfg_has_fatal_exit_status() || sys::cfg_has_fatal_last_error();
+    globals().stats.set_outcome(is_fatal);
     ignore_panic(|| globals().locks.release_all());
     ignore_panic(|| globals().registry.drop_request_values());
     SUCCESS
@@ -126,7 +132,9 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
     globals().unit.php_request_ends();
-    ignore_panic(|| globals().lottery.end(globals().stats.has_failed()));
+    let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed();
+    globals().stats.set_outcome(has_failed);
+    ignore_panic(|| globals().lottery.end(has_failed));
     ignore_panic(|| globals().stats.end());
     ignore_panic(|| globals().registry.end_request());
     SUCCESS

@@ -128,6 +128,7 @@ extern "C" fn activate() -> c_int {
     ignore_panic(|| {
         let globals = globals();
         if globals.unit.0.get() != State::Idle {
+            sys::cfg_reset_exit_status();
             globals.unit.open(State::Served);
             globals.settings.follow_request(true);
         }
@@ -139,8 +140,10 @@ extern "C" fn deactivate() -> c_int {
     ignore_panic(|| {
         let globals = globals();
         if globals.unit.0.get() != State::Idle {
+            // A worker outlives an uncaught exception, so the last error may be that of an earlier request.
+            let has_failed = sys::cfg_take_failed_status() || sys::cfg_has_fatal_exit_status();
+            globals.unit.close(has_failed);
             // The request that started the worker is not counted.
-            globals.unit.close(sys::cfg_request_has_failed());
             globals.stats.forget();
             globals.settings.follow_request(false);
         }

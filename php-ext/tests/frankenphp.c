@@ -10,8 +10,7 @@ static ZEND_FUNCTION(worker_request)
 	static bool has_started;
 	zend_fcall_info call;
 	zend_fcall_info_cache cache;
-	zend_long status = 200;
-	if (zend_parse_parameters(ZEND_NUM_ARGS(), "f|l", &call, &cache, &status) == FAILURE) {
+	if (zend_parse_parameters(ZEND_NUM_ARGS(), "f", &call, &cache) == FAILURE) {
 		return;
 	}
 	if (!has_started) {
@@ -19,9 +18,14 @@ static ZEND_FUNCTION(worker_request)
 		sapi_module.deactivate();
 	}
 	sapi_module.activate();
-	SG(sapi_headers).http_response_code = (int) status;
+	SG(sapi_headers).http_response_code = 200;
+	SG(headers_sent) = SG(request_info).no_headers = 0;
 	call.retval = return_value;
 	zend_call_function(&call, &cache);
+	if (EG(exception)) {
+		zend_exception_error(EG(exception), E_ERROR);
+	}
+	sapi_send_headers();
 	sapi_module.deactivate();
 }
 

@@ -31,16 +31,22 @@ $server = php_start('
     $show("between, locks " . json_encode([$outer->isHeld(), $forgotten->isHeld()]));
     $show("between");
     worker_request(function () use ($show) {
+        header("HTTP/1.1 503 Service Unavailable");
+        http_response_code(200);
         $show("second request");
         $show("second request");
-    }, 503);', ['cfgstore.client_name' => 'franken', 'output_buffering' => 0], options: ['-d', "extension=$library"]);
+    });
+    ini_set("display_errors", "0");
+    ini_set("error_log", "/dev/null");
+    worker_request(fn () => throw new Exception());
+    worker_request(fn () => header("Status: 503"));', ['cfgstore.client_name' => 'franken', 'output_buffering' => 0], options: ['-d', "extension=$library"]);
 for ($n = 2; ($line = fgets($server->output)) !== false; $n++) {
     echo $line;
     $client->put('n', $n);
     fwrite($server->input, "\n");
 }
 proc_close($server->handle);
-await('the counts', fn () => pool_counter('franken', 'requests') >= 2);
+await('the counts', fn () => pool_counter('franken', 'requests') >= 4);
 echo pool_counter('franken', 'requests'), ' requests, ', pool_counter('franken', 'request_errors'), " failed\n";
 --EXPECT--
 classic: 1
@@ -51,4 +57,4 @@ between, locks [true,false]: 5
 between: 6
 second request: 7
 second request: 7
-2 requests, 1 failed
+4 requests, 2 failed

@@ -41,7 +41,11 @@ unsafe extern "C" {
     pub safe fn cfg_has_exception() -> bool;
     pub safe fn cfg_has_encoding_exception() -> bool;
     pub safe fn cfg_has_request_method() -> bool;
-    pub safe fn cfg_request_has_failed() -> bool;
+    pub fn cfg_outcome_startup();
+    pub fn cfg_outcome_shutdown();
+    pub safe fn cfg_take_failed_status() -> bool;
+    pub safe fn cfg_has_fatal_exit_status() -> bool;
+    pub safe fn cfg_has_fatal_last_error() -> bool;
     pub safe fn cfg_reset_exit_status();
     pub safe fn cfg_peak_memory() -> usize;
     pub safe fn cfg_has_interrupt() -> bool;

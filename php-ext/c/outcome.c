@@ -1,0 +1,122 @@
+/*
+ * Whether a request has failed. src/engine/sys.rs declares these functions.
+ *
+ * The status is read when the headers leave. A script can change the response code after that, and PHP frees the
+ * status line. If there is no output, the headers leave after the extensions' request shutdown.
+ */
+#include "php.h"
+#include "SAPI.h"
+
+/* Which of PHP's three statuses a SAPI sends. */
+static enum { RESPONSE_CODE, STATUS_LINE, CGI } rule;
+static int (*sapi_send)(sapi_headers_struct *headers);
+static void (*apache_flush)(void *context);
+
+ZEND_TLS bool is_sent, is_flushed, has_sent_failure;
+
+/* Returns the value of the first header "Status", or NULL. */
+static const char *status_header(const sapi_headers_struct *headers)
+{
+	for (const zend_llist_element *element = headers->headers.head; element; element = element->next) {
+		const sapi_header_struct *header = (const sapi_header_struct *) element->data;
+		if (header->header_len > 7 && header->header[6] == ':' && strncasecmp(header->header, "Status", 6) == 0) {
+			return header->header + 7;
+		}
+	}
+	return NULL;
+}
+
+static bool is_failure(const sapi_headers_struct *headers)
+{
+	const char *text = NULL;
+	if (headers->http_status_line && (rule == STATUS_LINE || (rule == CGI && headers->http_response_code != 200))) {
+		text = strchr(headers->http_status_line, ' ');
+	}
+	if (!text && rule == CGI) {
+		text = status_header(headers);
+	}
+	if (!text) {
+		return headers->http_response_code >= 500;
+	}
+	/* A web server replaces a status that it cannot read with 500 or 502. */
+	long status = strtol(text, NULL, 10);
+	return status < 100 || status >= 500;
+}
+
+static int send_headers(sapi_headers_struct *headers)
+{
+	is_sent = true;
+	has_sent_failure = is_failure(headers);
+	return sapi_send(headers);
+}
+
+/* Apache holds a short response back, and takes the response code again when it is flushed. */
+static void flush_apache(void *context)
+{
+	apache_flush(context);
+	if (!is_flushed) {
+		is_flushed = true;
+		has_sent_failure |= SG(sapi_headers).http_response_code >= 500;
+	}
+}
+
+static bool is_sapi(const char *name)
+{
+	return strcmp(sapi_module.name, name) == 0;
+}
+
+void cfg_outcome_startup(void)
+{
+	/* A script on the command line has no client, so its last response code counts. */
+	if (is_sapi("cli") || !sapi_module.send_headers) {
+		return;
+	}
+	if (is_sapi("fpm-fcgi") || is_sapi("cgi-fcgi")) {
+		rule = CGI;
+	} else if (is_sapi("frankenphp") || is_sapi("cli-server")) {
+		rule = STATUS_LINE;
+	} else if (is_sapi("apache2handler")) {
+		apache_flush = sapi_module.flush;
+		sapi_module.flush = flush_apache;
+	}
+	sapi_send = sapi_module.send_headers;
+	sapi_module.send_headers = send_headers;
+}
+
+void cfg_outcome_shutdown(void)
+{
+	if (sapi_module.send_headers == send_headers) {
+		sapi_module.send_headers = sapi_send;
+	}
+	if (sapi_module.flush == flush_apache) {
+		sapi_module.flush = apache_flush;
+	}
+}
+
+/* Returns whether the client has got a status of 500 or more, and prepares for the next response. */
+bool cfg_take_failed_status(void)
+{
+	bool has_failed = is_sent ? has_sent_failure : SG(sapi_headers).http_response_code >= 500;
+	is_sent = is_flushed = false;
+	return has_failed;
+}
+
+/*
+ * A fatal error does not set the HTTP status if errors are displayed or the headers have been sent. It sets the
+ * exit status and the last error, and a shutdown function can replace either.
+ */
+bool cfg_has_fatal_exit_status(void)
+{
+	return EG(exit_status) == 255;
+}
+
+bool cfg_has_fatal_last_error(void)
+{
+	return PG(last_error_message) && (PG(last_error_type) & E_FATAL_ERRORS);
+}
+
+/* Some SAPIs keep the exit status of the previous request. */
+void cfg_reset_exit_status(void)
+{
+	EG(exit_status) = 0;
+}
