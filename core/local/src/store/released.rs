@@ -102,21 +102,21 @@ impl Store {
 
     /// Makes the next move of the pin drop the candidates of the releases that have ended.
     pub(super) fn drop_ended_releases(&self) {
-        self.drop_ended_releases_if(|_| true);
+        self.with_last_view(|view| view.wants_newest |= view.steps.is_some());
     }
 
     /// See [`Steps::has_key`].
-    pub(super) fn before_deleting(&self, key: &[u8]) {
-        self.drop_ended_releases_if(|steps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat()));
+    pub(super) fn has_candidate(&self, key: &[u8]) -> bool {
+        let has_key = |steps: &Steps| steps.has_key(&[self.shared.first_layer.bytes(), key].concat());
+        self.with_last_view(|view| view.steps.as_deref().is_some_and(has_key)) == Some(true)
     }
 
-    fn drop_ended_releases_if(&self, is_needed: impl FnOnce(&Steps) -> bool) {
-        if self.shared.release != ReleaseMode::Off
-            && let Some(request) = &*self.pin.requests.running.load()
-            && let Some(last_view) = &mut *request.last_view.lock().ignore_poison()
-        {
-            last_view.wants_newest |= last_view.steps.as_deref().is_some_and(is_needed);
+    fn with_last_view<T>(&self, apply: impl FnOnce(&mut LastView) -> T) -> Option<T> {
+        if self.shared.release == ReleaseMode::Off {
+            return None;
         }
+        let request = self.pin.requests.running.load_full()?;
+        request.last_view.lock().ignore_poison().as_mut().map(apply)
     }
 
     pub(super) fn running_request(&self) -> Arc<Request> {

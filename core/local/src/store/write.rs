@@ -22,14 +22,14 @@ impl Store {
 
     /// Deletes a key.
     pub fn delete(&self, key: &[u8], options: &DeleteOptions) -> Result<Deleted> {
-        self.before_deleting(key);
-        self.after_write(self.client().delete(key, options), |deleted| deleted.revision)
+        let deleted = self.client().delete(key, options);
+        self.after_deletion(self.has_candidate(key), deleted, |deleted| deleted.revision)
     }
 
     /// Commits a transaction.
     pub fn txn(&self, txn: Txn) -> Result<TxnOutcome> {
-        txn.deleted_keys().for_each(|key| self.before_deleting(key));
-        self.after_write(self.client().txn(txn), |outcome| outcome.revision)
+        let is_released = txn.deleted_keys().any(|key| self.has_candidate(key));
+        self.after_deletion(is_released, self.client().txn(txn), |outcome| outcome.revision)
     }
 
     /// Writes JSON at a path, and returns the new revision.
@@ -39,9 +39,10 @@ impl Store {
 
     /// Removes what is at a path, and returns the new revision.
     pub fn remove(&self, name: &[u8], options: &PathOptions) -> Result<i64> {
-        self.before_deleting(name);
-        path::documents(name).for_each(|(key, _)| self.before_deleting(key));
-        self.write(async |client| client.write_path(b"", name, None, options).await)
+        let is_released =
+            self.has_candidate(name) || path::documents(name).any(|(key, _)| self.has_candidate(key));
+        let removed = (self.client()).run(async |client| client.write_path(b"", name, None, options).await);
+        self.after_deletion(is_released, removed, |&revision| revision)
     }
 
     /// Lets a key expire after `ttl`, and returns the new revision.
@@ -51,12 +52,23 @@ impl Store {
 
     /// Restores a range to its state at `revision`. Returns the new revision, or the current one.
     pub fn rollback(&self, range: &Range, revision: i64, comment: &str) -> Result<i64> {
-        self.drop_ended_releases();
-        self.write(async |client| Ok(client.rollback(range, revision, false, comment).await?.revision))
+        let restored =
+            (self.client()).run(async |client| client.rollback(range, revision, false, comment).await);
+        self.after_deletion(true, restored.map(|restored| restored.revision), |&revision| {
+            revision
+        })
     }
 
     fn write(&self, call: impl AsyncFnOnce(Client) -> Result<i64>) -> Result<i64> {
         self.after_write(self.client().run(call), |&revision| revision)
+    }
+
+    /// Like [`Store::after_write`], for a request that may have deleted a key which [has a candidate](Store::has_candidate).
+    fn after_deletion<T>(&self, is_released: bool, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
+        if is_released && result.is_ok() {
+            self.drop_ended_releases();
+        }
+        self.after_write(result, revision)
     }
 
     fn after_write<T>(&self, result: Result<T>, revision: fn(&T) -> i64) -> Result<T> {
@@ -80,9 +92,8 @@ impl Store {
     /// See [`blocking::Share::rebalance`]. Later reads include everything that earlier owners of the parts wrote. The
     /// locks end with their worker, and not with the unit of work of this call.
     pub fn rebalance(&self, share: &blocking::Share, wait: Duration) -> Result<Vec<(i64, HeldLock)>> {
-        self.drop_ended_releases();
         let parts = self
-            .after_write(share.rebalance(wait), |found| found.revision.revision)?
+            .after_deletion(true, share.rebalance(wait), |found| found.revision.revision)?
             .parts;
         Ok(parts
             .into_iter()
