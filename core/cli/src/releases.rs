@@ -97,6 +97,10 @@ async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
         let sets = Vec::from_iter(sets.iter().map(Summary::of));
         return Ok(output.json(&serde_json::json!({ "releases": sets }))?);
     }
+    if sets.is_empty() {
+        // Scripts take each line of the output for a release.
+        output.warn("no release is running; `cfgctl change list --all` lists those that have ended");
+    }
     Ok(text::list(&sets, output)?)
 }
 

@@ -23,8 +23,8 @@ pub struct Follower<'a> {
     client: &'a Client,
     id: i64,
     give_up_after: Duration,
-    /// The number of recorded steps that have been printed, and the verdict after them.
-    printed: (usize, ReleaseVerdict),
+    /// The number of recorded steps that have been printed, and the verdict and the reason after them, without its numbers.
+    printed: (usize, ReleaseVerdict, String),
 }
 
 impl<'a> Follower<'a> {
@@ -33,7 +33,7 @@ impl<'a> Follower<'a> {
             client,
             id,
             give_up_after: Duration::from_millis(follow.give_up_after_ms),
-            printed: (0, ReleaseVerdict::None),
+            printed: Default::default(),
         }
     }
 
@@ -102,9 +102,10 @@ impl<'a> Follower<'a> {
 
     fn print_news(&mut self, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         let verdict = set.release.as_ref().map(|release| release.verdict());
-        let latest = (set.reviews.len(), verdict.unwrap_or_default());
+        let words = text::reason(set).replace(|c: char| c.is_ascii_digit() || c == '.', "");
+        let latest = (set.reviews.len(), verdict.unwrap_or_default(), words);
         let before = std::mem::replace(&mut self.printed, latest);
-        if before == latest {
+        if before == self.printed {
             return Ok(());
         }
         if output.is_json() {
@@ -114,8 +115,14 @@ impl<'a> Follower<'a> {
         let steps = set.reviews.iter().skip(before.0);
         for step in steps.filter(|step| step.kind != NotificationKind::Approved) {
             let (time, author) = (utc(step.time_unix_ms), author_text(&step.author));
-            let colon = if step.comment.is_empty() { "" } else { ": " };
-            let (kind, comment) = (step.kind.name(), printable(&step.comment));
+            // The error with which the command ends has the reason of a withdrawal.
+            let comment = if step.kind == NotificationKind::Withdrawn {
+                ""
+            } else {
+                &step.comment
+            };
+            let colon = if comment.is_empty() { "" } else { ": " };
+            let (kind, comment) = (step.kind.name(), printable(comment));
             output.line(&format!("{time}  {kind} by {author}{colon}{comment}"))?;
         }
         if set.state != ChangeSetState::Releasing {

@@ -114,7 +114,9 @@ fn a_release_is_steered_by_hand_and_each_step_is_notified() {
         9,
         "hint: run `cfgctl release start ID`",
     );
-    assert_eq!(server.ok(&words("release status")), "");
+    let idle = server.command(&words("release status")).output().unwrap();
+    assert!(idle.status.success() && idle.stdout.is_empty());
+    assert!(String::from_utf8_lossy(&idle.stderr).contains("no release is running"));
 
     let start =
         "release start 1 --steps label:ring=0,10%,100% --manual --every 1d --slow 250ms --max-errors 0.5%";
@@ -257,7 +259,11 @@ fn a_follower_outlasts_a_restart_and_leaves_the_release_running() {
         next_has(&mut errors, "trying again");
     });
     server.ok(&["release", "withdraw", "1", "--reason", "wrong prices"]);
-    next_has(&mut output, ": wrong prices");
+    let rest = Vec::from_iter(output.lines().map(Result::unwrap)).join("\n");
+    assert!(
+        rest.contains("withdrawn by") && !rest.contains("wrong prices"),
+        "{rest}"
+    );
     patient.ends(11, "wrong prices");
 }
 
