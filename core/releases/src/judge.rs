@@ -18,6 +18,8 @@ use crate::steps::{Share, Target};
 pub const ENOUGH_EVIDENCE: f64 = 1_000.0;
 /// The time over which the ceiling counts.
 pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
+/// A host that has been silent for this long is lost, as by default for `cfgctl put --wait`.
+pub const LOST_AFTER: Duration = Duration::from_secs(300);
 const CEILING_FAILURES: u64 = 20;
 const STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
@@ -90,9 +92,24 @@ pub struct Limits {
     pub slow: Duration,
 }
 
+/// A host that took part in the running step, and has stopped reporting without a shutdown.
+#[derive(Clone, Debug)]
+pub struct Silent {
+    /// The name, in a printable form.
+    pub name: String,
+    /// For how long the judge has listened for it in vain.
+    pub silence: Duration,
+    /// Whether the step gives the candidates to any of its requests.
+    pub has_candidates: bool,
+}
+
 /// What the judge knows.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
+    /// The id of the release.
+    pub id: i64,
+    /// Whether only a person ends the step, because the release is manual or paused.
+    pub is_held: bool,
     /// The steps so far. The last one is running.
     pub steps: Vec<(Target, Tally)>,
     /// The requests of the running step in the last [`CEILING_PERIOD`].
@@ -105,6 +122,8 @@ pub struct Facts {
     pub stalled: Duration,
     /// Who may have counted requests that have not arrived, such as `host web1`.
     pub missing: Option<String>,
+    /// The hosts whose reports are overdue.
+    pub silent: Vec<Silent>,
 }
 
 /// What the judge concludes.
@@ -140,6 +159,37 @@ pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
 
 /// Returns the verdict, and its reason as a sentence with the counts.
 pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
+    // Missing data never advances a release, but a lost host that got no candidate has none to give.
+    let awaited = (facts.silent.iter())
+        .filter(|host| host.has_candidates || host.silence < LOST_AFTER)
+        .max_by_key(|host| (host.has_candidates, host.silence));
+    let missing = awaited.map(|host| format!("host {}", host.name));
+    let (verdict, reason) = by_counts(facts, limits, missing.as_ref().or(facts.missing.as_ref()));
+    let Some(host) = awaited.filter(|_| verdict != Verdict::Failed) else {
+        return (verdict, reason);
+    };
+    let (name, secs, id) = (&host.name, host.silence.as_secs(), facts.id);
+    let silent = format!("Host {name} has been silent for {secs} s");
+    if host.silence >= LOST_AFTER && facts.elapsed >= limits.wait && !facts.is_held {
+        let advice = "If the host is gone for another reason, propose the change again";
+        return (
+            Verdict::Failed,
+            format!("{silent}, and the change may have silenced it. {advice}."),
+        );
+    }
+    let lost = LOST_AFTER.as_secs();
+    let outlook = match (host.has_candidates, facts.is_held) {
+        (true, true) => "and the change may have silenced it".to_owned(),
+        (true, false) => {
+            format!("and the change may have silenced it; after {lost} s, the step ends in a withdrawal")
+        }
+        (false, _) => format!("and is awaited for {lost} s"),
+    };
+    let advice = format!("To go on without it, run `cfgctl release advance {id}`");
+    (verdict, format!("{reason} {silent}, {outlook}. {advice}."))
+}
+
+fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdict, String) {
     let failure = by_test(facts, limits).or_else(|| by_ceiling(facts.recent, limits.max_errors));
     if let Some(reason) = failure.or_else(|| by_stall(facts, limits)) {
         return (Verdict::Failed, reason);
@@ -178,7 +228,7 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
             ),
         };
     }
-    if let Some(missing) = &facts.missing {
+    if let Some(missing) = missing {
         return (
             Verdict::WaitingForHosts,
             format!("Waiting for the counts of {missing}; so far, {so_far}."),

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use cfgstore_releases::judge::{Counts, ENOUGH_EVIDENCE, Facts, Limits, Tally, Verdict, evidence, judge};
+use cfgstore_releases::judge::{
+    Counts, ENOUGH_EVIDENCE, Facts, Limits, Silent, Tally, Verdict, evidence, judge,
+};
 use cfgstore_releases::{Group, OnHost, Share, Target};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -119,6 +121,46 @@ fn each_verdict_has_a_sentence_with_its_counts() {
             found == verdict && reason.contains(text),
             "{counts:?}: {found:?}: {reason}"
         );
+    }
+}
+
+#[test]
+fn the_wait_for_a_silent_host_ends_once_it_is_lost() {
+    use Verdict::*;
+    let remedy = "run `cfgctl release advance 7`";
+    // The silence, whether the host has candidates, the canary requests, the age of the step, and whether it is held.
+    for (secs, has_candidates, requests, elapsed, is_held, verdict, text) in [
+        (299, false, 100, 400, false, WaitingForHosts, remedy),
+        (300, false, 100, 400, false, Passed, "has passed"),
+        (299, true, 100, 400, false, WaitingForHosts, remedy),
+        (
+            300,
+            true,
+            100,
+            400,
+            false,
+            Failed,
+            "web2 has been silent for 300 s",
+        ),
+        (20, true, 0, 400, false, WaitingForTraffic, "web2 has been silent"),
+        (300, true, 0, 400, false, Failed, "may have silenced it"),
+        (300, true, 100, 299, false, WaitingForTime, remedy),
+        (999, true, 100, 999, true, WaitingForHosts, remedy),
+    ] {
+        let facts = Facts {
+            id: 7,
+            is_held,
+            steps: vec![(Target::Requests(TENTH), tally([[requests, 0, 0], [900, 0, 0]]))],
+            elapsed: Duration::from_secs(elapsed),
+            silent: vec![Silent {
+                name: "web2".into(),
+                silence: Duration::from_secs(secs),
+                has_candidates,
+            }],
+            ..Facts::default()
+        };
+        let (found, reason) = judge(&facts, &LIMITS);
+        assert!(found == verdict && reason.contains(text), "{found:?}: {reason}");
     }
 }
 

@@ -80,6 +80,8 @@ pub(crate) struct Context {
     pub snapshots: Arc<Semaphore>,
     /// Locked while a write compacts history to stay within the quota.
     pub quota_compaction: Mutex<()>,
+    /// Locked from the check of a step that depends on what roles may read until it is applied.
+    pub role_checks: Mutex<()>,
     pub member_id: u64,
 }
 
@@ -124,6 +126,7 @@ impl Context {
             watch_work: Workers::for_long_work(),
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             quota_compaction: Mutex::new(()),
+            role_checks: Mutex::new(()),
             member_id: status.member_id,
             member,
         }

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use cfgstore_proto::authpb::{self, permission::Type};
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::{
-    Access, AuthCommand, AuthError, Command, KeyRange, Permission, PermissionKind, ROOT, Secret,
-};
+use cfgstore_store::{Access, AuthCommand, AuthError, KeyRange, Permission, PermissionKind, ROOT, Secret};
 use tonic::{Response, Status};
 
 use crate::admission;
@@ -27,8 +25,7 @@ impl Auth {
         command: AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         request.describe(|_| object(&command));
-        change_sets::check_role_change(&self.0, &request.caller(), &command).await?;
-        let done = self.0.propose(request.caller(), Command::Auth(command)).await?;
+        let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
         Ok(Some(done.header))
     }
 }

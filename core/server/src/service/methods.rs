@@ -187,7 +187,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/Propose" => method!(features.change_sets.propose, single => single),
         "/cfgstore.v1.ChangeSets/Get" => method!(features.change_sets.get, single => single),
         "/cfgstore.v1.ChangeSets/List" => method!(features.change_sets.list, single => single),
-        "/cfgstore.v1.ChangeSets/Review" => method!(features.change_sets.review, single => single),
+        "/cfgstore.v1.ChangeSets/Review" => method!(features.releases.review, single => single),
         "/cfgstore.v1.ChangeSets/Publish" => method!(features.change_sets.publish, single => single),
         "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
         "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),

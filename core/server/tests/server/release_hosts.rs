@@ -298,7 +298,7 @@ async fn the_counts_of_a_host_survive_its_restart_and_begin_anew_with_each_step(
     counted(&client, id, [1, 0, 0]).await;
 }
 
-async fn cluster() -> Vec<TestServer> {
+pub async fn cluster() -> Vec<TestServer> {
     let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
     let members = Vec::from_iter(
         addresses
@@ -312,6 +312,7 @@ async fn cluster() -> Vec<TestServer> {
     let starts = members.iter().zip(&addresses).map(|(own, address)| {
         TestServer::start_with(|config| {
             (config.name, config.peer_urls) = (own.name.clone(), own.peer_urls.clone());
+            config.auth.bcrypt_cost = 4;
             config.listen_peers = vec![address.parse().unwrap()];
             config.bootstrap = Bootstrap::New {
                 members: members.clone(),

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
-use cfgstore_store::{Access, AuthCommand, Caller, KeyRange, State, prefix_range_end};
+use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, State, prefix_range_end};
 use tonic::Status;
 
-use super::records;
-use crate::context::Context;
+use super::{records, turn};
+use crate::context::{Context, Done};
 use crate::{auth, errors};
 
 pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) -> Result<(), Status> {
@@ -45,17 +45,28 @@ pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result
     Ok(())
 }
 
-/// Checks a grant or a revocation. A grant can also take a right away, because it replaces the one on the same range.
-pub(crate) async fn check_role_change(
+/// Proposes a change of users or roles, unless it would expose a value. A grant can also take a right away, because it
+/// replaces the one on the same range.
+pub(crate) async fn change_auth(ctx: &Context, caller: Caller, command: AuthCommand) -> Result<Done, Status> {
+    let (AuthCommand::RoleGrantPermission { role, .. } | AuthCommand::RoleRevokePermission { role, .. }) =
+        &command
+    else {
+        return ctx.propose(caller, Command::Auth(command)).await;
+    };
+    ctx.read_as_root(&caller).await?;
+    let change = async {
+        check_role_change(ctx, &caller, role, &command).await?;
+        ctx.propose(caller.clone(), Command::Auth(command.clone())).await
+    };
+    turn::take(ctx, Box::pin(change)).await
+}
+
+async fn check_role_change(
     ctx: &Context,
     caller: &Caller,
+    role: &str,
     command: &AuthCommand,
 ) -> Result<(), Status> {
-    let (AuthCommand::RoleGrantPermission { role, .. } | AuthCommand::RoleRevokePermission { role, .. }) =
-        command
-    else {
-        return Ok(());
-    };
     let state = ctx.read_as_root(caller).await?;
     let (narrowed, command) = (with_only(role), command.clone());
     let check = move || {

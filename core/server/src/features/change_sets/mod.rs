@@ -7,6 +7,7 @@ mod proposal;
 pub(super) mod records;
 mod room;
 pub(super) mod steps;
+mod turn;
 pub(super) mod view;
 
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
-pub(crate) use confidential::check_role_change;
+pub(crate) use confidential::change_auth;
 use view::View;
 
 type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
@@ -31,7 +32,7 @@ type Reply = Result<Response<pb::ChangeSetResponse>, Status>;
 pub(crate) struct ChangeSets {
     ctx: Arc<Context>,
     mirror: Mirror,
-    /// Proposals compete for the next id, so those of one member take turns.
+    /// Proposals compete for the next id, so those of one member take turns. Only one of them then waits before a change of a role.
     proposing: Mutex<()>,
 }
 
@@ -59,13 +60,9 @@ impl ChangeSets {
     pub async fn propose(&self, request: Request<pb::ProposeChangeSetRequest>) -> Reply {
         let caller = request.caller();
         let max_bytes = 2 * self.ctx.config.max_request_bytes;
-        // Without a quorum, the callers fail here together, and not one after the other.
-        self.ctx.linearizable().await?;
-        let turn = self.proposing.lock().await;
         let plan =
             move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), max_bytes);
-        let stored = self.run(&caller, plan).await?;
-        drop(turn);
+        let stored = self.run_in_turn(&caller, plan).await?;
         Ok(self.confirm(caller, stored).await)
     }
 
@@ -158,6 +155,18 @@ impl ChangeSets {
         Ok(self.confirm(caller, stored).await)
     }
 
+    /// Like [`run`](ChangeSets::run), for a step that stores proposed values.
+    pub(super) async fn run_in_turn(
+        &self,
+        caller: &Caller,
+        plan: impl Fn(&State, &Caller) -> Result<Plan, Status> + Send + Sync + 'static,
+    ) -> Result<pb::ChangeSet, Status> {
+        // Without a quorum, the callers fail here together, and not one after the other.
+        self.ctx.linearizable().await?;
+        let _own = self.proposing.lock().await;
+        turn::take(&self.ctx, Box::pin(self.run(caller, plan))).await
+    }
+
     /// Plans and proposes a step until no other write comes between the two. Returns the change set as stored.
     pub(super) async fn run(
         &self,
@@ -176,7 +185,10 @@ impl ChangeSets {
             if command.grows() {
                 self.ctx.check_quota(plan.cost_bytes).await?;
             }
+            // The store asks for the permission to write the keys, which a reviewer who withdraws a release may lack.
+            let is_withdrawal = plan.set.state() == pb::change_set::State::Withdrawn;
             let caller = Caller {
+                internal: caller.internal || is_withdrawal && caller.user.is_some() && caller.roles.is_none(),
                 comment: plan.comment.or_else(|| caller.comment.clone()),
                 ..caller.clone()
             };
@@ -196,7 +208,11 @@ impl ChangeSets {
 
     /// Responds to a step that has been taken. The caller may have lost a right or its login since, but an error would
     /// make it repeat the step. It then learns only what it has stored.
-    async fn confirm(&self, caller: Caller, stored: pb::ChangeSet) -> Response<pb::ChangeSetResponse> {
+    pub(super) async fn confirm(
+        &self,
+        caller: Caller,
+        stored: pb::ChangeSet,
+    ) -> Response<pb::ChangeSetResponse> {
         let described = self.respond(caller, stored.id, false).await;
         described.unwrap_or_else(|_| {
             Response::new(pb::ChangeSetResponse {

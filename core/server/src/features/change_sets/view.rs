@@ -137,6 +137,11 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Whoever may approve a change may also stop its release.
+    pub fn check_stopper(&self) -> Result<(), Status> {
+        self.check_rejecter().or_else(|_| self.check_writer())
+    }
+
     pub fn check_emergency(&self) -> Result<(), Status> {
         if self.access.is_root() {
             return Ok(());
@@ -162,6 +167,7 @@ impl<'a> View<'a> {
     pub fn into_message(mut self) -> pb::ChangeSet {
         let mut set = self.set.clone();
         set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
+        set.may_reject = !records::is_closed(&set) && self.check_rejecter().is_ok();
         if set.state() == pb::change_set::State::Open {
             let consent = self.consent();
             let requirement = |rule: &Protection| pb::Requirement {
@@ -174,7 +180,6 @@ impl<'a> View<'a> {
             };
             set.requirements = self.rules().into_iter().map(requirement).collect();
             set.may_approve = self.check_approver().is_ok() && !self.has_approved();
-            set.may_reject = self.check_rejecter().is_ok();
             set.may_publish = self.check_writer().is_ok();
             set.may_discard = self.check_discarder().is_ok();
             for difference in &mut self.differences {

@@ -28,7 +28,7 @@ impl Availability {
         self.since(now).is_some_and(|since| now - since >= SETTLING_TIME)
     }
 
-    fn since(&self, now: Instant) -> Option<Instant> {
+    pub fn since(&self, now: Instant) -> Option<Instant> {
         let (first, last) = self.0?;
         (now - last <= MAX_GAP).then_some(first)
     }

@@ -157,6 +157,12 @@ impl Hosts {
         !expects_agents || self.availability.lock().ignore_poison().is_settled(now)
     }
 
+    /// Returns for how long this member has accepted reports without a gap. A host is not to blame for silence before that.
+    pub(super) fn listened(&self, now: Instant) -> Duration {
+        let since = self.availability.lock().ignore_poison().since(now);
+        since.map_or(Duration::ZERO, |since| now - since)
+    }
+
     fn own_entry(&self, now: Instant) -> Option<Entry> {
         let is_kept = self.mirror.is_kept();
         is_kept.then(|| Entry::new(None, self.own.report(&self.mirror), now))

@@ -1,6 +1,6 @@
 //! What the hosts' reports say about one release.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::printable;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_releases::judge::{Counts, Facts, Tally, Verdict, evidence, judge};
-use cfgstore_releases::{Group, Target, cutoff};
+use cfgstore_releases::judge::{Counts, Facts, Silent, Tally, Verdict, evidence, judge};
+use cfgstore_releases::{Group, Host, Running, Share, Target, cutoff, release_key};
 use cfgstore_store::KeyRange;
 use pb::release_progress::Verdict as Shown;
 
@@ -20,11 +20,18 @@ use crate::host::releases::counts_to_wire;
 
 /// A host that has been silent for longer is not alive.
 const ALIVE: Duration = REPORT_INTERVAL.saturating_mul(2);
+/// The error in the time at which a process seems to have started.
+const SKEW: Duration = Duration::from_secs(1);
 
 /// The hosts that take part in a release.
 pub struct Fleet {
+    /// The last report of each host. Clones of a machine can have one identity.
     entries: Vec<Arc<Entry>>,
+    /// The last reports of the processes that a restart has replaced.
+    replaced: Vec<Arc<Entry>>,
+    step: Option<Running>,
     is_complete: bool,
+    listened: Duration,
     pub now: Instant,
 }
 
@@ -45,8 +52,13 @@ impl Fleet {
                 && entry.report.identity != 0
                 && *readers.entry(entry.user.clone()).or_insert_with_key(may_read)
         });
+        let (replaced, entries) = split_replaced(entries, now);
+        let step = view.state.get(&release_key(view.set.id));
         Fleet {
             entries,
+            replaced,
+            step: step.and_then(|record| Running::decode(record.value())),
+            listened: hosts.listened(now),
             is_complete: hosts.is_settled(now),
             now,
         }
@@ -59,6 +71,19 @@ impl Fleet {
 
     fn is_alive(&self, entry: &Entry, within: Duration) -> bool {
         !entry.report.stopped && self.now - entry.received <= within
+    }
+
+    /// Returns whether the running step gives the candidates to any request of a host.
+    fn has_candidates(&self, entry: &Entry) -> bool {
+        let host = Host {
+            identity: entry.report.identity,
+            labels: entry.report.labels.clone(),
+        };
+        let on_host = |step: &Running| step.on_host(&host, step.cluster_id);
+        self.step
+            .as_ref()
+            .and_then(on_host)
+            .is_some_and(|step| step.share > Share::NONE)
     }
 
     /// Ranks the hosts that run PHP, if there are any. A share of idle hosts would try nothing.
@@ -74,21 +99,29 @@ impl Fleet {
     /// Writes the counts of the running step into `release`, and returns what the judge needs.
     pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
         let (step, mut by_host, mut overdue) = (release.steps.len(), HashMap::<u64, Tally>::new(), [0; 2]);
-        for (entry, counts) in self
-            .entries
-            .iter()
-            .filter_map(|entry| Some((entry, counts_of(entry, id, step)?)))
-        {
-            // After a restart, a host reports its earlier requests again.
+        release.hosts = 0;
+        for entry in &self.entries {
+            let Some(counts) = counts_of(entry, id, step) else {
+                continue;
+            };
             let of_host = by_host.entry(entry.report.identity).or_default();
-            *of_host = of_host.highest(tally(counts.stable, counts.canary));
+            *of_host = *of_host + tally(counts.stable, counts.canary);
+            release.hosts += 1;
             if self.is_alive(entry, ALIVE) {
                 overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
                 overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
             }
         }
+        // After a restart, a host reports its earlier requests again, unless its machine has restarted too.
+        for entry in &self.replaced {
+            let Some(counts) = counts_of(entry, id, step) else {
+                continue;
+            };
+            release.hosts += u32::from(!by_host.contains_key(&entry.report.identity));
+            let of_host = by_host.entry(entry.report.identity).or_default();
+            *of_host = of_host.highest(tally(counts.stable, counts.canary));
+        }
         let sum = by_host.values().fold(Tally::default(), |sum, tally| sum + *tally);
-        release.hosts = by_host.len() as u32;
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
             (running.stable, running.canary) =
@@ -97,32 +130,65 @@ impl Fleet {
         }
         let tallies = release.steps.iter().map(|step| tally(step.stable, step.canary));
         let mut facts = Facts {
+            id,
+            is_held: plan.is_manual || release.paused,
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
             elapsed,
             overdue,
             ..Facts::default()
         };
-        facts.missing = self.missing(id, &facts, elapsed.saturating_sub(plan.limits.wait).min(ALIVE));
+        let silent = self.awaited(&facts).filter(|entry| !self.is_alive(entry, ALIVE));
+        facts.silent = Vec::from_iter(silent.map(|entry| Silent {
+            name: printable(&entry.report.name).into_owned(),
+            silence: (self.now - entry.received).min(self.listened),
+            has_candidates: self.has_candidates(entry),
+        }));
+        facts.missing = self.missing(&facts, elapsed.saturating_sub(plan.limits.wait));
         facts
     }
 
-    /// Names a host that takes part in the running step, and has been silent for longer than `max_silence`. One that was
-    /// alive when the step began may have fallen silent because of it.
-    pub fn missing(&self, id: i64, facts: &Facts, max_silence: Duration) -> Option<String> {
-        let was_restarted = |entry: &Entry| {
-            let mut others = self.entries.iter();
-            others.any(|other| {
-                other.report.identity == entry.report.identity && other.received > entry.received
-            })
-        };
-        let silent = self.alive(facts.elapsed + ALIVE).find(|entry| {
-            let takes_part =
-                counts_of(entry, id, facts.steps.len()).is_some() || !entry.report.pools.is_empty();
-            takes_part && !self.is_alive(entry, max_silence) && !was_restarted(entry)
-        });
-        match silent {
+    /// Returns the hosts that take part in the running step. One that was alive when the step began may have fallen
+    /// silent because of it.
+    fn awaited(&self, facts: &Facts) -> impl Iterator<Item = &Entry> {
+        let (id, step) = (facts.id, facts.steps.len());
+        self.alive(facts.elapsed + ALIVE)
+            .filter(move |entry| counts_of(entry, id, step).is_some() || !entry.report.pools.is_empty())
+    }
+
+    /// Names a live host that takes part in the running step, and whose last report is older than `max_age`.
+    pub fn missing(&self, facts: &Facts, max_age: Duration) -> Option<String> {
+        let is_late = |entry: &&Entry| self.is_alive(entry, ALIVE) && !self.is_alive(entry, max_age);
+        match self.awaited(facts).find(is_late) {
             Some(entry) => Some(format!("host {}", printable(&entry.report.name))),
             None => (!self.is_complete).then(|| "the hosts that have not reached this member yet".to_owned()),
+        }
+    }
+
+    /// Returns a sentence if a step reaches other hosts than its author expects.
+    fn warning(&self, target: &Target, verdict: Verdict) -> Option<String> {
+        let is_unused = || {
+            verdict == Verdict::WaitingForTraffic
+                && !self.alive(ALIVE).any(|entry| self.has_candidates(entry))
+        };
+        match target {
+            Target::Label(label) if is_unused() => Some(format!(" No host has the label {label}.")),
+            Target::Hosts(_) if is_unused() => {
+                Some(" No live host is in this step's share; advance the release, or withdraw it.".to_owned())
+            }
+            Target::Hosts(share) if *share < Share::ALL => {
+                let mut seen = HashSet::new();
+                let mut chosen = self.alive(ALIVE).filter(|entry| self.has_candidates(entry));
+                let name = printable(
+                    &chosen
+                        .find(|entry| !seen.insert(entry.report.identity))?
+                        .report
+                        .name,
+                );
+                Some(format!(
+                    " Several hosts have the name {name}, so all of them get the change; give each its own name."
+                ))
+            }
+            _ => None,
         }
     }
 
@@ -130,13 +196,11 @@ impl Fleet {
     pub fn judge(&self, release: &mut pb::ReleaseProgress, facts: &Facts, plan: &ReleasePlan) -> Verdict {
         let (verdict, reason) = judge(facts, &plan.limits);
         release.reason = reason;
-        if let (Verdict::WaitingForTraffic, Some((Target::Label(label), _))) = (verdict, facts.steps.last())
-            && self
-                .alive(ALIVE)
-                .all(|entry| !entry.report.labels.contains(label))
-        {
-            release.reason += &format!(" No host has the label {label}.");
-        }
+        let warning = facts
+            .steps
+            .last()
+            .and_then(|(target, _)| self.warning(target, verdict));
+        release.reason.extend(warning);
         release.evidence_of_failures = evidence(&facts.steps, |counts| counts.failed);
         release.evidence_of_slowness = evidence(&facts.steps, |counts| counts.slow);
         release.set_verdict(match verdict {
@@ -148,6 +212,22 @@ impl Fleet {
         });
         verdict
     }
+}
+
+/// Returns the reports that precede a later start of their host, and the others. Processes with one identity that
+/// have run at the same time are clones, and so separate hosts.
+fn split_replaced(entries: Vec<Arc<Entry>>, now: Instant) -> (Vec<Arc<Entry>>, Vec<Arc<Entry>>) {
+    let mut latest_starts = HashMap::new();
+    for entry in &entries {
+        let ago = (now - entry.received).saturating_add(Duration::from_millis(entry.report.uptime_ms));
+        let start = (ago, entry.report.instance);
+        let latest = latest_starts.entry(entry.report.identity).or_insert(start);
+        *latest = start.min(*latest);
+    }
+    entries.into_iter().partition(|entry| {
+        let (ago, instance) = latest_starts[&entry.report.identity];
+        instance != entry.report.instance && ago <= now - entry.received + SKEW
+    })
 }
 
 fn counts_of(entry: &Entry, id: i64, step: usize) -> Option<&pb::ReleaseCounts> {

@@ -156,9 +156,9 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
         facts.missing = facts
             .missing
             .take()
-            .or_else(|| fleet.missing(id, &facts, since_ready));
+            .or_else(|| fleet.missing(&facts, since_ready));
     }
-    // Changes of roles are checked before they are proposed, so one can race with the start or with another.
+    // Changes of roles take turns with each other and with the start, but not with those of a stalled or older member.
     if window.checked_auth != state.auth().revision() {
         if let Err(status) = confidential::check_candidates(state, &view.differences) {
             return steps.withdraw(&because("It cannot go on", &status)).map(Some);
@@ -167,7 +167,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
     }
     match fleet.judge(&mut release, &facts, &plan) {
         Verdict::Failed => steps.withdraw(&release.reason).map(Some),
-        Verdict::Passed if !plan.is_manual && !release.paused => {
+        Verdict::Passed if !facts.is_held => {
             let is_last = facts.steps.len() == plan.steps.len();
             let checked = if is_last {
                 releases.check_schemas(&view)

@@ -20,7 +20,7 @@ use pb::change_set_step::Kind;
 use tonic::{Response, Status};
 
 use super::change_sets::view::View;
-use super::change_sets::{self, ChangeSets, Plan};
+use super::change_sets::{self, ChangeSets, Plan, records};
 use super::hosts::Hosts;
 use crate::context::Context;
 use crate::grpc::Request;
@@ -76,11 +76,18 @@ impl Releases {
     pub async fn start(self: &Arc<Self>, request: Request<pb::StartReleaseRequest>) -> Reply {
         let (plan, own) = (ReleasePlan::read(&request.get_ref().plan)?, self.clone());
         let start = move |steps: &Steps<'_>| {
+            steps.view.check_writer()?;
             let planned = steps.start(&plan)?;
             own.check_size(steps.view)?;
             own.check_schemas(steps.view).map(|()| planned)
         };
-        self.step(&request, request.get_ref().id, "start", start).await
+        let (id, caller) = (request.get_ref().id, request.caller());
+        request.describe(|_| format!("release {id}, start"));
+        let stored = self
+            .change_sets
+            .run_in_turn(&caller, self.planner(id, start))
+            .await?;
+        self.confirm(&request, stored).await
     }
 
     pub async fn status(self: &Arc<Self>, request: Request<pb::ReleaseStatusRequest>) -> Reply {
@@ -94,6 +101,7 @@ impl Releases {
         // If the judge comes first, the second attempt must not end a further step.
         let step = std::sync::atomic::AtomicU32::new(step);
         let advance = move |steps: &Steps<'_>| {
+            steps.view.check_writer()?;
             let _ = step.compare_exchange(0, steps.begun() as u32, Relaxed, Relaxed);
             steps.advance(step.load(Relaxed), "")
         };
@@ -103,14 +111,45 @@ impl Releases {
     pub async fn pause(self: &Arc<Self>, request: Request<pb::PauseReleaseRequest>) -> Reply {
         let pb::PauseReleaseRequest { id, resume } = *request.get_ref();
         let name = if resume { "resume" } else { "pause" };
-        self.step(&request, id, name, move |steps| steps.pause(!resume))
-            .await
+        self.step(&request, id, name, move |steps| {
+            match resume {
+                true => steps.view.check_writer()?,
+                false => steps.view.check_stopper()?,
+            }
+            steps.pause(!resume)
+        })
+        .await
     }
 
     pub async fn withdraw(self: &Arc<Self>, request: Request<pb::WithdrawReleaseRequest>) -> Reply {
         let pb::WithdrawReleaseRequest { id, reason } = request.get_ref().clone();
-        self.step(&request, id, "withdraw", move |steps| steps.withdraw(&reason))
-            .await
+        self.step(&request, id, "withdraw", move |steps| {
+            steps.view.check_stopper()?;
+            steps.withdraw(&reason)
+        })
+        .await
+    }
+
+    /// Serves `ChangeSets/Review`, because the rejection of a change set withdraws its release.
+    pub async fn review(self: &Arc<Self>, request: Request<pb::ReviewChangeSetRequest>) -> Reply {
+        let pb::ReviewChangeSetRequest { id, comment, .. } = request.get_ref().clone();
+        let is_rejection = request.get_ref().verdict() == pb::review_change_set_request::Verdict::Reject;
+        if is_rejection {
+            self.ctx.linearizable().await?;
+        }
+        let has_release =
+            || records::get(&self.ctx.member.state(), id).is_some_and(|set| set.release.is_some());
+        if !is_rejection || !has_release() {
+            return self.change_sets.review(request).await;
+        }
+        request.describe(|_| format!("release {id}, withdraw"));
+        let caller = request.caller();
+        let reject = self.planner(id, move |steps| {
+            steps.view.check_rejecter()?;
+            steps.withdraw(&comment)
+        });
+        let stored = self.change_sets.run(&caller, reject).await?;
+        Ok(self.change_sets.confirm(caller, stored).await)
     }
 }
 
@@ -123,17 +162,30 @@ impl Releases {
         plan: impl Fn(&Steps<'_>) -> Result<Plan, Status> + Send + Sync + 'static,
     ) -> Reply {
         request.describe(|_| format!("release {id}, {name}"));
-        let (own, caller) = (self.clone(), request.caller());
-        let plan = move |state: &State, caller: &Caller| {
+        let caller = request.caller();
+        let stored = self.change_sets.run(&caller, self.planner(id, plan)).await?;
+        self.confirm(request, stored).await
+    }
+
+    /// `plan` must check that the caller may take the step.
+    fn planner<F: Fn(&Steps<'_>) -> Result<Plan, Status>>(
+        self: &Arc<Self>,
+        id: i64,
+        plan: F,
+    ) -> impl Fn(&State, &Caller) -> Result<Plan, Status> + use<F> {
+        let own = self.clone();
+        move |state: &State, caller: &Caller| {
             let view = View::find(state, caller, id)?;
-            view.check_writer()?;
             plan(&Steps {
                 fleet: &Fleet::of(&own.hosts, &view, own.ctx.cluster_id()),
                 view: &view,
                 cluster_id: own.ctx.cluster_id(),
             })
-        };
-        let stored = self.change_sets.run(&caller, plan).await?;
+        }
+    }
+
+    async fn confirm<T>(self: &Arc<Self>, request: &Request<T>, stored: pb::ChangeSet) -> Reply {
+        let (caller, id) = (request.caller(), stored.id);
         let header = self.ctx.current_header();
         // A host reads its own writes.
         if request.peer.is_unix {

@@ -302,27 +302,93 @@ async fn no_change_of_a_role_exposes_a_candidate_at_any_revision() {
 }
 
 #[tokio::test]
-async fn a_grant_that_races_with_a_revocation_is_refused_or_ends_the_release() {
-    let (_server, [root, a, _]) = team().await;
+async fn of_two_racing_changes_that_would_expose_a_candidate_one_is_refused() {
+    let servers = crate::release_hosts::cluster().await;
+    let [one, two] = [0, 1].map(|index| Session::new(servers[index].channel.clone()));
+    eventually("a leader is elected", async || {
+        one.call("KV/Range", "'key':<k>").await.is_ok()
+    })
+    .await;
+    one.enable_auth().await;
+    let root = one.log_in("root").await;
     root.grant("b", "READ", "a").await;
-    begin(&a, MANUAL).await;
-    let raced = tokio::try_join!(
-        root.call(
-            "Auth/RoleGrantPermission",
-            "'name':'b','perm':{'key':</>,'range_end':<0>}"
-        ),
-        root.call(
-            "Auth/RoleRevokePermission",
-            "'role':'b','key':<a/>,'range_end':<a0>"
-        ),
-    );
-    let reason = match raced {
-        Ok(_) => wait_for(&a, "the withdrawal", |set| set["state"] == "WITHDRAWN")
-            .await
-            .to_string(),
-        Err(refusal) => refusal.to_string(),
+    propose(&root, "a/k").await;
+    begin(&root, MANUAL).await;
+    let (grant, revoke) = ("Auth/RoleGrantPermission", "Auth/RoleRevokePermission");
+    let wide = "'key':</>,'range_end':<0>";
+    let widening = format!("'name':'b','perm':{{{wide}}}");
+    for other in [&root, &two.log_in("root").await] {
+        let raced = tokio::join!(
+            root.call(grant, &widening),
+            other.call(revoke, "'role':'b','key':<a/>,'range_end':<a0>"),
+        );
+        let outcomes = [outcome(raced.0), outcome(raced.1)];
+        assert!(
+            outcomes.iter().any(|text| text.contains("the candidates below")),
+            "{outcomes:?}"
+        );
+        let _ = root.call(revoke, &format!("'role':'b',{wide}")).await;
+        root.grant("b", "READ", "a").await;
+    }
+    assert_eq!(root.ok("Lease/LeaseLeases", "").await["leases"], Value::Null);
+}
+
+#[tokio::test]
+async fn whoever_may_approve_may_stop_a_release_but_not_drive_it() {
+    let (_server, [root, a, b]) = team().await;
+    root.grant("b", "READ", "a").await;
+    let stops = [
+        ("Releases/Withdraw", "'id':1,'reason':'no'"),
+        ("ChangeSets/Review", "'id':2,'verdict':'REJECT','comment':'no'"),
+    ];
+    propose(&a, "a/other").await;
+    for id in ["'id':1", "'id':2"] {
+        release(&a, "Start", id).await;
+    }
+    for (name, fields) in stops {
+        refused(&root, &b, name, fields, "needs the permission to write").await;
+    }
+    release(&a, "Withdraw", "'id':1").await;
+    release(&a, "Withdraw", "'id':2").await;
+    root.ok(
+        "Protection/Set",
+        "'rule':{'prefix':<a/>,'approvals':1,'role':'b'}",
+    )
+    .await;
+    for (name, fields) in stops {
+        let id = format!("'id':{}", propose(&a, "a/k").await);
+        b.ok("ChangeSets/Review", &format!("{id},'verdict':'APPROVE'"))
+            .await;
+        refused(&root, &b, "Releases/Start", &id, "needs the permission to write").await;
+        release(&a, "Start", &id).await;
+        assert_eq!(release(&b, "Pause", &id).await["mayReject"], true);
+        let resume = format!("{id},'resume':true");
+        for (name, fields) in [("Releases/Pause", &resume), ("Releases/Advance", &id)] {
+            refused(&root, &b, name, fields, "needs the permission to write").await;
+        }
+        for _ in 0..2 {
+            let set = b.ok(name, &format!("{id}{}", &fields[6..])).await["changeSet"].take();
+            assert_eq!(set["state"], "WITHDRAWN");
+            assert_eq!(set["release"]["reason"], "no");
+            assert_eq!(set["steps"].as_array().unwrap().last().unwrap()["user"], "b");
+        }
+    }
+    assert!(keys(&root, "/_cfgstore/canary").await.is_empty());
+}
+
+#[tokio::test]
+async fn clones_with_one_name_add_up_and_a_restarted_host_counts_once() {
+    let (_server, [_, a, _]) = team().await;
+    begin(&a, "'steps':['hosts:99%'],'manual':true").await;
+    let counted = async |instance: u32, uptime_ms: u32, requests: u32| {
+        let counts = format!("'releases':[{{'id':1,'step':1,'canary':{{'requests':{requests}}}}}]");
+        let host = format!("'instance':{instance},'identity':1,'name':'web','uptime_ms':{uptime_ms}");
+        a.ok("Hosts/Report", &format!("{host},{counts}")).await;
+        release(&a, "Status", "'id':1").await["release"]["steps"][0]["canary"]["requests"].take()
     };
-    assert!(reason.contains("the candidates below"), "{reason}");
+    assert_eq!(counted(1, 900_000, 5).await, "5");
+    assert_eq!(counted(2, 600_000, 7).await, "12");
+    assert_eq!(counted(3, 0, 20).await, "20");
 }
 
 #[tokio::test]

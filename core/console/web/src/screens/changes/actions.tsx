@@ -30,7 +30,7 @@ export function Actions({ set }: { set: ChangeSet }) {
           Discard
         </Button>
       )}
-      {set.may_reject && (
+      {set.may_reject && set.state === "OPEN" && (
         <Button kind="danger" onClick={ask("reject")}>
           Reject
         </Button>

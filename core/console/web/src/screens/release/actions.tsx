@@ -14,11 +14,13 @@ export function Actions({ set, pause }: { set: Released; pause: Action<[resume: 
   const step = release.steps.length;
   return (
     <>
+      {set.state === "RELEASING" && (set.may_release || set.may_reject) && (
+        <Button kind="danger" icon="undo" onClick={() => withdraw({ reason: "" })}>
+          Withdraw
+        </Button>
+      )}
       {set.state === "RELEASING" && set.may_release && (
         <>
-          <Button kind="danger" icon="undo" onClick={() => withdraw({ reason: "" })}>
-            Withdraw
-          </Button>
           {(release.paused || !release.plan?.manual) && (
             <Button onClick={() => pause.run(release.paused)}>{release.paused ? "Resume" : "Pause"}</Button>
           )}

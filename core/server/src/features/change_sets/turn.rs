@@ -1,0 +1,49 @@
+//! Keeps the steps that [`confidential`](super::confidential) checks from overlapping.
+//!
+//! Each is checked before it is proposed, so two that overlap could together expose a value. The members of a cluster
+//! exclude each other with one lease, which changes no revision and needs no feature level.
+
+use std::time::Duration;
+
+use cfgstore_store::{Caller, Command, CommandError, LeaseGrant, LeaseRevoke};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+
+const LEASE: i64 = i64::from_be_bytes(*b"cfgroles");
+const TTL_SECS: i64 = 10;
+/// Neither a member that has failed nor a client that has taken the id may block a revocation for longer.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Runs `step`, which must read the state itself. The caller should have reached a majority just now, because the
+/// callers would otherwise fail one after the other.
+pub async fn take<T>(ctx: &Context, step: impl Future<Output = T>) -> T {
+    let _own = ctx.role_checks.lock().await;
+    let is_shared = ctx.member.state().auth().is_enabled() && ctx.member.members().len() > 1;
+    let is_leased = is_shared && acquire(ctx).await;
+    let result = step.await;
+    if is_leased {
+        let revoke = Command::LeaseRevoke(LeaseRevoke { id: LEASE });
+        // The lease also ends by itself.
+        let _ = ctx.try_propose(ctx.limits(), &Caller::internal(), &revoke).await;
+    }
+    result
+}
+
+/// Returns whether the lease exists. A full store grants none, but its roles must remain changeable.
+async fn acquire(ctx: &Context) -> bool {
+    let grant = Command::LeaseGrant(LeaseGrant {
+        id: LEASE,
+        ttl_secs: TTL_SECS,
+    });
+    let deadline = Instant::now() + MAX_WAIT;
+    loop {
+        match ctx.try_propose(ctx.limits(), &Caller::internal(), &grant).await {
+            Ok(Ok(_)) => return true,
+            Ok(Err(CommandError::LeaseExists { .. })) if Instant::now() >= deadline => return true,
+            Ok(Err(CommandError::LeaseExists { .. })) => sleep(POLL_INTERVAL).await,
+            _ => return false,
+        }
+    }
+}
