@@ -143,6 +143,12 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
     }
     let mut release = view.set.release.clone().unwrap_or_default();
     let plan = ReleasePlan::read(&release.plan)?;
+    // A running release cannot be approved, so waiting would only serve the unapproved values for longer.
+    if let Err(status) = steps.check_rules(&plan) {
+        return steps
+            .withdraw(&because("It no longer satisfies a rule", &status))
+            .map(Some);
+    }
     let mut facts = fleet.observe(id, &mut release, &plan);
     let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
     facts.recent = window.add(facts.steps.len(), sum, fleet.now);
@@ -175,7 +181,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
                 Ok(())
             };
             match checked.and_then(|()| steps.advance(0, &release.reason)) {
-                // An approval was lost, or a schema was bound at the moment of the start. Neither mends itself.
+                // A schema was bound at the moment of the start, which does not mend itself.
                 Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument) => {
                     steps
                         .withdraw(&because("It passed, but cannot be published", &status))

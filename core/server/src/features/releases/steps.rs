@@ -51,14 +51,7 @@ impl Steps<'_> {
             return Ok(self.unchanged());
         }
         steps::check_open(&view.set)?;
-        let is_demanded = view
-            .keys()
-            .any(|key| view.state.protections_of(key).any(|rule| rule.requires_release));
-        if is_demanded && plan.steps[0].share() == Some(Share::ALL) {
-            return Err(Status::invalid_argument(
-                "cfgstore: a rule demands a release of these keys, so its first step must be less than 100%",
-            ));
-        }
+        self.check_rules(plan)?;
         let consent = view.consent();
         let freezable = view
             .keys()
@@ -94,6 +87,22 @@ impl Steps<'_> {
         Ok(planned)
     }
 
+    /// Checks the rules of protection, which a release must satisfy from its start to its end.
+    pub fn check_rules(&self, plan: &ReleasePlan) -> Result<(), Status> {
+        let (view, consent) = (self.view, self.view.consent());
+        let is_demanded = view
+            .keys()
+            .any(|key| view.state.protections_of(key).any(|rule| rule.requires_release));
+        if is_demanded && plan.steps[0].share() == Some(Share::ALL) {
+            return Err(Status::invalid_argument(
+                "cfgstore: a rule demands a release of these keys, so its first step must be less than 100%",
+            ));
+        }
+        view.keys()
+            .try_for_each(|key| view.state.check_approved(key, &consent))
+            .map_err(|error| errors::of_command(error.into()))
+    }
+
     /// Ends the step `step`, or the running one for 0. `reason` is that of the judge.
     pub fn advance(&self, step: u32, reason: &str) -> Result<Plan, Status> {
         let (view, begun) = (self.view, self.begun());
@@ -115,11 +124,7 @@ impl Steps<'_> {
                 "cfgstore: the store was restored from a backup, so this release is being withdrawn; propose it again",
             ));
         }
-        let consent = view.consent();
-        let approved = view
-            .keys()
-            .try_for_each(|key| view.state.check_approved(key, &consent));
-        approved.map_err(|error| errors::of_command(error.into()))?;
+        self.check_rules(&plan)?;
         release.paused = false;
         if begun < plan.steps.len() {
             let next = self.begin_step(&mut release, &plan);

@@ -509,29 +509,36 @@ async fn the_judge_advances_only_with_the_counts_of_all_hosts_and_not_during_a_p
 }
 
 #[tokio::test]
-async fn a_release_that_has_lost_its_approval_is_withdrawn_instead_of_published() {
-    let (_server, [root, a, b]) = team().await;
-    root.grant("b", "READ", "a").await;
-    root.ok(
-        "Protection/Set",
-        "'rule':{'prefix':<a/>,'approvals':1,'role':'b'}",
-    )
-    .await;
-    b.ok("ChangeSets/Review", "'id':1,'verdict':'APPROVE'").await;
-    begin(&a, "'steps':['10%'],'wait_ms':0").await;
-    root.ok("Auth/UserRevokeRole", "'name':'b','role':'b'").await;
-    eventually("the end", async || {
-        report(&a, 1, 1, [[100, 0], [900, 0]]).await;
-        release(&a, "Status", "'id':1").await["state"] != "RELEASING"
-    })
-    .await;
-    let ended = release(&a, "Status", "'id':1").await;
-    assert!(
-        ended["release"]["reason"]
-            .as_str()
-            .unwrap()
-            .contains("has 0 of 1 approvals"),
-        "{ended}"
-    );
-    assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0"]);
+async fn a_release_that_no_longer_satisfies_the_rules_is_withdrawn_at_once() {
+    let rule = |fields| format!("'rule':{{'prefix':<a/>,'role':'b',{fields}}}");
+    let added = "'rule':{'prefix':<a/old>,'approvals':1,'role':'a'}";
+    for (name, fields, reason) in [
+        (
+            "Auth/UserRevokeRole",
+            "'name':'b','role':'b'",
+            "has 0 of 1 approvals",
+        ),
+        ("Protection/Set", added, "has 0 of 1 approvals"),
+        ("Protection/Set", &rule("'approvals':2"), "has 1 of 2 approvals"),
+        (
+            "Protection/Set",
+            &rule("'require_release':true"),
+            "less than 100%",
+        ),
+    ] {
+        let (_server, [root, a, b]) = team().await;
+        root.grant("b", "READ", "a").await;
+        root.ok("Protection/Set", &rule("'approvals':1")).await;
+        b.ok("ChangeSets/Review", "'id':1,'verdict':'APPROVE'").await;
+        begin(&a, "'steps':['100%'],'manual':true").await;
+        release(&a, "Pause", "'id':1").await;
+        root.ok(name, fields).await;
+        let ended = wait_for(&a, "the end", |set| set["state"] != "RELEASING").await;
+        assert!(
+            ended["release"]["reason"].as_str().unwrap().contains(reason),
+            "{ended}"
+        );
+        assert_eq!(keys(&a, "a").await, ["a/k=0", "a/old=0"]);
+        assert!(keys(&root, "/_cfgstore/canary").await.is_empty());
+    }
 }
