@@ -69,7 +69,21 @@ impl Context {
                 authorized => authorized?,
             }
         }
-        let puts = || commands.iter().flat_map(Command::tree_ops).filter_map(put_of);
+        let ops = || commands.iter().flat_map(Command::tree_ops);
+        // Older members would apply such a write, so it is refused here. This member may lag behind a change of a rule.
+        let hides = || {
+            self.member
+                .state()
+                .tree()
+                .is_some_and(|tree| tree.hides_protected(ops()))
+        };
+        if ops().any(|op| matches!(op, Op::SetAcl { .. })) || hides() {
+            Box::pin(self.linearizable()).await?;
+            if hides() {
+                return Ok(Err(AuthError::PermissionDenied.into()));
+            }
+        }
+        let puts = || ops().filter_map(put_of);
         let cost_bytes = puts()
             .map(|(path, data)| PUT_COST_BYTES + path.len() + data.len())
             .sum();

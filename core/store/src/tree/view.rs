@@ -1,10 +1,13 @@
 //! Reads of the tree for the server itself. They check no rights.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
-use super::path::as_text;
-use super::{Acl, EventsLost, Node, NodeKind, Op, Session, Stat, Tree, TreeCommand, TreeEvent};
-use crate::key::Key;
+use super::acl::READ;
+use super::path::{as_text, is_valid_path};
+use super::{Acl, Create, EventsLost, Node, NodeKind, Op, Session, Stat, Tree, TreeCommand, TreeEvent};
+use crate::key::{Key, KeyRange};
 use crate::lease::Lease;
 use crate::record::Record;
 use crate::state::State;
@@ -68,6 +71,40 @@ impl<'a> TreeView<'a> {
         revision: i64,
     ) -> Result<impl Iterator<Item = &'a TreeEvent> + Clone, EventsLost> {
         self.tree.events.after(revision)
+    }
+
+    /// Returns whether one of these consecutive operations could hide protected keys by the ACL of a folder above them.
+    /// That ACL decides who may list them, and a new key gets a copy of it.
+    pub fn hides_protected<'b>(self, mut ops: impl Iterator<Item = &'b Op>) -> bool {
+        if self.state.protections.is_none() && !self.state.has_frozen_keys {
+            return false;
+        }
+        let is_above_protected = |path: &str| {
+            is_valid_path(path) && {
+                let (start, end) = self.tree.prefix.keys_below(path.as_bytes());
+                self.state.check_unprotected(KeyRange::new(&start, &end)).is_err()
+            }
+        };
+        let mut deleted = BTreeSet::new();
+        ops.any(|op| match op {
+            Op::SetAcl { path, .. } => is_above_protected(path),
+            // Clients create the ancestors of their nodes, and expect `NodeExists`.
+            Op::Create(Create {
+                path,
+                acl,
+                sequential: false,
+                ..
+            }) => {
+                !acl.allows(&[], READ)
+                    && is_above_protected(path)
+                    && (deleted.contains(path) || self.tree.get(path.as_bytes()).is_none())
+            }
+            Op::Delete { path, .. } => {
+                deleted.insert(path);
+                false
+            }
+            _ => false,
+        })
     }
 
     /// Returns a node and its descendants in the order of their paths, without those up to `after`.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use cfgstore_tests::{HttpSink, StopOnDrop};
-use cfgstore_zookeeper::ErrorCode::{BadArguments, NoNode, QuotaExceeded};
+use cfgstore_zookeeper::ErrorCode::{BadArguments, NoAuth, NoNode, NodeExists, QuotaExceeded};
 use cfgstore_zookeeper::OpResult;
 
 use super::*;
@@ -55,6 +55,45 @@ fn a_schema_refuses_only_the_invalid_writes() {
     };
     run(&mut client, set_acl.into()).unwrap();
     assert_eq!(store.host.etcdctl(&["get", "zk/n/implied"]), "");
+}
+
+#[test]
+fn the_acl_of_a_folder_cannot_hide_protected_keys() {
+    let store = Store::start(&["--zookeeper-prefix=zk/"]);
+    store.cfgctl("put zk/shop/prod/a 1");
+    store.cfgctl("put zk/shop/dev/a 1");
+    store.cfgctl("protect set zk/shop/prod/ --approvals 0");
+    store.cfgctl("protect set zk/shop/new/ --approvals 0");
+    let hide = |path| {
+        let acl = vec![Acl {
+            permissions: 16,
+            ..Acl::OPEN
+        }];
+        Write::SetAcl {
+            path,
+            acl,
+            version: -1,
+        }
+        .into()
+    };
+    let private = |path| create_for(path, "ip", "10.0.0.1");
+    let mut client = store.session();
+    expect(
+        &mut client,
+        &[
+            (hide("/shop/prod"), Err(NoAuth)),
+            (hide("/shop"), Err(NoAuth)),
+            (hide("/"), Err(NoAuth)),
+            (hide("/shop/dev"), Ok(())),
+            (private("/shop/new"), Err(NoAuth)),
+            (create("/shop/new", ""), Ok(())),
+            (private("/shop/new"), Err(NodeExists)),
+            (delete("/shop/new"), Ok(())),
+            (private("/shop/new"), Err(NoAuth)),
+            (private("/shop/other"), Ok(())),
+        ],
+    );
+    assert_eq!(text(&mut client, children("/shop/prod")), "a");
 }
 
 #[test]
