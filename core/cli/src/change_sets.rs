@@ -11,12 +11,14 @@ use crate::arguments::{ChangeSetCommand, Connection, Wait};
 use crate::failure::Failure;
 use crate::hosts::{Waiter, report_written};
 use crate::output::Output;
-use crate::{connect, connect_with_keyring, releases};
+use crate::{connect, connect_with_keyring, hints, paths, releases};
 pub use json::Summary;
 pub use text::{keys_text, title};
 
 /// The states of a change set that may still be published.
 pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
+/// One page of a listing.
+const RECENT_SETS: usize = 100;
 
 pub async fn run(
     connection: &Connection,
@@ -66,9 +68,10 @@ async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Re
         ));
     }
     let set = client.change_set(id).await?;
+    let warnings = warnings(client, &set).await;
     match output.is_json() {
-        true => output.json(&json::Details::of(&set))?,
-        false => text::details(&set, output)?,
+        true => output.json(&json::Details::of(&set, warnings))?,
+        false => text::details(&set, &warnings, output)?,
     }
     let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);
     unopened.map_or(Ok(()), |error| Err((*error).into()))
@@ -111,7 +114,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
     {
         // A closed output must not turn the refusal into a success.
         let _ = match output.is_json() {
-            true => output.json(&json::Details::of(&set)),
+            true => output.json(&json::Details::of(&set, Vec::new())),
             false => text::conflicts(&set, output),
         };
     }
@@ -125,11 +128,21 @@ pub async fn propose(
     description: &str,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    report_proposed(&client.propose(txn, description).await?, output)
+    report_proposed(client, &client.propose(txn, description).await?, output).await
 }
 
 /// Prints the id and no value, because the client may have opened sealed ones.
-pub fn report_proposed(set: &ChangeSet, output: &mut Output) -> Result<ExitCode, Failure> {
+pub async fn report_proposed(
+    client: &Client,
+    set: &ChangeSet,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    for warning in warnings(client, set).await {
+        output.warn(&format!("warning: {warning}"));
+    }
+    if !output.is_json() {
+        hint_if_repeated(client, set).await;
+    }
     if set.violations.count > 0 && !output.is_json() {
         let violations = text::violations(set).join("\n");
         output.warn(&format!(
@@ -140,6 +153,31 @@ pub fn report_proposed(set: &ChangeSet, output: &mut Output) -> Result<ExitCode,
         serde_json::json!({ "change_set": set.id, "keys": set.keys, "violations": set.violations.count });
     output.print(format!("change set {}", set.id), json)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the warnings about keys that would hide a field of a document.
+async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
+    let changes = set.differences.iter().filter(|_| UNDECIDED.contains(&set.state));
+    paths::shadowing(
+        client,
+        changes.map(|it| (&it.change.key[..], it.change.after.clone())),
+    )
+    .await
+}
+
+/// A proposal whose response was lost may have been stored.
+async fn hint_if_repeated(client: &Client, set: &ChangeSet) {
+    let recent = client.change_sets(&[ChangeSetState::Open], RECENT_SETS).await;
+    let is_twin = |it: &&ChangeSet| {
+        it.id < set.id
+            && (&it.author.user, &it.description, &it.prefix, it.keys)
+                == (&set.author.user, &set.description, &set.prefix, set.keys)
+    };
+    if let Some(ChangeSet { id, .. }) = recent.iter().flatten().find(is_twin) {
+        hints::hint(&format!(
+            "change set {id} is open with the same author and comment; if this one repeats it, run `cfgctl change discard {id}`"
+        ));
+    }
 }
 
 fn state_name(set: &ChangeSet) -> String {

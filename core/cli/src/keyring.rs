@@ -43,6 +43,9 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<(), Failure> {
     if let KeyringCommand::New { id, patterns } = command {
+        for pattern in &patterns {
+            crate::paths::warn_if_field(None, pattern.as_bytes(), output).await;
+        }
         return create(source(connection)?, id, &patterns, output);
     }
     let Some(source) = source(connection)? else {

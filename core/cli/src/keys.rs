@@ -90,11 +90,10 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             };
             let warning = warning.map(|text| text.replacen("was stored", verb, 1));
             let if_revision = if if_absent { Some(0) } else { if_revision };
-            let warn = async |output: &mut Output| {
+            let warn = |output: &mut Output| {
                 if let Some(warning) = warning {
                     output.warn(&format!("warning: {warning}"));
                 }
-                paths::warn_if_shadowing(client, &key).await;
                 if let Some(argument) = &put_argument {
                     hints::about_value(argument);
                 }
@@ -103,8 +102,8 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 let set = client
                     .propose(&conditional(&key, if_revision).put(&key, value), &comment)
                     .await?;
-                warn(output).await;
-                return change_sets::report_proposed(&set, output);
+                warn(output);
+                return change_sets::report_proposed(client, &set, output).await;
             }
             let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
             let revision = client
@@ -119,7 +118,8 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                     },
                 )
                 .await?;
-            warn(output).await;
+            warn(output);
+            paths::warn_if_shadowing(client, &key).await;
             report_written(revision, waiter, output).await?;
         }
         KeysCommand::Del {

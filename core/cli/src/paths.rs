@@ -1,10 +1,13 @@
-//! Paths and layers on the command line: `get`, `set`, `unset`, and the warning of `put`.
+//! Paths and layers on the command line: `get`, `set`, `unset`, and the warnings about names that are paths.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::process::ExitCode;
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path};
+use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, PathOptions, Range};
 use serde::Serialize;
 
@@ -96,24 +99,77 @@ pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Warns if a key that was just written hides a path of the same name.
-pub async fn warn_if_shadowing(client: &Client, key: &str) {
-    let documents = path::documents(key.as_bytes()).take_while(|(_, path)| !path.contains(&b'/'));
-    for (document, path) in documents {
-        // The write has succeeded, so a failed read only costs the warning.
-        let Ok(Some(found)) = client.get(document).await else {
-            continue;
-        };
-        if json::find(&found.value, path).is_some() {
-            eprintln!(
-                "cfgctl: warning: the key {document} also has a value at {path}, which readers of the whole document \
-                 still get; to change that value, delete this key and use `cfgctl set`",
-                document = to_line(document),
-                path = to_line(path),
-            );
+/// Returns the keys beside `name` in which it may be a path, the longest first.
+fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
+}
+
+/// Returns a warning for each put that hides a path of the same name. A write without a value is a deletion.
+pub async fn shadowing<'a>(
+    client: &Client,
+    writes: impl Iterator<Item = (&'a [u8], Option<Bytes>)>,
+) -> Vec<String> {
+    let mut known = BTreeMap::from_iter(writes);
+    let puts = Vec::from_iter(
+        known
+            .iter()
+            .filter_map(|(key, value)| value.as_ref().map(|_| *key)),
+    );
+    let mut warnings = Vec::new();
+    for key in puts {
+        for (document, path) in documents(key) {
+            let value = match known.entry(document) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => match client.get(document).await {
+                    Ok(found) => entry.insert(found.map(|found| found.value)),
+                    Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
+                        entry.insert(None)
+                    }
+                    // The command itself has succeeded, so a failed read only costs the warnings.
+                    Err(_) => return warnings,
+                },
+            };
+            let Some(value) = value else { continue };
+            let has = match json::find(value, path) {
+                Some(_) => "also has",
+                None if is_envelope(value) => "is sealed, and may have",
+                None => break,
+            };
+            let [key, document, path] = [key, document, path].map(to_line);
+            warnings.push(format!(
+                "the key {document} {has} a value at {path}. The key {key} hides it from readers of that path, but not \
+                 of the whole document, and escapes its schema; use `cfgctl set` instead of that key"
+            ));
+            break;
         }
-        return;
     }
+    warnings
+}
+
+/// Warns if a key that was just written hides a path of the same name.
+pub async fn warn_if_shadowing(client: &Client, key: impl AsRef<[u8]>) {
+    for warning in shadowing(client, [(key.as_ref(), Some(Bytes::new()))].into_iter()).await {
+        hints::say(&format!("warning: {warning}"));
+    }
+}
+
+/// Warns of a rule's key, prefix or pattern that looks like a path. The server can refuse it only once the field exists.
+/// Without a client, it is unknown whether the name selects a key.
+pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
+    let name = name.strip_suffix(b"*").unwrap_or(name);
+    let Some((document, _)) = documents(name).last().filter(|_| !output.is_json()) else {
+        return;
+    };
+    if let Some(client) = client {
+        let first = client.range(&Range::prefix(name).limit(1).keys_only()).await;
+        if !first.is_ok_and(|first| first.kvs.is_empty()) {
+            return;
+        }
+    }
+    let [name, document] = [name, document].map(to_line);
+    output.warn(&format!(
+        "warning: this covers only whole keys; if {name} is a field of a document such as {document}, name the document"
+    ));
 }
 
 #[derive(Serialize)]

@@ -1,12 +1,13 @@
 //! `cfgctl protect`.
 
-use cfgstore_client::{Client, ProtectionRule};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule};
 use serde_json::{Value, json};
 
 use crate::arguments::ProtectCommand;
 use crate::failure::Failure;
 use crate::history::is_open_ended;
 use crate::output::Output;
+use crate::paths::warn_if_field;
 use crate::value::to_line;
 
 pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) -> Result<(), Failure> {
@@ -23,6 +24,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 role,
                 require_release,
             };
+            let running = client.change_sets(&[ChangeSetState::Releasing], 0).await?;
             client.protect(&rule).await?;
             if is_open_ended(&prefix) {
                 output.warn(&format!(
@@ -30,6 +32,8 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                      folder that begin with it"
                 ));
             }
+            warn_if_field(Some(client), &rule.prefix, output).await;
+            name_releases(&running, &rule, output);
             output.print(rule_line(&rule), rule_json(&rule))
         }
         ProtectCommand::Remove { prefix } => {
@@ -42,8 +46,24 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
             if output.is_json() {
                 return Ok(output.json(&json!({ "rules": Value::from_iter(rules.iter().map(rule_json)) }))?);
             }
-            Ok(rules.iter().try_for_each(|rule| output.line(&rule_line(rule)))?)
+            for rule in &rules {
+                output.line(&rule_line(rule))?;
+                warn_if_field(Some(client), &rule.prefix, output).await;
+            }
+            Ok(())
         }
+    }
+}
+
+/// `running` is from before the rule was set, because the judge may have ended a release since.
+fn name_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
+    let overlaps = |set: &&ChangeSet| {
+        set.prefix.starts_with(&rule.prefix) || set.keys > 1 && rule.prefix.starts_with(&set.prefix)
+    };
+    for ChangeSet { id, .. } in running.iter().filter(overlaps) {
+        output.warn(&format!(
+            "warning: release {id} is withdrawn unless it satisfies this rule; see `cfgctl release status {id}`"
+        ));
     }
 }
 

@@ -37,6 +37,9 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
                     "this pattern is one key; for the keys below it, write '{pattern}*'"
                 ));
             }
+            if !warnings.iter().any(|warning| warning.contains("whole keys")) {
+                crate::paths::warn_if_field(Some(client), pattern.as_bytes(), output).await;
+            }
             let text = match dry_run {
                 true => format!("{pattern} can be bound: no existing value violates it"),
                 false => format!("bound to {pattern}"),

@@ -156,7 +156,9 @@ pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) ->
         }
         RoleCommand::List => print_names("roles", &client.roles().await?, output),
         RoleCommand::GrantPermission { role, access, keys } => {
-            client.grant_permission(&role, &permission(access, keys)?).await?;
+            let permission = permission(access, keys)?;
+            client.grant_permission(&role, &permission).await?;
+            crate::paths::warn_if_field(Some(client), &permission.key, output).await;
             output.print(format!("Role {role} updated"), json!({ "updated": role }))
         }
         RoleCommand::RevokePermission { role, keys } => {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_common::namespace::{LOCK_PREFIX, RESERVED_PREFIX, is_reserved};
 pub(crate) use cfgstore_common::{prefix_range_end as end_of_prefix, quoted_key as printable};
-use cfgstore_seal::LiveKeyring;
+use cfgstore_seal::{LiveKeyring, Pattern};
 
 use crate::error::{Error, ErrorKind, Result};
 
@@ -79,9 +79,31 @@ impl Keyspace {
 
     /// Seals `value` if the keyring requires it. `key` includes the prefix.
     pub fn seal(&self, key: &[u8], value: Bytes) -> Result<Bytes> {
-        match self.keyring_of(key) {
-            Some(keyring) => Ok(keyring.seal(key, &value)?.map_or(value, Bytes::from)),
+        let Some(keyring) = self.keyring_of(key) else {
+            return Ok(value);
+        };
+        if let Some(sealed) = keyring.seal(key, &value)? {
+            return Ok(sealed.into());
+        }
+        // An empty field holds no secret, and may be the placeholder for a sealed key that overrides it.
+        let names_a_field = |pattern: &&Pattern| {
+            let name = pattern.as_str().trim_end_matches('*').as_bytes();
+            let path = name.strip_prefix(key).and_then(|rest| rest.strip_prefix(b"."));
+            path.and_then(|path| cfgstore_paths::json::find(&value, path))
+                .is_some_and(|field| !matches!(field, b"null" | b"\"\""))
+        };
+        let ring = keyring.for_reading();
+        match ring.iter().flat_map(|ring| ring.patterns()).find(names_a_field) {
             None => Ok(value),
+            Some(pattern) => Err(Error::new(
+                ErrorKind::Sealed,
+                format!(
+                    "nothing was written: the keyring's pattern {:?} is a path in the document {key:?}, but only whole \
+                     keys are sealed; add the pattern {key:?}, or move that field into a key of its own",
+                    pattern.as_str(),
+                    key = String::from_utf8_lossy(key),
+                ),
+            )),
         }
     }
 

@@ -58,6 +58,7 @@ pub async fn run(
         hints::about_folder(client, &folder).await;
     }
     for key in &done.keys {
+        paths::warn_if_shadowing(client, &key.target).await;
         let replaced = if key.replaced { " (replaced)" } else { "" };
         let expires = if key.lease == 0 {
             ""

@@ -113,7 +113,7 @@ pub async fn run(
             }
             Ok(Outcome::Proposed(set)) => {
                 let removed = draft.remove();
-                return removed.and(change_sets::report_proposed(&set, output));
+                return removed.and(change_sets::report_proposed(&key.client, &set, output).await);
             }
             Ok(Outcome::Dropped(why)) => {
                 draft.remove()?;

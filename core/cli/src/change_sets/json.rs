@@ -36,6 +36,8 @@ pub struct Details<'a> {
     changes: Vec<Change>,
     violations: Vec<Value>,
     violation_count: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -81,7 +83,7 @@ impl Summary<'_> {
 }
 
 impl Details<'_> {
-    pub fn of(set: &ChangeSet) -> Details<'_> {
+    pub fn of(set: &ChangeSet, warnings: Vec<String>) -> Details<'_> {
         let change = |proposed: &ProposedChange| Change {
             difference: JsonDifference::of(&proposed.change),
             conflict: proposed.conflict,
@@ -99,6 +101,7 @@ impl Details<'_> {
             changes: set.differences.iter().map(change).collect(),
             violations: set.violations.list.iter().map(violation).collect(),
             violation_count: set.violations.count,
+            warnings,
         }
     }
 }

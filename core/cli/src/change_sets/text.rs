@@ -75,7 +75,7 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     output.table("", rows)
 }
 
-pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io::Result<()> {
     output.line(&heading(set))?;
     for line in set.description.lines() {
         output.line(&format!("> {}", printable(line)))?;
@@ -115,6 +115,9 @@ pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
         {
             output.line("    warning: the new value is not JSON, so programs read it as a string")?;
         }
+    }
+    for warning in warnings {
+        output.line(&format!("warning: {warning}"))?;
     }
     violations(set).iter().try_for_each(|line| output.line(line))?;
     conflicts(set, output)

@@ -64,6 +64,15 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         plan.commit(client, arguments, stored.revision).await?
     };
     warn(arguments, &source, &plan, output);
+    if !output.is_json() {
+        let writes = plan
+            .changes
+            .iter()
+            .map(|change| (&change.key[..], change.after.clone()));
+        for warning in crate::paths::shadowing(client, writes).await {
+            output.warn(&format!("warning: {warning}"));
+        }
+    }
     // A closed output ends the command successfully, so it must not skip the wait.
     let printed = report(arguments, &source, &plan, revision, output);
     if let Some(waiter) = waiter {

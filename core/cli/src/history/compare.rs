@@ -101,7 +101,7 @@ pub async fn rollback(
             let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
             warn_of_neighbours(&keys.key, &changes, 0, output);
         }
-        return report_proposed(&set, output);
+        return report_proposed(client, &set, output).await;
     }
     let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
     let differences = &done.changes;

@@ -307,3 +307,100 @@ fn a_publication_waits_for_the_hosts_and_a_proposal_cannot() {
     let (code, output) = outcome(server, "change publish 1 --wait");
     assert!(code == 0 && output.contains("show revision 3"), "{output}");
 }
+
+#[test]
+fn a_rule_for_a_field_names_the_document() {
+    let server = &Server::cfgstored();
+    prepare(
+        server,
+        &[
+            r#"put /pay {"limit":5,"card":{"pin":1}}"#,
+            "put /page {}",
+            "put /page.html 1",
+            "role add r",
+        ],
+    );
+    for rule in [
+        "protect set NAME --approvals 0",
+        "schema bind NAME* --sealed",
+        "role grant-permission r read --prefix NAME",
+        "notify set n --prefix NAME --dogstatsd",
+        "retention set NAME --count 5",
+    ] {
+        let naming = |name| rule.replace("NAME", name);
+        for field in ["/pay.limit", "/pay.card.pin", "/pay.card.", "/pay."] {
+            refused(server, &naming(field), 2, "is a path in the document /pay,");
+        }
+        // The server cannot tell a later field from a later key.
+        for (name, warning) in [("/pay.fee", "such as /pay,"), ("/new.fee", "such as /new,")] {
+            let (_, output) = outcome(server, &naming(name));
+            assert!(output.contains(warning), "{rule}: {output}");
+        }
+        assert!(!outcome(server, &naming("/page.html")).1.contains("whole keys"));
+    }
+    refused(
+        server,
+        "role grant-permission r write /pay.limit",
+        2,
+        "name /pay,",
+    );
+    prepare(
+        server,
+        &[
+            "role grant-permission r write /pay",
+            "role grant-permission r write /pay.limit",
+        ],
+    );
+    let bound = server.with_input(&words("schema bind /pay.limit - --json"), b"{}");
+    assert!(String::from_utf8(bound.stdout).unwrap().contains("name /pay,"));
+}
+
+#[test]
+fn a_keyring_pattern_for_a_field_stores_no_plaintext() {
+    let server = &Server::cfgstored();
+    let keyring = format!("--keyring={}", server.dir.path().join("keys.json").display());
+    let (code, output) = outcome(server, &format!("{keyring} keys new --pattern /db.password"));
+    assert!(code == 0 && output.contains("such as /db,"), "{output}");
+    server.ok(&[&keyring, "put", "/db", r#"{"password":null}"#]);
+    for write in [
+        r#"put /db {"password":"x"}"#,
+        "set /db.password x",
+        "set /db.password x --propose --comment c",
+    ] {
+        refused(
+            server,
+            &format!("{keyring} {write}"),
+            10,
+            "add the pattern \"/db\"",
+        );
+    }
+    prints(server, "get /db", "null");
+}
+
+#[test]
+fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
+    const WARNING: &str = "the key /s/db also has a value at port";
+    let server = &Server::cfgstored();
+    prepare(server, &[r#"put /s/db {"port":1}"#, "put /other 2"]);
+    let warnings = |line: &str| outcome(server, line).1.matches(WARNING).count();
+    assert_eq!(warnings("put /s/db.port 2 --propose --comment c"), 1);
+    assert_eq!(warnings("cp /other /s/db.port --propose --comment d"), 1);
+    assert_eq!(warnings("put /s/db.json 2 --propose --comment c"), 0);
+    prints(server, "change show 1", WARNING);
+    prints(server, "change show 1 --json", WARNING);
+    assert_eq!(warnings("cp /other /s/db.port"), 1);
+    assert_eq!(warnings("del /s/db.port --propose --comment e"), 0);
+
+    // The document arrives together with the key.
+    prepare(server, &["del /s/db", "del /s/db.port"]);
+    let folder = server.dir.path().join("config");
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("db.json"), r#"{"port":1}"#).unwrap();
+    fs::write(folder.join("db.port.json"), "2").unwrap();
+    for option in [" --propose --comment f", " --dry-run", ""] {
+        assert_eq!(
+            warnings(&format!("apply -f {} --prefix /s/{option}", folder.display())),
+            1
+        );
+    }
+}

@@ -2,6 +2,7 @@
 //!
 //! Each step is one command, so a member can fail at any moment without leaving a step half done.
 
+mod approvals;
 pub(super) mod confidential;
 mod proposal;
 pub(super) mod records;
@@ -24,6 +25,7 @@ use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
+pub(crate) use approvals::void_approvals;
 pub(crate) use confidential::change_auth;
 use view::View;
 
@@ -50,6 +52,7 @@ pub(super) struct Plan {
     pub set: pb::ChangeSet,
     /// `None` if the step has been taken already.
     pub command: Option<Command>,
+    /// 0 for a step that the quota must not stop.
     pub cost_bytes: usize,
     /// Replaces the caller's comment in the history.
     pub comment: Option<String>,
@@ -182,7 +185,7 @@ impl ChangeSets {
                 return Ok(plan.set);
             };
             // A withdrawal must work in a full store.
-            if command.grows() {
+            if command.grows() && plan.cost_bytes > 0 {
                 self.ctx.check_quota(plan.cost_bytes).await?;
             }
             // The store asks for the permission to write the keys, which a reviewer who withdraws a release may lack.

@@ -3,6 +3,7 @@
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_releases::release_key;
 use cfgstore_store::{Caller, Command, Compare, Consent, KeyRange, Publication, State as Store, Txn, TxnOp};
 use pb::change_set::State;
 use pb::change_set_step::Kind;
@@ -147,10 +148,27 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
             _ => history_comment(set),
         });
         publication(view, txn, kind == Kind::Emergency)?
-    } else {
+    } else if next == State::Open {
         Command::ServerTxn(txn)
+    } else {
+        plan.cost_bytes = 0;
+        even_if_full(view.state, txn)
     });
     Ok(plan)
+}
+
+/// Returns a command for a write of a change set's state that must work in a full store. During an alarm, it has the form
+/// of a withdrawal, which is the only put that members of every version then apply.
+pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
+    if state.alarms().is_empty() {
+        return Command::ServerTxn(txn);
+    }
+    // No release has the id 0, so this deletes nothing.
+    txn.success.push(records::write(release_key(0).into(), None));
+    Command::Release(Publication {
+        txn,
+        consent: Box::default(),
+    })
 }
 
 /// Checks that the caller may take a step, and returns the state after it.

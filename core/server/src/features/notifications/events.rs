@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use cfgstore_notify::{Event, EventKind, Rule};
 use cfgstore_proto::cfgstore::v1::change_set_step::Kind as Step;
-use cfgstore_store::{KeyRange, PROTECT_PREFIX, Record, State, prefix_range_end};
+use cfgstore_store::{KeyRange, LoggedChange, PROTECT_PREFIX, Record, State, prefix_range_end};
 
 use crate::features::change_sets::records;
 
@@ -64,6 +64,13 @@ pub(super) fn of(state: &State, rule: &Rule, record: &Record) -> Option<Event> {
         description: set.description,
         comment: step.comment,
     })
+}
+
+/// Returns whether a change rewrote a change set without a step, as when an approval is voided.
+pub(super) fn adds_no_step(state: &State, change: &LoggedChange) -> bool {
+    let steps = |change: &LoggedChange| Some(records::decode(state, &change.record)?.steps.len());
+    let before = state.change_before(change).and_then(steps);
+    before.is_some() && before == steps(change)
 }
 
 /// Returns the revisions above `after` of the rule's events that the keys still show, but the history does not.

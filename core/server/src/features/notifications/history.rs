@@ -142,7 +142,10 @@ fn concerning<'a>(
     state
         .logged_changes(filter, false)
         .filter_map(move |change| match change.record.key() {
-            key if state.is_server_key(key) => Some((change, Some(events::of(state, rule, &change.record)?))),
+            key if state.is_server_key(key) => {
+                let event = events::of(state, rule, &change.record)?;
+                (!events::adds_no_step(state, change)).then_some((change, Some(event)))
+            }
             key => keys.contains(key).then_some((change, None)),
         })
 }

@@ -10,6 +10,7 @@ use cfgstore_store::{
 };
 use tonic::{Response, Status};
 
+use super::fields;
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::grpc::Request;
 use crate::{auth, errors};
@@ -89,6 +90,10 @@ impl ProtectionService {
         };
         let state = self.0.read_as_root(&request.caller()).await?;
         check(&rule, state.auth())?;
+        fields::check(
+            &state,
+            KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
+        )?;
         if !state.protections().contains(&rule) {
             let put = Put {
                 key: Protection::key(&rule.prefix),

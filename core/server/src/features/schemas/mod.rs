@@ -9,6 +9,7 @@ use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
 use tonic::{Response, Status};
 
+use super::fields;
 use crate::auth;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
@@ -32,7 +33,18 @@ impl SchemaService {
         schema: pb::Schema,
         dry_run: bool,
     ) -> Result<Vec<String>, Status> {
-        let (rule, warnings) = self.checked(schema).await?;
+        let (rule, mut warnings) = self.checked(schema).await?;
+        let (key, range_end) = cfgstore_store::pattern_range(rule.pattern.as_str().as_bytes());
+        let (state, keys) = (
+            self.0.read_as_root(&caller).await?,
+            KeyRange::new(&key, &range_end),
+        );
+        // A schema still checks a key that overrides the field, but a secret must not stay in plain text by mistake.
+        match rule.sealed {
+            true => fields::check(&state, keys)?,
+            false => warnings.extend(fields::objection(&state, keys)),
+        }
+        drop(state);
         let rule = Arc::new(rule);
         for _ in 0..MAX_PROPOSAL_ATTEMPTS {
             let state = self.0.read_as_root(&caller).await?;

@@ -1,0 +1,51 @@
+//! Keeps a new user from inheriting the approvals of a deleted one with the same name.
+
+use cfgstore_proto::cfgstore::v1::change_set_step::Kind;
+use cfgstore_store::{AuthCommand, Caller, Command, State, Txn};
+use tonic::Status;
+
+use super::{records, steps};
+use crate::context::Context;
+
+/// Runs before a user is added. Nobody can approve under the name until then, so this misses no approval.
+pub(crate) async fn void_approvals(
+    ctx: &Context,
+    caller: &Caller,
+    command: &AuthCommand,
+) -> Result<(), Status> {
+    let AuthCommand::UserAdd { name, .. } = command else {
+        return Ok(());
+    };
+    // A command that another step has overtaken is planned again. The steps of a change set are limited.
+    loop {
+        let (state, name) = (ctx.read_as_root(caller).await?, name.clone());
+        let commands = ctx.short_work.run_when_free(move || plan(&state, &name)).await?;
+        if commands.is_empty() {
+            return Ok(());
+        }
+        for command in commands {
+            ctx.propose(caller.clone(), command).await?;
+        }
+    }
+}
+
+/// Such an approval keeps its author for the record, and loses the user by which it counts.
+fn plan(state: &State, name: &str) -> Vec<Command> {
+    let mut commands = Vec::new();
+    if name.is_empty() || state.auth().user(name).is_some() {
+        return commands;
+    }
+    for mut set in records::newest_first(state).filter(|set| !records::is_closed(set)) {
+        let mut approvals = set.steps.iter_mut().filter(|step| step.kind() == Kind::Approved);
+        if let Some(approval) = approvals.find(|step| step.user == name) {
+            approval.user.clear();
+            let txn = Txn {
+                compare: vec![records::unchanged(records::state_key(set.id), set.revision)],
+                success: vec![records::put_state(set)],
+                failure: Vec::new(),
+            };
+            commands.push(steps::even_if_full(state, txn));
+        }
+    }
+    commands
+}

@@ -1,0 +1,73 @@
+//! Recognises a rule that names a field of a document. Rules cover whole keys, so it would have no effect.
+
+use std::ops::ControlFlow;
+
+use cfgstore_client::paths::{json, path};
+use cfgstore_store::{AuthCommand, Caller, KeyRange, PermissionKind, State, prefix_range_end};
+use tonic::Status;
+
+use crate::auth::keys_text;
+use crate::context::Context;
+
+/// Returns the key of the document in which a key or prefix is a path, unless it selects a key itself.
+fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
+    let name = keys.start();
+    if keys != KeyRange::Single(name) && keys != KeyRange::Between(name, &prefix_range_end(name)) {
+        return None;
+    }
+    let (key, path, record) =
+        path::documents(name).find_map(|(key, path)| Some((key, path, state.get(key)?)))?;
+    // A prefix that ends in a dot names all fields of an object.
+    let is_field = match path.strip_suffix(b".").unwrap_or(path) {
+        [] => json::parse(record.value()).is_some_and(|text| text.starts_with(['{', '['])),
+        path => json::find(record.value(), path).is_some(),
+    };
+    let mut has_key = false;
+    state.each_key(keys, |_| {
+        has_key = true;
+        ControlFlow::Break(())
+    });
+    (is_field && !has_key).then_some(key)
+}
+
+/// Says why a rule for these keys has no effect, if they name a field.
+pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<String> {
+    let [name, document] =
+        [keys.start(), document_of(state, keys)?].map(|key| keys_text(KeyRange::Single(key)));
+    Some(format!(
+        "{name} is a path in the document {document}, but rules and permissions cover only whole keys; name \
+         {document}, or first store that field as a key of its own"
+    ))
+}
+
+pub(super) fn check(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
+    objection(state, keys).map_or(Ok(()), |why| {
+        Err(Status::invalid_argument(format!("cfgstore: {why}")))
+    })
+}
+
+/// Like [`check`], for a call that has not read the state yet. The answer reveals a document, so it is only for root.
+pub(super) async fn check_as_root(ctx: &Context, caller: &Caller, keys: KeyRange<'_>) -> Result<(), Status> {
+    check(&*ctx.read_as_root(caller).await?, keys)
+}
+
+/// A role that has the same right for the whole document lacks nothing, so its grant passes.
+pub(crate) async fn check_grant(ctx: &Context, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
+    let AuthCommand::RoleGrantPermission { role, permission } = command else {
+        return Ok(());
+    };
+    let state = ctx.read_as_root(caller).await?;
+    let Some((role, document)) = state
+        .auth()
+        .role(role)
+        .zip(document_of(&state, permission.keys()))
+    else {
+        return Ok(());
+    };
+    let sufficient = [permission.kind, PermissionKind::ReadWrite];
+    let mut held = role.permissions().iter();
+    match held.any(|held| sufficient.contains(&held.kind) && held.keys().contains(document)) {
+        true => Ok(()),
+        false => check(&state, permission.keys()),
+    }
+}
