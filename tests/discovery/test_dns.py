@@ -100,6 +100,26 @@ class Names(harness.SharedCase):
         self.assertEqual(reply.answer, ["alias.service.consul. 0 IN CNAME db.example."])
         self.assertEqual(ask(self.host, "alias.service.consul SRV").data, ["1 1 80 db.example."])
 
+    def test_an_alias_within_the_domains_is_followed(self):
+        targets = {"one": "WEB1.example.node.consul", "two": "one.service.dc1.cfgstore.", "pool": "many.service.consul"}
+        targets |= {"out": "alias.service.consul", "lost": "no.node.consul", "loop": "loop.service.consul"}
+        for name, target in targets.items():
+            register(self.host, name, name, Address=target)
+        chain = [
+            "WEB1.example.node.consul. 0 IN A 127.0.0.1",
+            "one.service.dc1.cfgstore. 0 IN CNAME WEB1.example.node.consul.",
+            "two.service.consul. 0 IN CNAME one.service.dc1.cfgstore.",
+        ]
+        self.assertEqual(ask(self.host, "two.service.consul").answer, chain)
+        self.assertEqual(ask(self.host, "two.service.consul CNAME").answer, chain[2:])
+        self.assertEqual(ask(self.host, "out.service.consul").data, ["alias.service.consul.", "db.example."])
+        self.assertIn("tc", ask(self.host, "pool.service.consul +noedns +ignore").flags)
+        self.assertEqual(len(ask(self.host, "pool.service.consul +tcp").answer), 101)
+        for question, code in ("one.service.consul AAAA", "NOERROR"), ("lost.service.consul", "NXDOMAIN"):
+            reply = ask(self.host, question)
+            self.assertEqual((reply.code, len(reply.answer), len(reply.authority)), (code, 1, 1), question)
+        self.assertEqual(ask(self.host, "loop.service.consul").code, "SERVFAIL")
+
     def test_only_a_name_with_nothing_at_or_below_it_is_denied(self):
         existing = ["many.service.consul AAAA", "web.service.consul TXT", "7f000002.addr.consul AAAA", "consul"]
         branches = "service service.dc1 dc1 node addr _tcp _tcp.service 2.web.service example.node"
@@ -126,6 +146,9 @@ class Names(harness.SharedCase):
             "web.service.notconsul": "SERVFAIL",
             "-x 127.9.9.9": "SERVFAIL",
             "web.service.consul CH TXT": "REFUSED",
+            "consul AXFR +comments": "REFUSED",
+            "consul IXFR=1 +comments": "REFUSED",
+            "consul AXFR +comments -y hmac-sha256:key:a2V5": "REFUSED",
             "web.service.consul +opcode=update": "NOTIMP",
             "web.service.consul +edns=1 +noednsnegotiation": "BADVERS",
         }.items():

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use cfgstore_common::IgnorePoison;
 use cfgstore_discovery::{Discovery, Visitors};
 use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
 use tonic::{Code, Status};
 
 pub use name::parse_domain;
@@ -25,6 +26,7 @@ use request::Request;
 use zone::Zone;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_ALIASES: usize = 8;
 
 /// The settings of the listener.
 #[derive(Clone, Debug)]
@@ -56,7 +58,7 @@ impl Dns {
         let mut reply = Reply::to(request, transport);
         let code = match request.question() {
             Ok(query) => self
-                .look_up(query, &mut reply)
+                .resolve(query, &mut reply)
                 .await
                 .unwrap_or_else(|status| self.failed(&status)),
             Err(code) => code,
@@ -64,10 +66,31 @@ impl Dns {
         reply.finish(code)
     }
 
-    async fn look_up(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
-        let name = query.name.to_lowercase();
-        let labels = name::labels(&name);
-        let reversed = name::reversed(&labels, query.query_type);
+    /// Follows aliases within the domains (RFC 1034, 4.3.2), because a forwarder such as dnsmasq follows none.
+    async fn resolve(&self, query: &Query, reply: &mut Reply) -> Result<ResponseCode, Status> {
+        let (mut name, asked) = (query.name.to_lowercase(), query.query_type);
+        let wants_address = matches!(asked, RecordType::A | RecordType::AAAA);
+        let is_own = |name: &Name| name::below_domain(&name::labels(name), &self.domains).is_some();
+        for _ in 0..=MAX_ALIASES {
+            let code = self.look_up(&name, asked, reply).await?;
+            match reply.follow_alias().map(|target| target.to_lowercase()) {
+                Some(target) if wants_address && is_own(&target) => name = target,
+                _ => return Ok(code),
+            }
+        }
+        Err(Status::failed_precondition(format!(
+            "{name} is in a loop of aliases, or in a chain of more than {MAX_ALIASES}; correct the instances' addresses"
+        )))
+    }
+
+    async fn look_up(
+        &self,
+        name: &Name,
+        asked: RecordType,
+        reply: &mut Reply,
+    ) -> Result<ResponseCode, Status> {
+        let labels = name::labels(name);
+        let reversed = name::reversed(&labels, asked);
         let found = name::below_domain(&labels, &self.domains);
         let Some((domain, below)) = found.or_else(|| {
             reversed
@@ -92,7 +115,7 @@ impl Dns {
         };
         Ok(match reversed {
             Some(address) => zone.answer_reverse(address, reply),
-            None => zone.answer(&subject, query.query_type, reply),
+            None => zone.answer(&subject, asked, reply),
         })
     }
 

@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 
 use hickory_proto::op::{HeaderCounts, Metadata, ResponseCode};
-use hickory_proto::rr::RecordType;
-use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
+use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable, BinEncodable, BinEncoder};
 
 use crate::request::Request;
 
@@ -20,8 +20,8 @@ const OPT_BYTES: usize = 11;
 /// The type, the class, the TTL and the length of the data.
 const FIXED_RECORD_BYTES: usize = 10;
 const POINTER: u16 = 0xC000;
-/// The name of the question, as the owner of a record.
-pub(crate) const ASKED: &[u8] = &(POINTER | HEADER_BYTES as u16).to_be_bytes();
+/// As the owner of a record, this stands for the name of the question, or for the last alias that was followed.
+pub(crate) const ASKED: &[u8] = &[];
 
 /// The way that a reply takes.
 #[derive(Clone, Copy)]
@@ -48,6 +48,10 @@ pub(crate) struct Reply {
     packet: Vec<u8>,
     /// Without the record of EDNS.
     limit_bytes: usize,
+    /// The name for which [`ASKED`] stands, and the number of answers that lead to it.
+    asked: (Vec<u8>, u16),
+    /// The target of a CNAME that has not been followed.
+    alias: Option<Vec<u8>>,
 }
 
 impl Reply {
@@ -82,16 +86,19 @@ impl Reply {
             has_edns,
             packet,
             limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
+            asked: ((POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(), 0),
+            alias: None,
         }
     }
 
-    /// Returns whether an answer has been written, or did not fit.
+    /// Returns whether an answer for [`ASKED`] has been written, or did not fit.
     pub fn has_answers(&self) -> bool {
-        self.counts.answers > 0 || self.metadata.truncation
+        self.counts.answers > self.asked.1 || self.metadata.truncation
     }
 
     /// Adds a record with a TTL of 0, and returns whether it fits. The reply is marked as cut if an answer does not.
     pub fn add(&mut self, section: Section, owner: &[u8], kind: RecordType, data: &[&[u8]]) -> bool {
+        let owner = if owner == ASKED { &self.asked.0 } else { owner };
         let data_bytes: usize = data.iter().map(|part| part.len()).sum();
         if self.packet.len() + owner.len() + FIXED_RECORD_BYTES + data_bytes > self.limit_bytes {
             self.metadata.truncation |= section != Section::Additional;
@@ -117,6 +124,21 @@ impl Reply {
             IpAddr::V4(address) => self.add(section, owner, RecordType::A, &[&address.octets()]),
             IpAddr::V6(address) => self.add(section, owner, RecordType::AAAA, &[&address.octets()]),
         }
+    }
+
+    /// Adds a CNAME as the answer.
+    pub fn add_alias(&mut self, target: Vec<u8>) {
+        if self.add(Section::Answer, ASKED, RecordType::CNAME, &[&target]) {
+            self.alias = Some(target);
+        }
+    }
+
+    /// If the last answer is a CNAME, returns its target, which then owns the next answers.
+    pub fn follow_alias(&mut self) -> Option<Name> {
+        let target = self.alias.take()?;
+        let name = Name::from_bytes(&target).ok()?;
+        self.asked = (self.shortened(target), self.counts.answers);
+        Some(name)
     }
 
     /// Returns a short form of the name with which the last record ends, unless it is too far into the packet.

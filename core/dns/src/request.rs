@@ -21,17 +21,16 @@ impl Request {
         let mut decoder = BinDecoder::new(packet);
         let Header { metadata, counts } = Header::read(&mut decoder).ok()?;
         let mut read_body = || {
-            if (counts.queries, counts.answers, counts.authorities) != (1, 0, 0) {
-                return None;
-            }
-            let query = Query::read(&mut decoder).ok()?;
+            let query = Query::read(&mut decoder).ok().filter(|_| counts.queries == 1)?;
             // No other kind of record has a meaning here, so no other parser sees a stranger's bytes.
             let edns = match (
-                counts.additionals,
+                (counts.answers, counts.authorities, counts.additionals),
                 packet[decoder.index()..].starts_with(&OPT_START),
             ) {
-                (0, _) => None,
-                (1, true) => Some(Edns::from(&Record::read(&mut decoder).ok()?)),
+                ((0, 0, 0), _) => None,
+                ((0, 0, 1), true) => Some(Edns::from(&Record::read(&mut decoder).ok()?)),
+                // A transfer may have the client's SOA and a signature, and is refused whatever they say.
+                _ if is_transfer(&query) => None,
                 _ => return None,
             };
             Some((Some(query), edns))
@@ -55,10 +54,13 @@ impl Request {
         if self.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
             return Err(ResponseCode::BADVERS);
         }
-        let is_transfer = matches!(query.query_type, RecordType::AXFR | RecordType::IXFR);
         match query.query_class {
-            DNSClass::IN | DNSClass::ANY if !is_transfer => Ok(query),
+            DNSClass::IN | DNSClass::ANY if !is_transfer(query) => Ok(query),
             _ => Err(ResponseCode::Refused),
         }
     }
+}
+
+fn is_transfer(query: &Query) -> bool {
+    matches!(query.query_type, RecordType::AXFR | RecordType::IXFR)
 }

@@ -238,7 +238,7 @@ fn write_addresses(addresses: Vec<&str>, asked: RecordType, reply: &mut Reply) {
         }
     }
     if let Some(alias) = alias.filter(|_| seen.is_empty()).and_then(encode_host) {
-        reply.add(Section::Answer, ASKED, RecordType::CNAME, &[&alias]);
+        reply.add_alias(alias);
     }
 }
 
