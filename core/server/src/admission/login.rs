@@ -4,7 +4,7 @@ use cfgstore_store::{AuthCommand, Caller, Command, Secret};
 use tonic::{Code, Status};
 
 use crate::audit::Event;
-use crate::auth::{Call, TokenKind};
+use crate::auth::{Call, TokenKind, Verdict};
 use crate::context::Context;
 use crate::errors;
 
@@ -20,15 +20,15 @@ pub(crate) async fn log_in(
     if !ctx.member.state().auth().is_enabled() {
         return Err(errors::auth_not_enabled());
     }
-    let address = call.caller.address.as_deref().unwrap_or_default();
     let mut audited = AuditedLogin {
         ctx,
         caller: &call.caller,
         call: call.rpc.path,
         name: &name,
+        is_repeated: false,
         error: Some(Status::cancelled("")),
     };
-    let token = token_for(ctx, &name, address, password).await;
+    let token = token_for(&mut audited, password).await;
     audited.set_result(&token);
     token
 }
@@ -47,10 +47,10 @@ pub(crate) async fn log_in_without_token(
         caller,
         call,
         name,
+        is_repeated: false,
         error: Some(Status::cancelled("")),
     };
-    let address = caller.address.as_deref().unwrap_or_default();
-    let verified = verify(ctx, name, address, password).await;
+    let verified = verify(&mut audited, password).await;
     audited.set_result(&verified);
     verified
 }
@@ -62,6 +62,8 @@ struct AuditedLogin<'a> {
     caller: &'a Caller,
     call: &'a str,
     name: &'a str,
+    /// Repetitions of a wrong password have no limit, and must not crowd the logins out of the log.
+    is_repeated: bool,
     error: Option<Status>,
 }
 
@@ -74,7 +76,7 @@ impl AuditedLogin<'_> {
 impl Drop for AuditedLogin<'_> {
     fn drop(&mut self) {
         let event = match &self.error {
-            Some(status) if status.code() == Code::ResourceExhausted => Event::Refusal,
+            Some(status) if self.is_repeated || status.code() == Code::ResourceExhausted => Event::Refusal,
             _ => Event::Login,
         };
         let caller = Caller {
@@ -88,12 +90,16 @@ impl Drop for AuditedLogin<'_> {
 }
 
 /// Returns the revision of the users at which the password was right.
-async fn verify(ctx: &Context, name: &str, address: &str, password: String) -> Result<u64, Status> {
+async fn verify(login: &mut AuditedLogin<'_>, password: String) -> Result<u64, Status> {
+    let (ctx, name) = (login.ctx, login.name);
+    let address = login.caller.address.as_deref().unwrap_or_default();
     let before = ctx.member.state().auth().clone();
     let user = before.user(name);
     let hash = user.and_then(|user| user.password_hash.as_ref());
     let bytes = hash.map(|hash| hash.expose().to_vec()).unwrap_or_default();
-    if !ctx.auth.passwords.verify(name, address, password, bytes).await? {
+    let verdict = ctx.auth.passwords.verify(name, address, password, bytes).await?;
+    login.is_repeated = verdict == Verdict::WrongAgain;
+    if verdict != Verdict::Right {
         return Err(match (user, hash) {
             (Some(_), None) => {
                 Status::unknown("auth: authentication failed, password was given for no password user")
@@ -104,8 +110,9 @@ async fn verify(ctx: &Context, name: &str, address: &str, password: String) -> R
     Ok(before.revision())
 }
 
-async fn token_for(ctx: &Context, name: &str, address: &str, password: String) -> Result<String, Status> {
-    let verified_at = verify(ctx, name, address, password).await?;
+async fn token_for(login: &mut AuditedLogin<'_>, password: String) -> Result<String, Status> {
+    let (ctx, name) = (login.ctx, login.name);
+    let verified_at = verify(login, password).await?;
     if matches!(ctx.auth.tokens.kind, TokenKind::Simple) && ctx.member.state().auth().token_secret().is_none()
     {
         let secret = Secret::new(&rand::random::<[u8; 32]>());

@@ -1,9 +1,10 @@
 //! Limits on password guessing.
 //!
 //! Only failed logins count, and a login is refused only because of failures from its own address. An attacker
-//! therefore cannot lock a user out elsewhere.
+//! therefore cannot lock a user out elsewhere. The same wrong password counts once: repeating it tells an attacker
+//! nothing, and a program that still has the old password must not lock out those that have the new one.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -37,6 +38,8 @@ struct Logins {
     failures: Recent<u64, Failures>,
     /// The pairs of user and address that have logged in.
     known: Recent<u64, ()>,
+    /// The guesses that have failed.
+    wrong: Recent<u64, ()>,
     turns: Recent<u64, Arc<Semaphore>>,
 }
 
@@ -51,6 +54,7 @@ struct Keys {
     user: u64,
     address: u64,
     pair: u64,
+    guess: u64,
 }
 
 /// The permission to check one password.
@@ -71,9 +75,10 @@ impl LoginLimits {
         }
     }
 
-    /// Waits for a turn of the address. Fails with `ResourceExhausted` if a limit is reached.
-    pub async fn attempt(&self, user: &str, address: &str) -> Result<Attempt, Status> {
-        let keys = self.keys(user, address);
+    /// Waits for a turn of the address. Fails with `ResourceExhausted` if a limit is reached. `guess` is all that
+    /// decides whether the attempt succeeds.
+    pub async fn attempt(&self, user: &str, address: &str, guess: impl Hash) -> Result<Attempt, Status> {
+        let keys = self.keys(user, address, guess);
         let turns = {
             let mut logins = self.logins.lock().ignore_poison();
             logins.check(keys)?;
@@ -92,7 +97,7 @@ impl LoginLimits {
         })
     }
 
-    fn keys(&self, user: &str, address: &str) -> Keys {
+    fn keys(&self, user: &str, address: &str, guess: impl Hash) -> Keys {
         let address = match address
             .parse()
             .map(|socket: SocketAddr| socket.ip().to_canonical())
@@ -104,6 +109,7 @@ impl LoginLimits {
             user: self.hasher.hash_one(("user", user)),
             address,
             pair: self.hasher.hash_one(("pair", user, address)),
+            guess: self.hasher.hash_one(("guess", user, address, guess)),
         }
     }
 }
@@ -133,12 +139,26 @@ impl Logins {
 }
 
 impl Attempt {
+    /// Returns whether the same guess from this address has failed before.
+    pub fn is_known_to_fail(&self) -> bool {
+        self.logins
+            .lock()
+            .ignore_poison()
+            .wrong
+            .get(&self.keys.guess)
+            .is_some()
+    }
+
     /// Records the result. A success resets no count, because an attacker may share the user's address.
     pub fn finish(self, succeeded: bool) {
         let mut logins = self.logins.lock().ignore_poison();
         if succeeded {
             return logins.known.insert(self.keys.pair, ());
         }
+        if logins.wrong.get(&self.keys.guess).is_some() {
+            return;
+        }
+        logins.wrong.insert(self.keys.guess, ());
         for key in [self.keys.user, self.keys.address, self.keys.pair] {
             let mut failures = logins.failures(key);
             failures.count += 1;
@@ -156,7 +176,7 @@ mod tests {
     /// Returns whether the password would be checked.
     async fn tries(limits: &LoginLimits, user: &str, host: u32, is_right: bool) -> bool {
         let address = format!("10.0.0.{host}:{}", rand::random::<u16>());
-        let attempt = limits.attempt(user, &address).await;
+        let attempt = limits.attempt(user, &address, rand::random::<u64>()).await;
         attempt.map(|attempt| attempt.finish(is_right)).is_ok()
     }
 
@@ -196,9 +216,32 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_same_guess_counts_once_also_if_it_is_sent_at_the_same_time() {
+        let (limits, mut attempts) = (LoginLimits::new(100), Vec::new());
+        for _ in 0..2 * MAX_PAIR_FAILURES {
+            attempts.push(limits.attempt("a", "10.0.0.1:1", "old").await.unwrap());
+        }
+        attempts.into_iter().for_each(|attempt| attempt.finish(false));
+        for (address, guess, is_known) in [
+            ("10.0.0.1:2", "old", true),
+            ("10.0.0.1:2", "new", false),
+            ("10.0.0.2:1", "old", false),
+        ] {
+            assert_eq!(
+                limits
+                    .attempt("a", address, guess)
+                    .await
+                    .unwrap()
+                    .is_known_to_fail(),
+                is_known
+            );
+        }
+    }
+
+    #[tokio::test]
     async fn an_address_waits_only_for_its_own_attempts() {
         let limits = LoginLimits::new(1);
-        let _running = limits.attempt("a", "10.0.0.1:1").await.unwrap();
+        let _running = limits.attempt("a", "10.0.0.1:1", "").await.unwrap();
         assert!(tries(&limits, "b", 1, true).now_or_never().is_none());
         assert!(tries(&limits, "b", 2, true).await);
     }

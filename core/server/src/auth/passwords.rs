@@ -15,6 +15,15 @@ pub(super) const BCRYPT_COSTS: RangeInclusive<u32> = 4..=16;
 /// bcrypt ignores the rest of a longer password.
 const MAX_PASSWORD_BYTES: usize = 72;
 
+/// The result of checking a password.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Verdict {
+    Right,
+    Wrong,
+    /// The address has sent this wrong password before, so it was not hashed.
+    WrongAgain,
+}
+
 /// The password hashing of one member.
 pub(crate) struct Passwords {
     cost: u32,
@@ -67,8 +76,13 @@ impl Passwords {
         address: &str,
         password: String,
         hash: Vec<u8>,
-    ) -> Result<bool, Status> {
-        let (attempt, cost) = (self.limits.attempt(user, address).await?, self.cost);
+    ) -> Result<Verdict, Status> {
+        let attempt = self.limits.attempt(user, address, (&password, &hash)).await?;
+        // A repetition is not counted, so it must not cause work.
+        if attempt.is_known_to_fail() {
+            return Ok(Verdict::WrongAgain);
+        }
+        let cost = self.cost;
         let verify = move || {
             let matches = match usable(&hash) {
                 Some(hash) => bcrypt::verify(password, hash).unwrap_or(false),
@@ -80,15 +94,21 @@ impl Passwords {
             };
             // The worker records the result, so that a cancelled call counts too.
             attempt.finish(matches);
-            matches
+            if matches { Verdict::Right } else { Verdict::Wrong }
         };
         self.workers.run(verify).await
     }
 
     /// Applies the login limits to a secret that the caller has compared. After an error, the client must not
     /// learn whether it matched.
-    pub async fn count_guess(&self, user: &str, address: &str, matches: bool) -> Result<(), Status> {
-        self.limits.attempt(user, address).await?.finish(matches);
+    pub async fn count_guess(
+        &self,
+        user: &str,
+        address: &str,
+        guess: &str,
+        matches: bool,
+    ) -> Result<(), Status> {
+        self.limits.attempt(user, address, guess).await?.finish(matches);
         Ok(())
     }
 }
@@ -115,7 +135,7 @@ mod tests {
             let stored = passwords.hash(String::new(), &BASE64_STANDARD.encode(hash)).await;
             assert_eq!(stored.ok().as_deref(), is_valid.then_some(hash));
             let matches = passwords.verify("a", "", longest.clone(), hash.to_vec()).await;
-            assert_eq!(matches.unwrap(), is_valid);
+            assert_eq!(matches.unwrap() == Verdict::Right, is_valid);
         }
     }
 }

@@ -200,7 +200,7 @@ impl Identity {
             ctx.audit
                 .record(event, &self.caller, LOGIN_CALL, "super", Some(&error))
         };
-        if let Err(refusal) = ctx.auth.passwords.count_guess(name, address, matches).await {
+        if let Err(refusal) = ctx.auth.passwords.count_guess(name, address, id, matches).await {
             audit(Event::Refusal, refusal);
             return Err(AuthFailure::Undecided);
         }

@@ -166,8 +166,8 @@ fn a_certificate_gives_an_id_and_a_user() {
 #[test]
 fn guesses_of_the_super_digest_are_limited() {
     let store = Store::start(&[SUPER_DIGEST]);
-    let guess = |credentials| run(&mut store.session(), digest(credentials));
-    assert!((0..30).any(|_| guess("super:wrong") == Err(ConnectionLoss)));
+    let guess = |credentials: &str| run(&mut store.session(), digest(credentials));
+    assert!((0..30).any(|n| guess(&format!("super:wrong{n}")) == Err(ConnectionLoss)));
     assert_eq!(guess("super:secret"), Err(ConnectionLoss));
     assert_eq!(guess("sup:wrong"), Ok(()));
 }

@@ -163,8 +163,11 @@ fn a_login_replaces_the_default_user_and_guesses_are_limited() {
             (digest(ALICE), Err(AuthFailed)),
         ],
     );
-    for _ in 0..10 {
-        assert_eq!(run(&mut store.session(), digest("root:guess")), Err(AuthFailed));
+    for n in 0..10 {
+        assert_eq!(
+            run(&mut store.session(), digest(&format!("root:guess{n}"))),
+            Err(AuthFailed)
+        );
     }
     assert_eq!(run(&mut store.session(), digest("root:pw")), Err(ConnectionLoss));
 }

@@ -78,8 +78,12 @@ async fn a_simple_token_expires() {
 async fn a_flood_of_guesses_is_cut_short_while_others_are_served() {
     let (server, anonymous) = start(|_| {}).await;
     let a = anonymous.log_in("a").await;
-    let guesses =
-        join_all((0..200).map(|_| anonymous.call("Auth/Authenticate", "'name':'a','password':'x'")));
+    let guesses = Vec::from_iter((0..200).map(|n| format!("'name':'a','password':'x{n}'")));
+    let guesses = join_all(
+        guesses
+            .iter()
+            .map(|guess| anonymous.call("Auth/Authenticate", guess)),
+    );
     let logins = join_all((0..50).map(|_| anonymous.token("b")));
     let (guesses, ..) = tokio::join!(guesses, logins, a.ok("KV/Put", "'key':<a/k>"));
     let (checked, refused): (Vec<_>, Vec<_>) = guesses
