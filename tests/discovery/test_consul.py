@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import socket
+from unittest.mock import ANY
 from urllib.parse import urlsplit
 
 import harness
@@ -72,7 +73,8 @@ class OneHost(harness.SharedCase):
         api.register("Shop", "shop/1", Port=80, Tags=["a"], Meta={"k": "v"}, Weights=weights, Check=PASSING)
         service = {"ID": "shop/1", "Service": "Shop", "Tags": ["a"], "Address": "", "Meta": {"k": "v"}, "Port": 80}
         service |= {"Weights": weights, "EnableTagOverride": False}
-        self.assertEqual([api.get("agent/services")["shop/1"], api.get("agent/service/shop/1")], [service] * 2)
+        self.assertEqual(api.get("agent/services")["shop/1"], service)
+        self.assertEqual(api.get("agent/service/shop/1"), service | {"ContentHash": ANY})
         (entry,) = api.get("health/service/sHOP")
         revision = api.index("health/service/shop")
         self.assertEqual(entry["Service"], service | {"CreateIndex": revision, "ModifyIndex": revision})
@@ -187,6 +189,20 @@ class OneHost(harness.SharedCase):
         self.assertEqual((config["NodeName"], config["Datacenter"]), ("web1", "dc1"))
         self.assertEqual([member["Name"] for member in self.api.get("agent/members")], ["web1"])
         self.assertEqual(self.api.get("status/peers"), [self.api.get("status/leader")])
+
+    def test_answers_have_the_fields_that_the_client_for_java_demands(self):
+        versions = {kind + end for kind in ("Protocol", "Delegate") for end in ("Min", "Max", "Cur")}
+        for member in self.api.get("agent/self")["Member"], *self.api.get("agent/members"):
+            self.assertLess(versions, member.keys())
+        hashes = []
+        for port in 1, 2, 1:
+            self.api.register("hashed", Port=port)
+            hashes.append(self.api.get("agent/service/hashed")["ContentHash"])
+        self.assertEqual([hashes.index(one) for one in hashes], [0, 1, 0])
+
+    def test_a_ttl_may_be_below_a_second(self):
+        self.api.register("brief", Check={"TTL": "100ms", "Status": "passing"})
+        eventually(lambda: self.assertIn("for 100ms", self.api.get("agent/checks")["service:brief"]["Output"]))
 
     def test_a_call_that_is_not_supported_gets_the_reason(self):
         for call, status, text in (
@@ -321,6 +337,15 @@ class Tokens(harness.SharedCase):
                 assert_refused(response, 403, "ACL not found")
                 self.assertNotIn("bad-password", response.text)
             self.assertNotRegex(host.log(), "(pay|bad)-password")
+
+    def test_an_old_password_does_not_lock_out_the_new_one(self):
+        self.member.ctl("user", "add", "late", stdin="first\n")
+        for host in self.agent, self.member:
+            for _ in range(12):
+                assert_refused(Api(host, "late:second").call("GET", "agent/self"), 403, "ACL not found")
+            Api(host, "late:first").get("agent/self")
+        self.member.ctl("user", "passwd", "late", stdin="second\n")
+        Api(self.member, "late:second").get("agent/self")
 
     def test_without_a_role_a_caller_needs_a_token(self):
         assert_refused(Api(self.member).call("GET", "agent/self"), 403, "--service-role")

@@ -53,7 +53,7 @@ pub(crate) fn refuse_browsers(headers: &HeaderMap, settings: &Settings) -> Resul
 pub(crate) enum Target {
     /// The decoded path below `/v1/`.
     Call(String),
-    /// The encoded path without empty parts, `.` and `..`.
+    /// The encoded path without empty parts, `.` and `..`, or with the slash that it lacks.
     Moved(String),
 }
 
@@ -64,6 +64,9 @@ pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
         return Ok(Target::Moved(
             utf8_percent_encode(&cleaned(&path), ESCAPED).to_string(),
         ));
+    }
+    if path == "/v1/kv" {
+        return Ok(Target::Moved("/v1/kv/".to_owned()));
     }
     let call = path
         .strip_prefix("/v1/")
@@ -138,6 +141,7 @@ mod tests {
             Target::Call("kv/a/b+.c/".to_owned())
         );
         for (path, clean) in [
+            ("/v1/kv", "/v1/kv/"),
             ("/v1/kv//a", "/v1/kv/a"),
             ("/v1/kv/%2Fa/", "/v1/kv/a/"),
             ("/v1/kv/a/../q%3F", "/v1/kv/q%3F"),

@@ -186,13 +186,10 @@ impl Check {
         let has_request = !self.method.is_empty() || !self.headers.is_empty() || self.tls_skip_verify;
         if self.kinds().count() != 1 {
             Err("give exactly one of ttl, http, tcp and command")
-        } else if [self.ttl, self.interval, self.remove_after]
-            .into_iter()
-            .any(is_short)
-        {
-            Err("ttl, interval and remove_after must be at least 1 s")
-        } else if self.timeout == Some(Duration::ZERO) {
-            Err("the timeout must be longer than 0")
+        } else if [self.interval, self.remove_after].into_iter().any(is_short) {
+            Err("interval and remove_after must be at least 1 s")
+        } else if [self.ttl, self.timeout].contains(&Some(Duration::ZERO)) {
+            Err("ttl and timeout must be longer than 0")
         } else if [self.ttl, self.interval, self.timeout, self.remove_after]
             .into_iter()
             .max()
@@ -340,6 +337,7 @@ mod tests {
             (r#"{"name":"a","check":{}}"#, "exactly one"),
             (r#"{"name":"a","check":"/health"}"#, "a check is an object"),
             (r#"{"name":"a","check":{"ttl":-1}}"#, "not a time"),
+            (r#"{"name":"a","check":{"ttl":0}}"#, "longer than 0"),
             (r#"{"name":"a","check":{"ttl":1e12}}"#, "30 days"),
             (
                 r#"{"name":"a","check":{"tcp":true,"interval":0.1}}"#,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cfgstore_client::services::Instance;
+use cfgstore_common::fnv1a;
 use cfgstore_discovery::Discovery;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -51,8 +52,10 @@ pub(super) async fn respond(
             let instance = instances.iter().find(|instance| instance.id == id);
             let instance =
                 instance.ok_or_else(|| Refusal::not_found(format!("unknown service ID: {}", quoted(id))))?;
+            let mut service = json!(Service::new(instance, None));
+            service["ContentHash"] = format!("{:x}", fnv1a(service.to_string().as_bytes())).into();
             // Go's client demands the headers here too.
-            Ok(Response::json(&Service::new(instance, None)).with_index(1))
+            Ok(Response::json(&service).with_index(1))
         }
         _ => Err(Refusal::unknown_call(&request.path)),
     }
@@ -119,5 +122,12 @@ fn member(name: &str, address: &str, datacenter: &str) -> Value {
         "Port": 0,
         "Tags": { "role": "node", "dc": datacenter, "build": API_VERSION, "vsn": "2", "segment": "" },
         "Status": ALIVE,
+        // There is no gossip, but Java's client demands its versions.
+        "ProtocolMin": 1,
+        "ProtocolMax": 5,
+        "ProtocolCur": 2,
+        "DelegateMin": 2,
+        "DelegateMax": 5,
+        "DelegateCur": 4,
     })
 }
