@@ -45,6 +45,9 @@ fn main() -> ExitCode {
 
 fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     start_logging(&flags.logging()?)?;
+    if let Some(file) = &flags.autostart_file {
+        tracing::info!(file = %file.display(), "flags are read from a file");
+    }
     if !flags.without_effect().is_empty() {
         tracing::warn!(
             flags = flags.without_effect().join(" "),

@@ -51,6 +51,9 @@ pub struct Flags {
     /// The etcd flags that were given but have no effect.
     #[arg(skip)]
     without_effect: Vec<String>,
+    /// The file from which a server that a client has started took flags.
+    #[arg(skip)]
+    pub autostart_file: Option<PathBuf>,
     /// Data directory [default: $CFGSTORE_DATA_DIR, else /var/lib/cfgstore if it exists or for root, else per user]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,

@@ -1,14 +1,17 @@
 //! Collects flags with the same precedence as etcd. A configuration file overrides all other sources. Without
-//! one, the environment supplies the flags that the command line omits.
+//! one, the environment supplies the flags that the command line omits. A server that a client starts has no
+//! command line of the user's, so it also takes the flags of a file in its data directory.
 
 use std::any::TypeId;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Secret;
+use cfgstore_client::autostart::STARTED_BY_CLIENT;
 use cfgstore_documents::{Value, parse_yaml_as_text};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
@@ -31,6 +34,10 @@ const AGENT_ONLY: [&str; 8] = [
     "password-file",
 ];
 const CONFIG_FILE: &str = "config-file";
+/// The file with the flags of a server that a client starts.
+const AUTOSTART_FILE: &str = "cfgstored.yaml";
+/// With another value of these flags, the client would not find its server.
+const CHOSEN_BY_CLIENT: [&str; 3] = ["data-dir", "endpoints", "socket"];
 /// etcd's section for its v3 discovery.
 const DISCOVERY: &str = "discovery-config";
 /// Configuration files are small, so a larger file was probably given by mistake.
@@ -60,14 +67,23 @@ impl Flags {
         let arguments = arguments.into_iter().map(normalized).collect();
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
-        let matches = match matches
+        let given = matches
             .get_one::<String>("config_file")
-            .filter(|path| !path.is_empty())
-        {
-            None => matches,
-            Some(path) => from_file(Path::new(path), arguments.first())?,
+            .filter(|path| !path.is_empty());
+        let is_autostart = given.is_none() && environment.iter().any(|(name, _)| name == STARTED_BY_CLIENT);
+        let found = is_autostart.then(|| autostart_file(&matches)).flatten();
+        let matches = match (given, &found) {
+            (Some(path), _) => from_file(Path::new(path), arguments.first())?,
+            (None, Some(path)) => with_autostart_file(path, arguments).map_err(|reason| {
+                clap::Error::raw(
+                    ErrorKind::ValueValidation,
+                    format!("{}: {reason}\n", path.display()),
+                )
+            })?,
+            (None, None) => matches,
         };
         let mut flags = Flags::from_arg_matches(&matches)?;
+        flags.autostart_file = found;
         let unused = etcd_only::check(&matches)
             .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
@@ -147,23 +163,68 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
         let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
         command().error(ErrorKind::ValueValidation, text)
     };
-    // A pipe or a device does not tell its size, so the read itself is bounded.
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_CONFIG_FILE_BYTES + 1).read_to_end(&mut bytes))
-        .map_err(|error| refuse(error.to_string()))?;
-    if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
-        return Err(refuse(format!(
-            "is longer than the limit of {MAX_CONFIG_FILE_BYTES} bytes"
-        )));
-    }
-    let flags = parse(&bytes).map_err(refuse)?;
+    let flags = read(path).map_err(refuse)?;
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     command()
         .try_get_matches_from(arguments)
         // clap's message about a flag also applies to the corresponding line in the file.
         .map_err(|error| refuse(error.to_string().trim_start_matches("error: ").to_owned()))
+}
+
+/// Returns the file of a server that a client has started. The name of an agent's directory changes with its
+/// members, so the directory above it counts too.
+fn autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
+    let levels = if matches.contains_id("endpoints") { 2 } else { 1 };
+    let directories = matches.get_one::<PathBuf>("data_dir")?.ancestors().take(levels);
+    directories
+        .map(|dir| dir.join(AUTOSTART_FILE))
+        .find(|file| file.symlink_metadata().is_ok())
+}
+
+/// Parses the flags of the file, and then the client's command line.
+fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
+    // A flag can run a command, and a group may share the directory.
+    let (found, user) = (
+        path.metadata().map_err(|error| error.to_string())?,
+        cfgstore_os::effective_user_id(),
+    );
+    if !found.is_file() || ![0, user].contains(&found.uid()) || found.mode() & 0o002 != 0 {
+        return Err(format!(
+            "must be a file of root or of user {user} that other users cannot write; use chown and chmod o-w"
+        ));
+    }
+    let flags = read(path)?;
+    let is_set = |name: &&str| flags.iter().any(|flag| flag.starts_with(&format!("--{name}=")));
+    if let Some(name) = CHOSEN_BY_CLIENT.into_iter().find(is_set) {
+        return Err(format!(
+            "the client that starts the server chooses {name}; remove it here"
+        ));
+    }
+    arguments.splice(1..1, flags.into_iter().map(OsString::from));
+    // The client quotes only the end of the log, so the cause must not be followed by the usage.
+    command().try_get_matches_from(arguments).map_err(|error| {
+        let text = error.to_string();
+        text.lines()
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("error: ")
+            .to_owned()
+    })
+}
+
+fn read(path: &Path) -> Result<Vec<String>, String> {
+    // A pipe or a device does not tell its size, so the read itself is bounded.
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(MAX_CONFIG_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
+        return Err(format!(
+            "is longer than the limit of {MAX_CONFIG_FILE_BYTES} bytes"
+        ));
+    }
+    parse(&bytes)
 }
 
 /// Converts the entries of a file to flags, skipping entries without a value.
@@ -233,7 +294,7 @@ const DURATIONS: [&str; 5] = [
 ];
 
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
-const REPEATED: [&str; 2] = ["on-change", "local-access"];
+const REPEATED: [&str; 3] = ["on-change", "local-access", "other-datacenter"];
 
 /// Returns whether `007` or `True` is text for a flag. Times, and the hidden flags that only etcd implements,
 /// are strings for clap alone.
