@@ -18,6 +18,7 @@ use cfgstore_common::printable;
 
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::value::quoted;
 
 /// The hints of one command take at most this many reads of this many names, within one `--timeout`.
 const MAX_READS: usize = 16;
@@ -238,7 +239,8 @@ impl Search<'_> {
         let has_keys = self.exists(&prefix, true).await;
         if has_keys {
             hint(&format!(
-                "there are keys below {prefix:?}, which `cfgctl ls` lists; {advice}"
+                "there are keys below {prefix:?}, which `cfgctl ls {}` lists; {advice}",
+                quoted(&prefix)
             ));
         }
         has_keys

@@ -139,7 +139,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 if !key.ends_with('/') && !io::stderr().is_terminal() {
                     return Err(Failure::not_found(&key));
                 }
-                let advice = "`del` takes one key, and `cfgctl apply --prefix PREFIX --prune` deletes many";
+                let advice = "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
                 return Ok(hints::report(client, Failure::not_found(&key), &key, advice, output).await);
             }
             output.written(deleted.revision)?;

@@ -376,7 +376,7 @@ pub async fn get(
         // The search for similar keys reads the present.
         if !output.is_json() && (found.is_some() || reader.obstacle.is_some() || revision == 0) {
             reader
-                .hint(name, found, "`cfgctl get --prefix` prints them")
+                .hint(name, found, "`cfgctl get --prefix PREFIX` prints them")
                 .await;
         }
         return Ok(code);

@@ -358,3 +358,58 @@ fn broken_json_is_stored_with_a_warning() {
         );
     }
 }
+
+fn sources(dir: &Path) -> String {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let text = |path: std::path::PathBuf| match path.is_dir() {
+        true => sources(&path),
+        false => fs::read_to_string(path).unwrap(),
+    };
+    paths.map(text).collect()
+}
+
+/// A message may name a command alone. If it gives any argument, it must give the required options.
+#[test]
+fn every_command_that_a_message_advises_is_accepted() {
+    let core = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let text = ["cli/src", "client/src", "server/src"]
+        .map(|dir| sources(&core.join(dir)))
+        .concat();
+    let code = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+    let code = Vec::from_iter(code.map(|line| line.trim_end_matches('\\'))).join(" ");
+    let advised = code
+        .split("`cfgctl ")
+        .skip(1)
+        .map(|rest| rest.split('`').next().unwrap());
+    let advised = std::collections::BTreeSet::from_iter(advised);
+    assert!(advised.len() > 30, "{advised:?}");
+    for command in advised {
+        let filled = command.split_whitespace().map(|word| match word {
+            "FORMAT" => "json",
+            _ if word.starts_with(|c: char| c == '{' || c.is_ascii_uppercase()) => "1",
+            _ => word,
+        });
+        let words = Vec::from_iter(filled);
+        let help = Command::new(env!("CARGO_BIN_EXE_cfgctl"))
+            .args(&words)
+            .arg("--help")
+            .output()
+            .unwrap();
+        assert!(help.status.success(), "{command}: {help:?}");
+        let help = String::from_utf8(help.stdout).unwrap();
+        let usage = help
+            .lines()
+            .find(|line| line.starts_with("Usage:"))
+            .unwrap_or_default();
+        let required = usage.split(' ').skip(2).filter(|word| !word.starts_with('['));
+        let is_alone = words
+            .iter()
+            .all(|word| usage.split(' ').any(|name| name == *word));
+        let lacks_option =
+            |word: &str| word.starts_with("--") && !words.contains(&word) && !words.contains(&&word[1..3]);
+        assert!(
+            is_alone || !required.into_iter().any(lacks_option),
+            "{command}: {usage}"
+        );
+    }
+}

@@ -308,3 +308,45 @@ fn php_agrees_on_accepted_files() {
     let files = files.chain(php.map(|code| (Format::Php, format!("<?php\nreturn {code};\n"))));
     assert!(compare(files.collect()) > 90);
 }
+
+#[test]
+fn the_advised_command_prints_the_settings_or_fails() {
+    let file = std::env::temp_dir().join(format!("cfgstore-advice-{}.php", std::process::id()));
+    for (code, printed) in [
+        ("if (PHP_VERSION_ID < 1) exit;\n$c['a'] = 1;", Some(r#"{"a":1}"#)),
+        (
+            "$p = abs(-1); return ['a' => $p, 'f' => 1.0];",
+            Some(r#"{"a":1,"f":1.0}"#),
+        ),
+        ("$r = abs(-1);\n$v = ['a' => 2];", Some(r#"{"r":1,"v":{"a":2}}"#)),
+        ("function f() {\nreturn 2;\n}\n$c = [f()];", Some("[2]")),
+        ("defined('APP') or exit('no');\n$c = [abs(-1)];", Some("[1]")),
+        ("if (!defined('APP')) { exit; }\nreturn [abs(-1)];", Some("[1]")),
+        ("defined('APP') or define('APP', 5);\nreturn [APP];", Some("[5]")),
+        ("if (true) define('A', 1);", None),
+        ("return ['a' => abs(1), 'f' => fn () => 1];", None),
+        ("return [chr(255)];", None),
+    ] {
+        let text = format!("<?php {code}");
+        let message = Format::Php.parse(text.as_bytes()).unwrap_err().message;
+        let command = message
+            .rsplit('`')
+            .nth(1)
+            .unwrap()
+            .replace("FILE", file.to_str().unwrap());
+        std::fs::write(&file, text).unwrap();
+        let output = Command::new("sh").args(["-c", &command]).output().unwrap();
+        std::fs::remove_file(&file).unwrap();
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(
+            output.status.success().then_some(&*stdout),
+            printed,
+            "{code}: {stdout}"
+        );
+        assert_eq!(
+            Format::Json.parse(stdout.as_bytes()).is_ok(),
+            printed.is_some(),
+            "{code}"
+        );
+    }
+}

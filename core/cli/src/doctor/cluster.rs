@@ -88,7 +88,7 @@ async fn examine_alarms(client: &Client, store: &str, report: &mut Report) {
     for alarm in alarms {
         let remedy = match alarm.kind {
             "NOSPACE" => {
-                "delete keys and run `cfgctl compact`, or raise --quota-backend-bytes; then run `cfgctl alarm disarm`"
+                "delete keys and run `cfgctl compaction REVISION`, or raise --quota-backend-bytes; then run `cfgctl alarm disarm`"
             }
             _ => "replace that member, and then run `cfgctl alarm disarm`",
         };

@@ -15,8 +15,7 @@ use super::finding::{Check, Level, Report};
 use crate::sys::host::Account;
 use crate::value::quoted;
 
-pub const RENEW: &str =
-    "install a valid one, for example from `cfgctl tls init --renew`; no restart is needed";
+pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init --renew --dir DIR` with --member or --client; no restart is needed";
 
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
     let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {

@@ -14,8 +14,8 @@ fn a_near_miss_gets_a_hint() {
         ],
     );
     for (line, hint) in [
-        ("get /shop/prod/", "`cfgctl get --prefix`"),
-        ("get /shop", "`cfgctl ls`"),
+        ("get /shop/prod/", "`cfgctl get --prefix PREFIX`"),
+        ("get /shop", "`cfgctl ls /shop/`"),
         ("del /shop/prod/", "keys below \"/shop/prod/\""),
         ("get shop/prod/database", "did you mean \"/shop/prod/database\"?"),
         (

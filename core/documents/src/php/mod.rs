@@ -29,6 +29,12 @@ use crate::value::{MAX_DOCUMENT_BYTES, Value};
 /// A namespace is copied into each name that is resolved in it, so its length needs a bound.
 const MAX_NAME_BYTES: usize = 1024;
 
+/// Prints what a file returns, or else its only variable, or all variables by name. The parser cannot choose, because it
+/// stops at the first refusal. `serialize()` throws for a closure, which would become `{}`.
+const CONVERT: &str = "[$r, $v] = (fn () => [require \"FILE\", get_defined_vars()])(); \
+    if (($r ?? 1) === 1) $r = count($v) > 1 ? $v : array_pop($v) ?? throw new Error(\"no settings\"); \
+    serialize($r); echo json_encode($r, JSON_PRESERVE_ZERO_FRACTION | JSON_THROW_ON_ERROR);";
+
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
     let mut parser = Parser {
         scanner: Scanner::new(text),
@@ -36,7 +42,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
         names: Names::default(),
         constants: HashMap::new(),
         variables: HashMap::new(),
-        assigning: None,
+        guard: None,
         nesting: 0,
     };
     let value = parser.file()?.into_value();
@@ -54,8 +60,8 @@ struct Parser<'a> {
     /// The constants that the file declares.
     constants: HashMap<String, Datum>,
     variables: HashMap<&'a str, Variable>,
-    /// The variable that was assigned last, until a `return` begins.
-    assigning: Option<&'a str>,
+    /// The constant without which the file exits.
+    guard: Option<String>,
     /// The number of expressions that have begun and not ended.
     nesting: usize,
 }
@@ -216,11 +222,6 @@ impl<'a> Parser<'a> {
     }
 
     fn needs_execution(&self, start: usize, construct: &str) -> ParseError {
-        let returns_later = self.scanner.rest().contains("\nreturn");
-        let code = match self.assigning.filter(|_| !returns_later) {
-            Some(name) => format!("require \"FILE\"; echo json_encode(${});", shortened(name)),
-            None => "echo json_encode(require \"FILE\");".to_owned(),
-        };
         let is_configurator =
             |name: &str| name.starts_with("Symfony\\Config\\") || name.contains("\\Loader\\Configurator");
         let remedy = if is_configurator(self.names.namespace)
@@ -228,8 +229,13 @@ impl<'a> Parser<'a> {
         {
             "Symfony prints the result with `bin/console debug:config BUNDLE --format=json`".to_owned()
         } else {
+            let guard = self
+                .guard
+                .as_ref()
+                .map(|name| format!("define(\"{name}\", 1); "))
+                .unwrap_or_default();
             format!(
-                "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{code}'`"
+                "in Laravel use `php artisan cfgstore:import`, or else convert the file with `php -r '{guard}{CONVERT}'`"
             )
         };
         let message = format!("{construct} needs execution, and no code is run; {remedy}");

@@ -84,8 +84,8 @@ impl<'a> Parser<'a> {
             self.constant_declarations()
         } else if self.eat_here("declare") {
             self.directives()
-        } else if self.eat_defined()? {
-            if !(self.eat("or")? || self.eat("||")?) || !self.eat_exit()? {
+        } else if let Some(constant) = self.eat_defined()? {
+            if !(self.eat("or")? || self.eat("||")?) || !self.eat_exit(constant)? {
                 return Err(self.needs_execution(start, "the call of defined()"));
             }
             Ok(())
@@ -99,7 +99,6 @@ impl<'a> Parser<'a> {
     }
 
     fn returned(&mut self) -> Result<Datum, ParseError> {
-        self.assigning = None;
         self.skip()?;
         // A variable that is returned as a whole needs no copy, and so nothing of the budget.
         let whole = self
@@ -142,7 +141,6 @@ impl<'a> Parser<'a> {
 
     fn assignment(&mut self, start: usize) -> Result<(), ParseError> {
         let name = self.variable_name()?;
-        self.assigning = Some(name);
         let keys = self.keys()?;
         let tokens = ["=", "++", "--", ".=", "+=", "-=", "*=", "|=", "&="];
         let Some(token) = tokens.into_iter().find(|token| self.eat_here(token)) else {
@@ -261,26 +259,38 @@ impl<'a> Parser<'a> {
     /// Parses the rest of `if (!defined('APP')) exit;`. Like `defined('APP') or exit;`, it guards against a
     /// request for the file itself, and changes nothing wherever the file yields a value.
     fn guarding_if(&mut self, start: usize) -> Result<(), ParseError> {
-        if self.eat("(")? && self.eat("!")? && self.eat_defined()? && self.eat(")")? {
+        if self.eat("(")?
+            && self.eat("!")?
+            && let Some(constant) = self.eat_defined()?
+            && self.eat(")")?
+        {
             let is_block = self.eat("{")?;
-            if self.eat_exit()? && self.eat(";")? && (!is_block || self.eat("}")?) {
+            if self.eat_exit(constant)? && self.eat(";")? && (!is_block || self.eat("}")?) {
                 return Ok(());
             }
         }
         Err(self.needs_execution(start, "`if`"))
     }
 
-    fn eat_defined(&mut self) -> Result<bool, ParseError> {
+    /// Consumes a call of `defined()`, and returns its argument.
+    fn eat_defined(&mut self) -> Result<Option<Datum>, ParseError> {
         if !(self.eat("defined")? || self.eat("\\defined")?) {
-            return Ok(false);
+            return Ok(None);
         }
         self.expect("(")?;
-        self.expression()?;
-        self.expect(")").map(|()| true)
+        let constant = self.expression()?;
+        self.expect(")").map(|()| Some(constant))
     }
 
-    fn eat_exit(&mut self) -> Result<bool, ParseError> {
+    /// Consumes the exit that happens without `constant`.
+    fn eat_exit(&mut self, constant: Datum) -> Result<bool, ParseError> {
         let exits = self.eat("die")? || self.eat("exit")?;
+        // The name becomes a part of a shell command.
+        if let (true, Datum::String(name)) = (exits, constant)
+            && name.chars().all(is_word)
+        {
+            self.guard = Some(shortened(&name).to_owned());
+        }
         if exits && self.eat("(")? && !self.eat(")")? {
             self.expression()?;
             self.expect(")")?;

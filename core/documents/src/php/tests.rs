@@ -71,7 +71,7 @@ fn a_refusal_names_the_construct_and_its_place_but_no_value() {
     for (code, column, cause) in [
         ("return ['a' => env('secret')];", 16, "env() needs execution"),
         ("return storage_path();", 8, "artisan cfgstore:import"),
-        ("$c = [f()];", 7, "json_encode($c)"),
+        ("$c = [f()];", 7, "php -r"),
         ("return fn () => 1;", 8, "closure"),
         ("return static function () {};", 8, "closure"),
         ("use Symfony\\Config\\A; return fn () => 1;", 30, "debug:config"),
@@ -184,11 +184,4 @@ fn lossy_literals_are_refused() {
     ] {
         assert!(parse(&format!("<?php return {code};")).is_err(), "{code}");
     }
-}
-
-#[test]
-fn the_remedy_prints_what_the_file_returns() {
-    let text = b"<?php\n$params = require 'params.php';\nreturn ['params' => $params];";
-    let error = crate::Format::Php.parse(text).unwrap_err();
-    assert!(error.message.contains("json_encode(require"), "{error}");
 }
