@@ -8,7 +8,7 @@ use std::path::Path;
 
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
-use cfgstore_documents::Format;
+use cfgstore_documents::{Format, Value};
 use serde_json::value::RawValue;
 
 use crate::arguments::ValueFormat;
@@ -70,7 +70,11 @@ impl Input {
         let stored = match format {
             Some(ValueFormat::Raw) => self.bytes,
             Some(ValueFormat::Text) => self.text()?.into_bytes(),
-            Some(ValueFormat::Document(format)) => self.document(format)?.into_bytes(),
+            Some(ValueFormat::Document(format)) => {
+                let value = self.document(format)?;
+                let warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
+                return Ok((value.to_json().into_bytes(), warning));
+            }
             None if is_json(&self.bytes) => self.bytes,
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
@@ -92,8 +96,8 @@ impl Input {
         let looks_like_json = matches!(start, [b'{' | b'[', ..]);
         if let Some(origin) = self.origin.as_ref().filter(|_| self.bytes.is_empty()) {
             return Some(format!(
-                "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback` \
-                 undoes it"
+                "{origin} was empty, and so is the value now; --format json refuses that, and `cfgctl rollback KEY \
+                 --to REVISION` undoes it"
             ));
         }
         match self.format.or(looks_like_json.then_some(Format::Json)) {
@@ -131,24 +135,25 @@ impl Input {
         }
     }
 
-    /// Parses a document, and returns it as JSON.
-    pub fn document(&self, format: Format) -> Result<String, Failure> {
-        let value = format.parse(&self.bytes);
-        Ok(value
-            .map_err(|error| self.invalid(&error.describe(&self.bytes)))?
-            .to_json())
+    /// Parses a document.
+    pub fn document(&self, format: Format) -> Result<Value, Failure> {
+        format
+            .parse(&self.bytes)
+            .map_err(|error| self.invalid(&error.describe(&self.bytes)))
     }
 
     /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
     pub fn any_document(&self) -> Result<String, Failure> {
-        self.document(self.format.unwrap_or(Format::Json))
+        Ok(self.document(self.format.unwrap_or(Format::Json))?.to_json())
     }
 
-    fn invalid(&self, why: &str) -> Failure {
-        Failure::invalid(format!(
-            "{}: {why}",
-            self.origin.as_deref().unwrap_or("the value")
-        ))
+    /// Returns a failure that names the file.
+    pub fn invalid(&self, why: &str) -> Failure {
+        Failure::invalid(self.about(why))
+    }
+
+    fn about(&self, text: &str) -> String {
+        format!("{}: {text}", self.origin.as_deref().unwrap_or("the value"))
     }
 }
 

@@ -17,6 +17,7 @@ mod input;
 mod keyring;
 mod keys;
 mod lease;
+mod leased;
 mod lock;
 mod migrate;
 mod mirror;

@@ -132,7 +132,12 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
     if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
         return Ok(input.bytes);
     }
-    Ok(input.document(format_of(file))?.into_bytes())
+    let schema = input.document(format_of(file))?;
+    // An emptied file must not turn the checks off.
+    if schema.to_json() == "{}" && format_of(file).warning(&input.bytes, &schema).is_some() {
+        return Err(input.invalid("it has no schema; write {} for one that accepts every value"));
+    }
+    Ok(schema.to_json().into_bytes())
 }
 
 /// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
@@ -143,7 +148,7 @@ fn read_value(file: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
         return Ok((input.bytes, None));
     }
     match input.document(format) {
-        Ok(json) => Ok((json.into_bytes(), None)),
+        Ok(value) => Ok((value.to_json().into_bytes(), None)),
         Err(failure) if format == Format::Yaml => Err(failure),
         Err(failure) => Ok((input.bytes, Some(failure.message().to_owned()))),
     }

@@ -82,6 +82,13 @@ fn files_are_read_as_people_save_them() {
         server.ok(&["schema", "bind", "db", &schema]);
         assert_eq!(server.ok(&["schema", "list"]), "db\t{\"required\":[\"port\"]}\n");
     }
+    let emptied = write(&server, "emptied.yaml", "# required: [port]\n");
+    assert!(
+        server
+            .fails(&["schema", "bind", "db", &emptied])
+            .1
+            .contains("no schema")
+    );
     assert_eq!(server.ok(&["schema", "check", "db", &good]), "valid\n");
     assert!(
         server

@@ -5,7 +5,9 @@ use cfgstore_common::text;
 use crate::budget::Budget;
 use crate::error::{ParseError, PrintError};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
-use crate::{env, env_print, ini, json, php, properties, toml, toml_print, yaml, yaml_print};
+use crate::{
+    emptied, env, env_print, ini, json, pasted, php, properties, toml, toml_print, yaml, yaml_print,
+};
 
 /// A file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +85,7 @@ impl Format {
         }
         let text =
             &text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
-        match self {
+        let parsed = match self {
             Format::Json => json::parse(text),
             Format::Yaml => yaml::parse(text, budget),
             Format::Ini => ini::parse(text),
@@ -91,7 +93,19 @@ impl Format {
             Format::Toml => toml::parse(text),
             Format::Properties => properties::parse(text),
             Format::Php => php::parse(text, budget),
+        };
+        // Java would take a fence for a name.
+        if parsed.is_ok() && self != Format::Properties {
+            return parsed;
         }
+        let may_be_in_string = matches!(self, Format::Ini | Format::Env | Format::Toml | Format::Php);
+        let line = parsed.as_ref().err().map_or(0, |error| error.line);
+        pasted::fence(text, may_be_in_string, line).map_or(parsed, Err)
+    }
+
+    /// Returns a warning if a file that was read as `value` has no settings, or a part whose settings are all comments.
+    pub fn warning(self, bytes: &[u8], value: &Value) -> Option<String> {
+        emptied::warning(self, &text::decode(bytes).ok()?, value)
     }
 
     /// Writes a file that [`Format::parse`] reads as the same value.

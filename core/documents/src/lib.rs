@@ -8,6 +8,7 @@
 
 mod budget;
 mod diff;
+mod emptied;
 mod env;
 mod env_print;
 mod env_value;

@@ -1,4 +1,6 @@
-//! Characters that word processors and web pages leave in a file, and that would silently join an unquoted value.
+//! What word processors and web pages leave in a file: characters that would silently join an unquoted value, and fences.
+
+use crate::error::ParseError;
 
 pub(crate) const CURLY_QUOTE: &str = "a curly quote, which would become a part of the value; \
                                       write a straight ' or \", or put straight quotes around it to keep it";
@@ -18,4 +20,30 @@ pub(crate) fn invisible_in_value(c: char) -> String {
          remove it, or put the value in quotes to keep it",
         u32::from(c)
     )
+}
+
+/// Returns the error for the fence of a Markdown code block, which was copied with the file. If a string of the format
+/// may have such a line, only the first and the last line count, and that of another error.
+pub(crate) fn fence(text: &str, may_be_in_string: bool, error_line: usize) -> Option<ParseError> {
+    let is_fence = |line: &str| {
+        let language = line.trim_start_matches(['`', '~']);
+        (line.starts_with("```") || line.starts_with("~~~"))
+            && language
+                .trim()
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || c == '.')
+    };
+    let lines = || text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
+    let suspects = [
+        lines().next().map_or(0, |line| line.1),
+        lines().last().map_or(0, |line| line.1),
+        error_line,
+    ];
+    let (_, number) = lines().find(|(line, number)| match suspects.contains(number) {
+        true => is_fence(line.trim_start()),
+        false => !may_be_in_string && is_fence(line),
+    })?;
+    let message =
+        "a Markdown fence (``` or ~~~) is not a part of the file; keep only the lines between the two fences";
+    Some(ParseError::new(number, message))
 }

@@ -11,13 +11,13 @@ use super::show::Style;
 use super::source::{self, Source, shown};
 use super::{JsonDifference, counts};
 use crate::arguments::Apply;
-use crate::change_sets;
 use crate::failure::Failure;
 use crate::history::{check_prefix, is_open_ended};
 use crate::hosts::Waiter;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::value::to_line;
+use crate::{change_sets, leased};
 
 #[derive(Serialize)]
 struct Report {
@@ -128,6 +128,19 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
     for warning in &source.warnings {
         output.warn(&format!("warning: {warning}"));
     }
+    for document in plan.changes.iter().filter_map(|change| change.document) {
+        if let Some(warning) = &document.warning {
+            output.warn(&format!("warning: {}: {warning}", shown(&document.file)));
+        }
+    }
+    let replaced = plan.changes.iter().filter_map(|change| change.before);
+    leased::warn(leased::MADE_PERMANENT, replaced, output);
+    let kept = plan.expiring.iter().copied();
+    leased::warn(
+        "keys that equal their files keep their lease, and will expire",
+        kept,
+        output,
+    );
     // The JSON report of a write lists the skipped files.
     if !output.is_json() || arguments.propose.is_set {
         for skipped in &source.skipped {

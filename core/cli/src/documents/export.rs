@@ -6,7 +6,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_client::services::Instance;
 use cfgstore_client::{Client, Range};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
@@ -14,10 +13,10 @@ use serde_json::json;
 use super::names::Names;
 use crate::arguments::Export;
 use crate::failure::Failure;
-use crate::hints;
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::value::{quoted, to_line};
+use crate::{hints, leased};
 
 pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
     let dir = &arguments.directory;
@@ -25,11 +24,10 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let range = Range::prefix(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
     let progress = Progress::spinner(output, "Reading the store");
     let mut found = client.range(&range).await?;
-    // Applied again, an instance would have no lease, and would outlive its host.
-    found
-        .kvs
-        .retain(|kv| kv.lease == 0 || Instance::read(&kv.key, &kv.value).is_none());
     drop(progress);
+    // Applied again, such a key would never expire.
+    leased::warn("keys with a lease are not exported", &found.kvs, output);
+    found.kvs.retain(|kv| kv.lease == 0);
     let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
     let format = arguments.format;
     let mut names = Names::default();
@@ -88,7 +86,7 @@ fn text_of(value: &Value, format: Format) -> Result<String, String> {
         return Ok(text);
     }
     let remedy = match format {
-        Format::Json => "save it with `cfgctl get`",
+        Format::Json => "save it with `cfgctl get KEY`",
         _ => "use --format json",
     };
     Err(format!(

@@ -1,13 +1,12 @@
 //! Compares files with stored keys, and writes the difference in one revision.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::Path;
 
 use bytes::Bytes;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Txn};
 use cfgstore_documents::Value;
 
-use super::source::{Source, shown};
+use super::source::{Document, Source, shown};
 use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::output::human_bytes;
@@ -20,7 +19,7 @@ pub struct Change<'a> {
     pub key: Bytes,
     pub before: Option<&'a KeyValue>,
     pub after: Option<Bytes>,
-    file: Option<&'a Path>,
+    pub document: Option<&'a Document>,
 }
 
 /// The changes that are needed, in the order of their keys.
@@ -29,6 +28,8 @@ pub struct Plan<'a> {
     pub changes: Vec<Change<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept: Vec<&'a KeyValue>,
+    /// Keys with a lease that already have the value of their file, and so keep the lease.
+    pub expiring: Vec<&'a KeyValue>,
     /// The values of all keys that remain.
     wanted: BTreeMap<Bytes, Bytes>,
 }
@@ -46,13 +47,18 @@ impl<'a> Plan<'a> {
                 kv.value == document.value
                     || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
             });
+            // The server would drop the lease of a key in the request.
+            if let Some(kv) = same.filter(|kv| kv.lease != 0) {
+                plan.expiring.push(kv);
+                continue;
+            }
             let value = same.map_or(&document.value, |kv| &kv.value);
             if same.is_none() {
                 plan.changes.push(Change {
                     key: key.clone(),
                     before,
                     after: Some(value.clone()),
-                    file: Some(&document.file),
+                    document: Some(document),
                 });
             }
             plan.wanted.insert(key, value.clone());
@@ -81,7 +87,7 @@ impl<'a> Plan<'a> {
                     key: kv.key.clone(),
                     before: Some(kv),
                     after: None,
-                    file: None,
+                    document: None,
                 });
             }
         }
@@ -141,8 +147,8 @@ impl<'a> Plan<'a> {
             request.entries.len(),
             human_bytes(bytes as u64)
         );
-        let files =
-            (self.changes.iter()).filter_map(|change| Some((change.after.as_ref()?.len(), change.file?)));
+        let files = (self.changes.iter())
+            .filter_map(|change| Some((change.after.as_ref()?.len(), &change.document?.file)));
         if let Some((size, file)) = files.max() {
             why += &format!(
                 ", the largest from {} with {}",

@@ -34,6 +34,8 @@ pub struct Document {
     pub file: PathBuf,
     /// The value as it is stored. A parsed value would need many times the memory.
     pub value: Bytes,
+    /// What the user should know if the value is written.
+    pub warning: Option<String>,
 }
 
 /// Reads every document, or fails with the problems of all files.
@@ -67,8 +69,16 @@ fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) ->
         on_file();
         let parsed = read_bytes(&file).and_then(|bytes| {
             let parsed = format.parse_within(&bytes, &mut budget);
-            let value = parsed.map(|value| (consul::is_export(&value), value.to_json()));
-            total_bytes += bytes.len().max(value.as_ref().map_or(0, |(_, json)| json.len()));
+            let value = parsed.map(|value| {
+                (
+                    consul::is_export(&value),
+                    value.to_json(),
+                    format.warning(&bytes, &value),
+                )
+            });
+            total_bytes += bytes
+                .len()
+                .max(value.as_ref().map_or(0, |(_, json, _)| json.len()));
             value.map_err(|error| error.describe(&bytes))
         });
         match parsed {
@@ -78,7 +88,7 @@ fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) ->
                 problems.push((file, why));
                 break;
             }
-            Ok((is_export, json)) => {
+            Ok((is_export, json, warning)) => {
                 if is_export {
                     source.warnings.push(format!(
                         "{} looks like the output of `consul kv export`, but is read as one document; for its \
@@ -87,7 +97,7 @@ fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) ->
                     ));
                 }
                 let value = json.into();
-                source.documents.insert(key, Document { file, value });
+                source.documents.insert(key, Document { file, value, warning });
             }
             Err(why) => problems.push((file, why)),
         }
@@ -113,9 +123,10 @@ fn read_single(path: &Path) -> Result<Source, Failure> {
         .file_name()
         .and_then(|name| directory::single_document(name.to_str()?));
     let parsed = named.map_or(Format::Json, |(_, format)| format).parse(&bytes);
-    let document = |value: Bytes| Document {
+    let document = |value: Bytes, warning| Document {
         file: path.to_owned(),
         value,
+        warning,
     };
     let mut source = Source::default();
     match (parsed, named) {
@@ -124,14 +135,15 @@ fn read_single(path: &Path) -> Result<Source, Failure> {
             let values = export.values.into_iter();
             source
                 .documents
-                .extend(values.map(|(key, value)| (key, document(value))));
+                .extend(values.map(|(key, value)| (key, document(value, None))));
             source.warnings.extend(export.warning);
             source.is_complete = true;
         }
-        (Ok(value), Some((key, _))) => {
+        (Ok(value), Some((key, format))) => {
+            let warning = format.warning(&bytes, &value);
             source
                 .documents
-                .insert(key.to_owned(), document(value.to_json().into()));
+                .insert(key.to_owned(), document(value.to_json().into(), warning));
         }
         (Err(error), Some(_)) => return Err(bad(&error.describe(&bytes))),
         (parsed, None) => {

@@ -1,8 +1,9 @@
 //! `cfgctl diff` and `cfgctl rollback`.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyDifference};
+use cfgstore_client::{Client, KeyDifference, KeyValue};
 use serde::Serialize;
 
 use super::{check_prefix, range, warn_if_unknown};
@@ -10,6 +11,7 @@ use crate::arguments::{Diff, Rollback};
 use crate::change_sets::report_proposed;
 use crate::documents::{JsonDifference, Style, counts};
 use crate::failure::Failure;
+use crate::leased;
 use crate::output::Output;
 use crate::value::to_line;
 
@@ -80,6 +82,19 @@ fn warn_of_neighbours(prefix: &str, differences: &[KeyDifference], unlisted: u64
     ));
 }
 
+/// Names the keys that lose their lease, or explains why a rollback of such keys changes nothing.
+fn warn_of_leases(present: &[KeyValue], differences: &[KeyDifference], output: &mut Output) {
+    if differences.is_empty() {
+        return leased::warn("keys with a lease have no history, and stay", present, output);
+    }
+    let changed: HashSet<_> = differences.iter().map(|it| &it.key).collect();
+    leased::warn(
+        leased::MADE_PERMANENT,
+        present.iter().filter(|kv| changed.contains(&kv.key)),
+        output,
+    );
+}
+
 pub async fn rollback(
     client: &Client,
     arguments: &Rollback,
@@ -95,16 +110,21 @@ pub async fn rollback(
     if keys.prefix {
         check_prefix("a rollback", &keys.key)?;
     }
+    // Without the permission to read, or with too many keys, only a warning is lost.
+    let present = client.range(&range(keys).keys_only()).await;
+    let present = present.map(|found| found.kvs).unwrap_or_default();
     if propose.is_set {
         let set = client.propose_rollback(&range(keys), *to, comment).await?;
+        let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
+        warn_of_leases(&present, &changes, output);
         if keys.prefix {
-            let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
             warn_of_neighbours(&keys.key, &changes, 0, output);
         }
         return report_proposed(client, &set, output).await;
     }
     let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
     let differences = &done.changes;
+    warn_of_leases(&present, differences, output);
     if differences.is_empty() {
         warn_if_unknown(client, keys).await;
     }

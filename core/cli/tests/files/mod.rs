@@ -373,3 +373,121 @@ fn export_writes_no_file_that_is_too_large_for_apply() {
     server.ok(&["export", "-o", &out]);
     assert!(server.ok(&["apply", "-f", &out]).starts_with("nothing differs"));
 }
+
+#[test]
+fn an_override_of_comments_leaves_the_base_or_warns() {
+    let server = Server::embedded();
+    let files = [
+        ("a.yaml", "# pool: 20\n"),
+        ("b.yml", ""),
+        ("c.env", "# pool=20\n"),
+        ("d.ini", "; pool = 20\n"),
+        ("e.toml", "\n"),
+        ("f.properties", "! pool=20\n"),
+        ("g.php", "<?php return [\n// 'pool' => 20,\n];"),
+        ("h.yaml", "db:\n  # pool: 20\n"),
+    ];
+    let config = create_dir(&server, "config", &files);
+    let apply = ["apply", "-f", &config, "--prefix", "/prod/"];
+    let said = stderr(&server.run(&apply));
+    for (name, _) in files {
+        assert!(said.contains(name), "{name}: {said}");
+    }
+    assert_eq!(
+        stderr(&server.run(&apply)),
+        "",
+        "only a change is worth a warning"
+    );
+    server.ok(&["put", "/base/a", "{\"pool\":5}"]);
+    let merged = server.ok(&["get", "a", "--layers", "/prod/,/base/", "--merge"]);
+    assert_eq!(json(&merged), json("{\"pool\":5}"));
+    let file = format!("{config}/a.yaml");
+    for arguments in [
+        &["put", "k", &format!("@{file}"), "--format", "yaml"][..],
+        &["apply", "-f", &file],
+    ] {
+        assert!(stderr(&server.run(arguments)).contains("a.yaml: it has no settings"));
+    }
+}
+
+#[test]
+fn a_markdown_fence_is_named_in_every_format() {
+    let server = Server::embedded();
+    for (format, text) in [
+        ("json", "{}"),
+        ("yaml", "a: 1"),
+        ("ini", "a = 1"),
+        ("env", "a=1"),
+        ("php", "<?php return 1;"),
+        ("toml", "a = 1"),
+        ("properties", "a=1"),
+    ] {
+        for (pasted, line) in [
+            (format!("```{format}\n{text}\n```\n"), 1),
+            (format!("\n  ~~~\n  {text}\n  ~~~"), 2),
+            (format!("{text}\n```\n"), 2),
+        ] {
+            let (_, said) = server.fails(&["put", "k", &pasted, "--format", format]);
+            assert!(
+                said.contains(&format!("line {line}: a Markdown fence")),
+                "{pasted}: {said}"
+            );
+        }
+    }
+    for (format, text) in [
+        ("yaml", "a: |\n  ```\n  x\n  ```\n"),
+        ("toml", "a = \'\'\'\n```\nx\n```\n\'\'\'\n"),
+    ] {
+        server.ok(&["put", "k", text, "--format", format]);
+        let (_, said) = server.fails(&["put", "k", &format!("{text}b"), "--format", format]);
+        assert!(!said.contains("fence"), "{said}");
+    }
+}
+
+#[test]
+fn no_copy_makes_an_expiring_key_permanent_in_silence() {
+    let server = Server::embedded();
+    let run = |line: &str| {
+        let output = server.run(&Vec::from_iter(line.split(' ')));
+        assert!(output.status.success(), "{line}: {output:?}");
+        stderr(&output)
+    };
+    let expires = |key: &str| json(&server.ok(&["--json", "get", "--prefix", key]))["keys"][0]["lease"] != 0;
+    let revision = &json(&server.ok(&["--json", "put", "/p/old", "1"]))["revision"];
+    for key in ["old", "same", "other"] {
+        run(&format!("put /p/{key} 2 --ttl 3600"));
+    }
+    let exported = create_dir(&server, "exported", &[]);
+    assert!(
+        run(&format!("export --prefix /p/ -o {exported}"))
+            .contains("not exported: /p/old, /p/other, /p/same")
+    );
+    assert_eq!(fs::read_dir(exported).unwrap().count(), 0);
+
+    run("cp /p/same /q/copy");
+    run("mv /q/copy /q/moved");
+    assert!(expires("/q/moved"));
+    assert!(
+        server
+            .fails(&["cp", "/p/same", "/q/new", "--propose", "--comment=a"])
+            .1
+            .contains("would expire")
+    );
+
+    let config = create_dir(&server, "config", &[("same.json", "2"), ("other.json", "3")]);
+    let apply = format!("apply -f {config} --prefix /p/ --prune");
+    let rollback = format!("rollback /p/old --to {revision}");
+    for more in [" --propose --comment=a", ""] {
+        let said = run(&format!("{apply}{more}"));
+        assert!(
+            said.contains("permanent: /p/other\n") && said.contains("will expire: /p/same\n"),
+            "{said}"
+        );
+        assert!(run(&format!("{rollback}{more}")).contains("permanent: /p/old\n"));
+    }
+    assert_eq!(
+        ["/p/old", "/p/other", "/p/same"].map(expires),
+        [false, false, true]
+    );
+    assert!(run(&format!("rollback /p/same --to {revision}")).contains("no history"));
+}

@@ -19,6 +19,7 @@ use self::events::error_at;
 use self::mapping::Mapping;
 use crate::budget::Budget;
 use crate::error::ParseError;
+use crate::pasted::fence;
 use crate::value::{MAX_DEPTH, Value, repeated, too_deep};
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
@@ -30,6 +31,7 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
 pub fn parse_yaml_as_text(bytes: &[u8]) -> Result<Value, ParseError> {
     let text = text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
     build(&text, false, &mut Budget::default())
+        .map_err(|error| fence(&text, false, error.line).unwrap_or(error))
 }
 
 fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, ParseError> {
@@ -43,7 +45,8 @@ fn build(text: &str, is_typed: bool, budget: &mut Budget) -> Result<Value, Parse
         document: None,
     };
     events::for_each(text, |event, span| builder.take(event, span))?;
-    Ok(builder.document.unwrap_or(Value::Null))
+    // As in the other formats, a file without settings is an empty object. Null would hide all lower layers.
+    Ok(builder.document.unwrap_or(Value::Object(Vec::new())))
 }
 
 struct Builder {

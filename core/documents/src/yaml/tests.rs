@@ -58,13 +58,14 @@ fn version_1_2_decides_where_symfony_departs_from_it() {
 #[test]
 fn files_as_people_write_them_are_read() {
     assert_all(&[
-        ("", "null"),
+        ("", "{}"),
+        ("null", "null"),
         ("é: |\n  é", r#"{"é":"é"}"#),
         ("a: >\n  x\n# c", r#"{"a":"x\n"}"#),
         ("a: |\n  x\nb: |", r#"{"a":"x\n","b":""}"#),
         ("a: |+\n  x\n\n  y", r#"{"a":"x\n\ny"}"#),
-        ("# a: 1\n", "null"),
-        ("---\n# a: 1\n", "null"),
+        ("# a: 1\n", "{}"),
+        ("---\n# a: 1\n", "{}"),
         ("a: 1\n---\n# nothing\n", r#"{"a":1}"#),
         ("---\n- &x {a: 1}\n- *x\n...\n", r#"[{"a":1},{"a":1}]"#),
         (
