@@ -106,13 +106,21 @@ fn a_server_is_started_again_once_a_stopping_one_has_exited() {
     host.wait_until_locked();
     let host = host.with_behaviour("serves");
     let options = host.options();
-    let starting = std::thread::spawn(move || start(&options));
-    wait_until("the first attempt finds the directory locked", || {
-        fs::read_to_string(host.path().join("cfgstored.log")).is_ok_and(|log| log.contains("in use"))
-    });
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    // Like a watch between two calls, this start waits for the stopping server and is then not polled.
+    let mut suspended = Box::pin(autostart::ensure(&options));
+    let waited =
+        runtime.block_on(async { tokio::time::timeout(Duration::from_millis(300), &mut suspended).await });
+    assert!(waited.is_err(), "{waited:?}");
     stopping.kill().unwrap();
     stopping.wait().unwrap();
-    starting.join().unwrap().unwrap();
+    start(&options).unwrap();
+    host.stop_all();
+    wait_until("the server has exited", || !host.is_served());
+    runtime.block_on(suspended).unwrap();
     assert!(host.is_served());
 }
 

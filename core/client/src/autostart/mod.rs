@@ -137,66 +137,48 @@ impl Autostart {
         let binary = find_binary(self.binary.as_deref())?;
         let owner = sys::other_owner(self.paths.data_dir());
         let file = sys::with_fs_user(owner, || self.open_lock())?;
-        let _starting = loop {
-            if self.is_served().await {
-                return Ok(());
-            }
-            let taken = FileLock::try_take(&file)
+        while !self.is_served().await {
+            let starting = FileLock::try_take(&file)
                 .map_err(|error| self.io_error("lock", &self.paths.autostart_lock(), &error))?;
-            if let Some(lock) = taken {
-                break lock;
-            }
+            let obstacle = if starting.is_none() {
+                "another process is still starting cfgstored"
+            } else if self.is_owned_by_another() || !self.start(&binary, owner, deadline).await? {
+                // A server that is shutting down no longer listens, but still has the directory.
+                "another cfgstored has locked the data directory and is not ready yet"
+            } else {
+                break;
+            };
+            // A watch that is not polled stays in this wait for any time, and must not keep others from starting.
+            drop(starting);
             if Instant::now() >= deadline {
-                return Err(self.timeout_error("another process is still starting cfgstored"));
+                return Err(self.timeout_error(obstacle));
             }
             sleep(POLL).await;
-        };
-        // Another process may have started it while this one took the lock.
-        if self.is_served().await {
-            return Ok(());
         }
-        loop {
-            // A server that is shutting down no longer listens, but still has the directory.
-            let was_owned = self.is_owned_by_another();
-            let settings = spawn::Settings {
-                paths: &self.paths,
-                mirror_dir: self.mirror_dir.as_deref(),
-                members: &self.members,
-                tls: &self.tls,
-                credentials: self.credentials.as_ref(),
-                seed: self.seed.as_deref(),
-                owner,
-            };
-            let exit = match spawn::start(&binary, settings, deadline).await? {
-                Started::Serving => return Ok(()),
-                Started::TimedOut => {
-                    return Err(self.timeout_error("cfgstored was started and is not ready yet"));
-                }
-                Started::EarlyExit(exit) => exit,
-            };
-            if self.wait_for_another(deadline).await? {
-                return Ok(());
-            }
-            if !was_owned {
-                return Err(exit.into_error(&self.paths));
-            }
-        }
+        Ok(())
     }
 
-    /// Waits while another server has locked the data directory. Returns `true` once that server is listening, and
-    /// `false` once the directory is free.
-    async fn wait_for_another(&self, deadline: Instant) -> Result<bool> {
-        while self.is_owned_by_another() {
-            if self.is_served().await {
-                return Ok(true);
-            }
-            if Instant::now() >= deadline {
-                return Err(self
-                    .timeout_error("another cfgstored has locked the data directory and is not ready yet"));
-            }
-            sleep(POLL).await;
+    /// Returns `false` if another server has locked the data directory first.
+    async fn start(&self, binary: &Path, owner: Option<sys::User>, deadline: Instant) -> Result<bool> {
+        // Another process may have started it while this one took the lock.
+        if self.is_served().await {
+            return Ok(true);
         }
-        Ok(false)
+        let settings = spawn::Settings {
+            paths: &self.paths,
+            mirror_dir: self.mirror_dir.as_deref(),
+            members: &self.members,
+            tls: &self.tls,
+            credentials: self.credentials.as_ref(),
+            seed: self.seed.as_deref(),
+            owner,
+        };
+        match spawn::start(binary, settings, deadline).await? {
+            Started::Serving => Ok(true),
+            Started::TimedOut => Err(self.timeout_error("cfgstored was started and is not ready yet")),
+            Started::EarlyExit(_) if self.is_owned_by_another() => Ok(false),
+            Started::EarlyExit(exit) => Err(exit.into_error(&self.paths)),
+        }
     }
 
     fn is_owned_by_another(&self) -> bool {
