@@ -13,7 +13,7 @@ use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::mvccpb::KeyValue;
 
-use super::keys::{Keys, PARTICIPANTS, WAITING, random_name};
+use super::keys::{Keys, WAITING, random_name};
 use super::participant::{Participant, admitted};
 use super::requests::{Step, delete, put, single, written_at};
 use super::waiter::Waiter;
@@ -30,8 +30,9 @@ const READY: &str = "jobs/state/ready/";
 const TAKEN: &str = "jobs/state/taken/";
 const CLAIMS: &str = "jobs/state/claims/";
 
-/// The value of a participant that has completed its job. It shows the outcome of a repeated request.
-const COMPLETED: &str = "completed";
+/// The workers that have not completed their job. It shows the outcome of a repeated request without a put, which
+/// a full store would refuse.
+const WORKING: &str = "working/";
 /// How many workers and jobs the first read asks for.
 const FIRST_WINDOW: i64 = 8;
 
@@ -132,13 +133,13 @@ impl Client {
                 remove(PAYLOADS),
                 remove(TAKEN),
                 remove(CLAIMS),
-                put(me.entry(PARTICIPANTS), COMPLETED, me.lease),
+                delete(single(me.entry(WORKING))),
             ],
-            reads: vec![single(me.entry(PARTICIPANTS))],
+            reads: vec![single(me.entry(WORKING))],
         };
         match me.send(self, step).await?.first(0) {
-            Some(own) if own.value == COMPLETED => Ok(()),
-            _ => Err(me.gone()),
+            None => Ok(()),
+            Some(_) => Err(me.gone()),
         }
     }
 }
@@ -197,6 +198,7 @@ async fn claim(client: &Client, me: &Participant, marker: &KeyValue) -> Result<O
             delete(single(key(READY))),
             put(key(TAKEN), "", 0),
             put(key(CLAIMS), "", me.lease),
+            put(me.entry(WORKING), "", me.lease),
         ],
         reads: [CLAIMS, TAKEN, PAYLOADS].map(|set| single(key(set))).into(),
     };

@@ -102,9 +102,14 @@ fn a_write_whose_response_is_lost_takes_effect_once() {
     let client = Client::new(options_for(&[proxy.port()]), Mode::BackgroundThread).unwrap();
     let ids = put_jobs(&direct, 3);
     // These are the responses to joining, claiming and completing.
-    for (id, response) in ids.into_iter().zip(["/participants/", "job 1", "completed"]) {
-        proxy.cut_at_response(response.as_bytes());
+    for (id, response) in ids.into_iter().zip([Some("/participants/"), Some("job 1"), None]) {
+        if let Some(response) = response {
+            proxy.cut_at_response(response.as_bytes());
+        }
         let (_lock, job) = take(&client);
+        if response.is_none() {
+            proxy.cut_at_response(b"/participants/");
+        }
         assert_eq!((job.id(), job.attempts()), (id, 1));
         client
             .run(async |client| client.complete_job(&job).await)

@@ -13,6 +13,7 @@ mod rule;
 mod tests;
 mod worker;
 
+use std::mem::take;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -171,20 +172,21 @@ impl Share {
     async fn settle(&self, client: &Client, wait: Duration) -> Result<(worker::Roles, i64)> {
         let me = &self.0.me;
         let mut waiter = Waiter::new(client, me, wait);
-        let mut backoff = FIRST_BACKOFF;
+        let (mut backoff, mut is_full) = (FIRST_BACKOFF, false);
         loop {
             let [state] = waiter.read([board::with_values(&me.keys, STATE)]).await?;
             // Claims can wait for the next call, so a worker that keeps losing races does not overrun its wait for them.
-            let may_claim = backoff < MAX_BACKOFF || !waiter.is_over();
+            // Nor does a full store, which refuses them, keep the worker from its own parts.
+            let may_claim = !take(&mut is_full) && (backoff < MAX_BACKOFF || !waiter.is_over());
             let next = self
                 .worker()
                 .next(&state.kvs, waiter.revision, Instant::now(), may_claim)?;
             match next {
-                Next::Write(step) => {
-                    if let Err(error) = self.write(client, step, &mut backoff).await {
-                        waiter.retry_after(error.without_effect()).await?;
-                    }
-                }
+                Next::Write(step) => match self.write(client, step, &mut backoff).await {
+                    Ok(()) => {}
+                    Err(error) if error.kind == ErrorKind::Exhausted && may_claim => is_full = true,
+                    Err(error) => waiter.retry_after(error.without_effect()).await?,
+                },
                 Next::Settled(roles) => {
                     let is_new = roles != *self.worker().reported();
                     if is_new || !waiter.changed(me.keys.all(STATE)).await? {
