@@ -21,6 +21,8 @@ use dependent::{Anchor, Dependent};
 use lease::LeaseHold;
 
 const RELEASED: &str = "it was released";
+/// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
+pub(crate) const RESTORED: &str = "the store was restored from a backup";
 
 /// Options for acquiring a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]

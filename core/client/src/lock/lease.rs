@@ -13,7 +13,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
-use super::{Hold, LockOptions, Taken};
+use super::{Hold, LockOptions, RESTORED, Taken};
 use crate::blocking::LONGEST_WAIT;
 use crate::call::{Call, attempt, on};
 use crate::client::Client;
@@ -321,6 +321,7 @@ fn is_queue_entry(key: &[u8], queue: &[u8]) -> bool {
 /// Renews a lease three times per time to live, until it is lost.
 async fn keep_alive(client: Client, lease: i64, mut ttl: Duration, state: Arc<watch::Sender<LeaseState>>) {
     let call = Call::read("lease keep-alive", b"");
+    let mut cluster_id = None;
     loop {
         let sent_at = Instant::now();
         // Leave time to try another member if this one hangs. A lease lasts at least one second.
@@ -334,6 +335,9 @@ async fn keep_alive(client: Client, lease: i64, mut ttl: Duration, state: Arc<wa
             })
             .await;
         let ended = match response {
+            Ok(pb::LeaseKeepAliveResponse {
+                header: Some(header), ..
+            }) if *cluster_id.get_or_insert(header.cluster_id) != header.cluster_id => RESTORED.to_owned(),
             Ok(response) if response.ttl > 0 => {
                 ttl = Duration::from_secs(response.ttl.unsigned_abs());
                 state.send_modify(|state| (state.alive_until, state.last_error) = (sent_at + ttl, None));

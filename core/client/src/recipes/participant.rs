@@ -28,6 +28,8 @@ pub(super) struct Participant {
     pub ttl: Duration,
     /// The revision at which it joined, which orders the participants.
     pub ticket: i64,
+    /// The store that it joined.
+    pub cluster_id: u64,
     owner: Identity,
 }
 
@@ -50,6 +52,7 @@ impl Participant {
             lease: lock.lease(),
             ttl,
             ticket: 0,
+            cluster_id: 0,
             owner: Identity::current(),
         };
         let key = me.entry(PARTICIPANTS);
@@ -62,6 +65,7 @@ impl Participant {
         };
         let found = me.send(client, step).await.map_err(Error::without_effect)?;
         me.ticket = found.first(0).ok_or_else(|| me.gone())?.create_revision;
+        me.cluster_id = found.cluster_id;
         lock.set_fence(key, me.ticket);
         Ok((lock, me))
     }

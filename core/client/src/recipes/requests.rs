@@ -25,6 +25,7 @@ pub(super) struct Step {
 
 /// The results of a step's reads, all from one revision.
 pub(super) struct Found {
+    pub cluster_id: u64,
     pub revision: i64,
     pub ranges: Vec<RangeResponse>,
 }
@@ -75,6 +76,7 @@ impl Step {
             return Err(Error::new(ErrorKind::Internal, message));
         }
         Ok(Found {
+            cluster_id: response.header.map_or(0, |header| header.cluster_id),
             revision: revision(response.header),
             ranges,
         })
