@@ -65,8 +65,11 @@ class Site:
     def __init__(self, world, members=0, agents=0, flags=(), agent_flags=(), quota_bytes=2_000_000):
         self.world, self.agent_flags, self.quota_bytes = world, agent_flags, quota_bytes
         flags = ("--quota-backend-bytes", quota_bytes, "--bcrypt-cost", 4, *flags)
+        if members == 1:
+            # Several members would keep losing their leader with these times on a busy machine.
+            flags += ("--heartbeat-interval", 100, "--election-timeout", 500)
         if members:
-            self.members = world.cluster(members, "--heartbeat-interval", 100, "--election-timeout", 500, *flags)
+            self.members = world.cluster(members, *flags)
         else:
             self.members = harness.Cluster([world.store(*flags)])
         self.agents = []
