@@ -8,6 +8,9 @@
 const MARK: i64 = 0x7e_c000 << 40;
 const FREE_BITS: i64 = (1 << 40) - 1;
 
+/// All ids of such leases.
+pub const KEY_LEASES: std::ops::RangeInclusive<i64> = MARK..=MARK | FREE_BITS;
+
 /// Returns the id of a lease for one key.
 pub fn key_lease_id(random: u64) -> i64 {
     MARK | (random.cast_signed() & FREE_BITS)

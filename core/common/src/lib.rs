@@ -15,7 +15,7 @@ pub mod text;
 
 pub use hash::fnv1a;
 pub use key::{prefix_range_end, quoted_key};
-pub use key_lease::{is_key_lease, key_lease_id};
+pub use key_lease::{KEY_LEASES, is_key_lease, key_lease_id};
 pub use pattern::{MAX_PATTERN_BYTES, Pattern, PatternError};
 pub use poison::IgnorePoison;
 pub use printable::{is_unprintable, printable, printable_lines};

@@ -8,7 +8,7 @@ use crate::map::Map;
 use crate::tree::Session;
 
 /// The amount that each lease adds to the size of the state, without its owner.
-const LEASE_COST_BYTES: u64 = 128;
+pub(crate) const LEASE_COST_BYTES: u64 = 128;
 /// The amount that a session adds to its lease.
 const SESSION_COST_BYTES: u64 = 64;
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_common::KEY_LEASES;
 
 use crate::alarm::{Alarm, AlarmKind, Alarms};
 use crate::auth::Auth;
@@ -58,6 +59,8 @@ pub struct State {
     pub(crate) size_bytes: u64,
     pub(crate) live_bytes: u64,
     pub(crate) history_key_bytes: u64,
+    pub(crate) expiring_live_bytes: u64,
+    pub(crate) expiring_history_bytes: u64,
 }
 
 impl State {
@@ -86,6 +89,8 @@ impl State {
             size_bytes: 0,
             live_bytes: 0,
             history_key_bytes: 0,
+            expiring_live_bytes: 0,
+            expiring_history_bytes: 0,
         }
     }
 
@@ -132,6 +137,16 @@ impl State {
         self.history_key_bytes
     }
 
+    /// Returns an upper bound for the part of [`State::size_bytes`] used by keys that expire, with their old revisions.
+    pub fn expiring_bytes(&self) -> u64 {
+        self.expiring_live_bytes + self.expiring_history_bytes
+    }
+
+    /// Returns the part of [`State::expiring_bytes`] that a compaction frees.
+    pub fn expiring_history_bytes(&self) -> u64 {
+        self.expiring_history_bytes
+    }
+
     /// Returns the store's time, which is never ahead of the latest timestamp from a leader.
     pub fn time(&self) -> StoreTime {
         self.change_log.time
@@ -155,6 +170,13 @@ impl State {
     /// Returns all leases, in order of their ids.
     pub fn leases(&self) -> impl Iterator<Item = &Lease> {
         self.leases.iter().map(|(_, lease)| lease)
+    }
+
+    /// Returns the ids above `after` of the leases of keys that expire, in order.
+    pub fn key_leases(&self, after: i64) -> impl Iterator<Item = i64> {
+        let first = after.saturating_add(1).max(*KEY_LEASES.start());
+        let ids = self.leases.range(first..).map(|(id, _)| *id);
+        ids.take_while(|id| KEY_LEASES.contains(id))
     }
 
     /// Returns the active alarms, sorted by kind and then by member.

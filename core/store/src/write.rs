@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_common::is_key_lease;
 
 use crate::btree::Route;
 use crate::caller::Caller;
 use crate::change_log::Commit;
 use crate::command::{DeleteRange, Put};
 use crate::key::{Key, KeyRange};
+use crate::lease::LEASE_COST_BYTES;
 use crate::outcome::{DeleteRangeOutcome, PutOutcome};
 use crate::queues;
 use crate::record::{Record, RecordMeta};
@@ -318,7 +320,10 @@ impl State {
         if let Some(replaced) = next.replaced() {
             self.live_bytes -= key_cost_bytes(replaced) + record_cost_bytes(replaced);
             self.history_key_bytes += replaced.key().len() as u64;
+            self.expiring_live_bytes -= expiring_cost_bytes(replaced);
+            self.expiring_history_bytes += expiring_cost_bytes(replaced);
         }
+        self.expiring_live_bytes += expiring_cost_bytes(record);
         if record.is_tombstone() {
             self.history_key_bytes += record.key().len() as u64;
         } else {
@@ -333,4 +338,13 @@ pub(crate) fn record_cost_bytes(record: &Record) -> u64 {
 
 pub(crate) fn key_cost_bytes(record: &Record) -> u64 {
     KEY_COST_BYTES + record.key().len() as u64
+}
+
+/// Returns all that the put of a key that expires may cause, and 0 for another record. Its lease costs more than the
+/// tombstone that follows it.
+pub(crate) fn expiring_cost_bytes(record: &Record) -> u64 {
+    match is_key_lease(record.lease()) {
+        true => record_cost_bytes(record) + key_cost_bytes(record) + LEASE_COST_BYTES,
+        false => 0,
+    }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::{Command, KeyRange, Outcome, Txn, TxnOp};
+use cfgstore_store::{Command, KeyRange, Outcome, Put, Txn, TxnOp};
 use prost::Message;
 use tonic::{Response, Status};
 
@@ -19,6 +19,7 @@ use crate::errors::mismatch;
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 use crate::host::mirror::Mirror;
+use crate::service::expiring;
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
@@ -88,6 +89,8 @@ impl Kv {
             Box::pin(jobs::admit(&self.ctx, cost_of_txn(&txn))).await?;
         }
         if txn.has_puts() {
+            let expiring_bytes = largest_path(&txn, &|put| expiring::bytes_of_put(&self.ctx, put));
+            expiring::check_share(&self.ctx, expiring_bytes).await?;
             self.ctx.check_quota(cost_of_txn(&txn)).await?;
         }
         let state = self.ctx.member.state();
@@ -128,10 +131,15 @@ fn keys_of(txn: &Txn) -> impl Iterator<Item = KeyRange<'_>> {
 
 /// Returns the maximum quota cost of a transaction, which is that of its more expensive branch.
 fn cost_of_txn(txn: &Txn) -> usize {
+    largest_path(txn, &|put| PUT_COST_BYTES + put.key.len() + put.value.len())
+}
+
+/// Returns the largest sum of the puts' costs on any path through a transaction.
+fn largest_path(txn: &Txn, cost_of_put: &dyn Fn(&Put) -> usize) -> usize {
     let cost_of_path = |ops: &[TxnOp]| -> usize {
         let cost = |op: &TxnOp| match op {
-            TxnOp::Put(put) => PUT_COST_BYTES + put.key.len() + put.value.len(),
-            TxnOp::Txn(txn) => cost_of_txn(txn),
+            TxnOp::Put(put) => cost_of_put(put),
+            TxnOp::Txn(txn) => largest_path(txn, cost_of_put),
             TxnOp::Range(_) | TxnOp::DeleteRange(_) => 0,
         };
         ops.iter().map(cost).sum()
@@ -212,8 +220,11 @@ impl Kv {
         let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let cost = PUT_COST_BYTES + request.key.len() + request.value.len();
-        let command = Command::Put(convert::put(request));
+        let put = convert::put(request);
+        let expiring_bytes = expiring::bytes_of_put(&self.ctx, &put);
+        let command = Command::Put(put);
         self.authorize(&call, &command).await?;
+        expiring::check_share(&self.ctx, expiring_bytes).await?;
         self.ctx.check_quota(cost).await?;
         let Done { outcome, header } = self.write(&call, command).await?;
         match outcome {

@@ -11,6 +11,7 @@ mod agent;
 mod auth;
 mod cluster;
 mod election;
+mod expiring;
 mod gate;
 mod health;
 mod jobs;

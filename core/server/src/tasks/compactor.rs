@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_store::{Command, Compact, State};
+use cfgstore_replica::Mandate;
+use cfgstore_store::{Caller, Command, Compact, State};
 use tokio::time::Instant;
 
 use crate::config::compaction::{AutoCompaction, BOUNDED_REVISIONS, HOUR};
@@ -27,7 +28,9 @@ pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
             let mut ticks = ticks(REVISIONS_EVERY);
             loop {
                 ticks.tick().await;
-                compact(&ctx, ctx.member.state().revision() - keep).await;
+                if let Some(mandate) = ctx.member.mandate() {
+                    compact(&ctx, Some(mandate), ctx.member.state().revision() - keep).await;
+                }
             }
         }
         AutoCompaction::Bounded | AutoCompaction::BoundedWithZooKeeper => {
@@ -36,7 +39,8 @@ pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
                 ticks.tick().await;
                 while policy.is_bounded(&ctx.member.state())
                     && let Some(revision) = beyond_bounds(&ctx.member.state(), max_history_bytes(&ctx))
-                    && compact_to_free_space(&ctx, revision).await
+                    && let Some(mandate) = ctx.member.mandate()
+                    && compact_to_free_space(&ctx, Some(mandate), revision).await
                 {}
             }
         }
@@ -54,7 +58,9 @@ pub(crate) async fn run(ctx: Arc<Context>, policy: AutoCompaction) {
                 if now - compacted_at >= pause
                     && let Some(revision) = samples.expired(now)
                 {
-                    compact(&ctx, revision).await;
+                    if let Some(mandate) = ctx.member.mandate() {
+                        compact(&ctx, Some(mandate), revision).await;
+                    }
                     compacted_at = now;
                 }
             }
@@ -70,7 +76,7 @@ const DISK_SHARE: u64 = 16;
 fn max_history_bytes(ctx: &Context) -> u64 {
     let mut quota = ctx.config.quota_backend_bytes;
     if ctx.config.auto_compaction == AutoCompaction::BoundedWithZooKeeper {
-        // A follower cannot compact before a write, so the leader keeps room for it.
+        // The leader keeps room, so that a write at a follower need not wait for a compaction.
         let state = ctx.member.state();
         quota = quota.saturating_sub(state.size_bytes() - state.history_bytes());
     }
@@ -98,7 +104,7 @@ fn newer_half(state: &State) -> Option<i64> {
     (oldest < newest).then(|| newest - (newest - oldest.max(1)) / 2)
 }
 
-/// Discards the oldest history until `fits` returns true or no history is left.
+/// Discards the oldest history until `fits` returns true or no history is left. Any member may do so for a write.
 pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) {
     // Callers take turns, so that each benefits from the space that the previous one freed.
     let _compacting = ctx.quota_compaction.lock().await;
@@ -110,7 +116,7 @@ pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) 
         let Some(revision) = newer_half(&state) else {
             return;
         };
-        if !compact_to_free_space(ctx, revision).await {
+        if !compact_to_free_space(ctx, None, revision).await {
             return;
         }
     }
@@ -118,7 +124,7 @@ pub(crate) async fn compact_until(ctx: &Context, fits: impl Fn(&State) -> bool) 
 
 /// Compacts towards `revision` and returns whether anything was compacted. If possible, stops at the last
 /// revision that the hub has dispatched, so that synced watches are not cancelled.
-async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
+async fn compact_to_free_space(ctx: &Context, mandate: Option<Mandate>, revision: i64) -> bool {
     let before = ctx.member.state().compact_revision();
     let dispatched = ctx.hub.dispatched();
     let revision = if dispatched > before {
@@ -126,20 +132,22 @@ async fn compact_to_free_space(ctx: &Context, revision: i64) -> bool {
     } else {
         revision
     };
-    compact(ctx, revision).await;
+    compact(ctx, mandate, revision).await;
     ctx.member.state().compact_revision() > before
 }
 
-async fn compact(ctx: &Context, revision: i64) {
-    // A member that was paused must not impose its outdated decision on a newer leader.
-    let Some(mandate) = ctx.member.mandate() else {
-        return;
-    };
+/// A periodic compaction has a mandate, because a member that was paused must not impose its outdated decision on a newer
+/// leader.
+async fn compact(ctx: &Context, mandate: Option<Mandate>, revision: i64) {
     if revision <= ctx.member.state().compact_revision().max(0) {
         return;
     }
     let compact = Command::Compact(Compact { revision });
-    match ctx.member.propose_as_leader(mandate, compact).await {
+    let applied = match mandate {
+        Some(mandate) => ctx.member.propose_as_leader(mandate, compact).await,
+        None => ctx.member.propose(Caller::internal(), compact).await,
+    };
+    match applied {
         Ok(applied) => match applied.result {
             Ok(_) => tracing::info!(revision, "compacted history"),
             Err(error) => tracing::debug!(revision, %error, "compaction was not needed"),
@@ -178,7 +186,7 @@ impl Samples {
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_store::{Caller, Put, Store};
+    use cfgstore_store::{Put, Store};
 
     use super::*;
 

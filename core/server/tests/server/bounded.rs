@@ -1,4 +1,4 @@
-//! An embedded store compacts itself, so its history never causes a write to be refused.
+//! An embedded store compacts itself, so its history never causes a write to be refused. Keys that expire never do in any store.
 
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_server::AutoCompaction;
@@ -11,11 +11,7 @@ const QUOTA: usize = 200_000;
 const VALUE_BYTES: usize = 10_000;
 
 async fn start() -> TestServer {
-    TestServer::start_with(|config| {
-        config.max_request_bytes = QUOTA;
-        config.quota_backend_bytes = QUOTA as u64;
-    })
-    .await
+    start_with_policy(AutoCompaction::Bounded).await
 }
 
 fn value(round: usize) -> String {
@@ -106,12 +102,7 @@ async fn live_data_that_nearly_fills_the_quota_is_overwritten_too() {
 
 #[tokio::test]
 async fn without_auto_compaction_history_counts_towards_the_quota() {
-    let server = TestServer::start_with(|config| {
-        config.max_request_bytes = QUOTA;
-        config.quota_backend_bytes = QUOTA as u64;
-        config.auto_compaction = AutoCompaction::Off;
-    })
-    .await;
+    let server = start_with_policy(AutoCompaction::Off).await;
     let mut refused = None;
     for round in 0..QUOTA / VALUE_BYTES + 1 {
         if let Err(status) = server.kv().put(put("k", &value(round))).await {
@@ -119,4 +110,88 @@ async fn without_auto_compaction_history_counts_towards_the_quota() {
         }
     }
     assert_eq!(refused.unwrap().code(), Code::ResourceExhausted);
+}
+
+async fn start_with_policy(policy: AutoCompaction) -> TestServer {
+    TestServer::start_with(|config| {
+        config.max_request_bytes = QUOTA;
+        config.quota_backend_bytes = QUOTA as u64;
+        config.auto_compaction = policy;
+    })
+    .await
+}
+
+async fn put_expiring(server: &TestServer, key: &str, round: usize) -> Result<(), tonic::Status> {
+    let id = cfgstore_common::key_lease_id(round as u64);
+    server
+        .leases()
+        .lease_grant(pb::LeaseGrantRequest { id, ttl: 3600 })
+        .await?;
+    let request = pb::PutRequest {
+        lease: id,
+        ..put(key, &value(round))
+    };
+    server.kv().put(request).await.map(drop)
+}
+
+const A_DAY: AutoCompaction = AutoCompaction::Periodic(std::time::Duration::from_secs(24 * 3600));
+
+#[tokio::test]
+async fn old_revisions_of_expiring_keys_go_before_the_retention_has_passed() {
+    for policy in [A_DAY, AutoCompaction::Revisions(1_000_000)] {
+        let server = start_with_policy(policy).await;
+        for round in 0..2 * QUOTA / VALUE_BYTES {
+            put_expiring(&server, "cached", round).await.unwrap();
+        }
+        // Counting keeps the key's lease, and prolonging keeps its value.
+        let counted = pb::PutRequest {
+            ignore_lease: true,
+            ..put("cached", &value(0))
+        };
+        let prolonged = pb::PutRequest {
+            ignore_value: true,
+            ignore_lease: true,
+            ..put("cached", "")
+        };
+        for request in [counted, prolonged] {
+            for _ in 0..2 * QUOTA / VALUE_BYTES {
+                server.kv().put(request.clone()).await.unwrap();
+            }
+        }
+        server.put("setting", &"x".repeat(2 * QUOTA / 5)).await;
+        assert_eq!(alarms(&server).await, 0);
+    }
+}
+
+#[tokio::test]
+async fn expiring_keys_leave_half_of_the_room_to_other_keys() {
+    for (policy, keys, remedy) in [
+        (A_DAY, usize::MAX, "store less"),
+        (AutoCompaction::Bounded, usize::MAX, "store less"),
+        (AutoCompaction::Off, 1, "cfgctl compaction"),
+    ] {
+        let server = start_with_policy(policy).await;
+        let first = server.put("setting", "1").await;
+        server.put("setting", "2").await;
+        let mut round = 0;
+        let refused = loop {
+            match put_expiring(&server, &format!("cached{}", round % keys), round).await {
+                Ok(()) => round += 1,
+                Err(refused) => break refused,
+            }
+        };
+        assert_eq!(
+            (round, refused.code()),
+            (QUOTA / VALUE_BYTES / 2 - 1, Code::ResourceExhausted)
+        );
+        assert!(refused.message().contains(remedy), "{refused}");
+        // A compaction that cannot help is not made.
+        let old = pb::RangeRequest {
+            revision: first,
+            ..get("setting")
+        };
+        server.kv().range(old).await.unwrap();
+        server.put("setting", &"x".repeat(QUOTA / 2)).await;
+        assert_eq!(alarms(&server).await, 0);
+    }
 }

@@ -6,7 +6,7 @@ use triomphe::Arc;
 
 use crate::map::Map;
 use crate::record::Record;
-use crate::write::record_cost_bytes;
+use crate::write::{expiring_cost_bytes, record_cost_bytes};
 
 /// Slots per chunk. With its reference count, a chunk has 256 bytes. Larger chunks cost more to copy on the
 /// first write after a state was published.
@@ -20,6 +20,7 @@ pub(crate) struct Totals {
     pub count: u64,
     pub cost_bytes: u64,
     pub key_bytes: u64,
+    pub expiring_bytes: u64,
 }
 
 impl Totals {
@@ -28,6 +29,7 @@ impl Totals {
             count: 1,
             cost_bytes: record_cost_bytes(record),
             key_bytes: record.key().len() as u64,
+            expiring_bytes: expiring_cost_bytes(record),
         }
     }
 }
@@ -37,6 +39,7 @@ impl AddAssign for Totals {
         self.count += other.count;
         self.cost_bytes += other.cost_bytes;
         self.key_bytes += other.key_bytes;
+        self.expiring_bytes += other.expiring_bytes;
     }
 }
 

@@ -42,7 +42,15 @@ fn rarely() -> impl Strategy<Value = bool> {
 }
 
 fn lease() -> impl Strategy<Value = i64> {
-    prop_oneof![3 => Just(0i64), 1 => 1..4i64]
+    prop_oneof![3 => Just(0i64), 1 => (1..4i64).prop_map(lease_id)]
+}
+
+/// One of the leases is that of a key that expires.
+fn lease_id(number: i64) -> i64 {
+    match number {
+        2 => cfgstore_common::key_lease_id(2),
+        _ => number,
+    }
 }
 
 fn put() -> impl Strategy<Value = Put> {
@@ -178,8 +186,8 @@ pub fn command() -> impl Strategy<Value = Command> {
         20 => txn().prop_map(Command::Txn),
         6 => revision().prop_map(|revision| Command::Compact(Compact { revision })),
         6 => (0..4i64, prop_oneof![Just(0), Just(60), Just(9_000_000_000i64), Just(9_000_000_001i64)])
-            .prop_map(|(id, ttl_secs)| Command::LeaseGrant(LeaseGrant { id, ttl_secs })),
-        3 => (0..4i64).prop_map(|id| Command::LeaseRevoke(LeaseRevoke { id })),
+            .prop_map(|(id, ttl_secs)| Command::LeaseGrant(LeaseGrant { id: lease_id(id), ttl_secs })),
+        3 => (0..4i64).prop_map(|id| Command::LeaseRevoke(LeaseRevoke { id: lease_id(id) })),
         3 => alarm(),
     ]
 }

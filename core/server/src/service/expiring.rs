@@ -1,0 +1,67 @@
+//! Keeps keys that expire from taking the room of configuration.
+//!
+//! Together with their old revisions, they may use as much of the quota as stays free. So they never raise the alarm,
+//! and leave half of what the other keys do not need.
+
+use cfgstore_common::is_key_lease;
+use cfgstore_store::{Put, State};
+use tonic::Status;
+
+use crate::config::compaction::AutoCompaction;
+use crate::context::{Context, PUT_COST_BYTES};
+use crate::tasks::compactor;
+
+/// A compaction must be able to free more than `1 / WORTHWHILE` of what expiring keys use. Otherwise a cache that is full of
+/// live keys would discard all history with each refused write, and cancel every watch that lags.
+const WORTHWHILE: u64 = 8;
+
+/// Returns the bytes that a put writes to a key that expires, or 0 for another key.
+pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
+    let (mut lease, mut value_bytes) = (put.lease, put.value.len());
+    if (put.ignore_lease || put.ignore_value)
+        && let Some(live) = ctx.member.state().get(&put.key)
+    {
+        lease = if put.ignore_lease { live.lease() } else { lease };
+        // Prolonging a key copies its value into a new revision.
+        value_bytes = if put.ignore_value {
+            live.value().len()
+        } else {
+            value_bytes
+        };
+    }
+    match is_key_lease(lease) {
+        true => PUT_COST_BYTES + put.key.len() + value_bytes,
+        false => 0,
+    }
+}
+
+/// Checks that `cost_bytes` more bytes of expiring keys fit. Unless all history is to be kept, their old revisions are
+/// discarded first, before the retention has passed.
+pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
+    let quota = ctx.config.quota_backend_bytes;
+    let fits = |state: &State| state.size_bytes() + state.expiring_bytes() + 2 * cost_bytes as u64 <= quota;
+    if cost_bytes == 0 || fits(&ctx.member.state()) {
+        return Ok(());
+    }
+    let policy = ctx.config.auto_compaction;
+    let reclaimable = |state: &State| match policy {
+        AutoCompaction::Periodic(_) | AutoCompaction::Revisions(_) => state.expiring_history_bytes(),
+        _ if policy.is_bounded(state) => state.history_bytes(),
+        _ => 0,
+    };
+    let is_done = |state: &State| fits(state) || reclaimable(state) * WORTHWHILE <= state.expiring_bytes();
+    Box::pin(compactor::compact_until(ctx, is_done)).await;
+    let state = ctx.member.state();
+    if fits(&state) {
+        return Ok(());
+    }
+    let (used, free) = (state.expiring_bytes(), quota.saturating_sub(state.size_bytes()));
+    let remedy = match state.history_bytes() * WORTHWHILE > used && reclaimable(&state) == 0 {
+        true => "run `cfgctl compaction REVISION`, and set --auto-compaction-retention on the members",
+        false => "store less or for a shorter time, delete some, or raise --quota-backend-bytes",
+    };
+    Err(Status::resource_exhausted(format!(
+        "cfgstore: keys that expire use {used} bytes and may not use more than stays free for configuration \
+             ({free} bytes); {remedy}"
+    )))
+}
