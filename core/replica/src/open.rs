@@ -22,9 +22,9 @@ use crate::error::OpenError;
 use crate::failover::Failover;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
-use crate::lease::expiry;
 use crate::lease::lessor::Lessor;
 use crate::lease::requests::{LeaseRequests, LeaseService, LeaseTask};
+use crate::lease::{copies, expiry};
 use crate::maintenance::Maintenance;
 use crate::member::Inner;
 use crate::membership::forward::Changes;
@@ -203,6 +203,8 @@ impl Parts {
         };
         let proposer = Proposer::new(limits, config.clock, deliver.clone());
         let session = identity::random_id()?;
+        let lessor = Lessor::new(member_id);
+        lessor.keep_copies(copies::read(recovered.snapshots.disk(), &config.data_dir));
         let parts = Parts {
             timing: Timing::new(&config),
             config,
@@ -211,7 +213,7 @@ impl Parts {
             log,
             snapshots: recovered.snapshots,
             published: Published::new(recovered.position),
-            lessor: Lessor::new(member_id),
+            lessor,
             pending: Pending::new(member_id, session, proposer.clone(), deliver.clone()),
             proposer,
             deliver,
@@ -540,6 +542,13 @@ impl Parts {
                 self.published.clone(),
                 self.proposer.clone(),
                 member.counters.clone(),
+            )),
+            tokio::spawn(copies::run(
+                self.lessor.clone(),
+                self.published.clone(),
+                member.lease_requests.clone(),
+                self.snapshots.clone(),
+                self.config.data_dir.clone(),
             )),
             tokio::spawn(member.maintenance.clone().run(member.raft.clone())),
             tokio::spawn(monitor::watch_raft(

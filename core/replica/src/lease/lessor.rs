@@ -1,5 +1,6 @@
 //! Lease deadlines. They exist only on the leader and are not replicated, so every lease gets its full TTL
-//! again after a restart or leader change. It also does after a loss of the quorum. The
+//! again after a restart or leader change. It also does after a loss of the quorum. Only the leases of
+//! expiring keys, which nobody renews, [keep their deadlines](super::copies). The
 //! revocation of an expired lease is bound to the term in which its deadline passed.
 //!
 //! The lessor follows the log. It starts the deadlines when the first entry of this member's term is applied,
@@ -63,10 +64,11 @@ impl Deadlines {
         }
     }
 
-    /// Lets every lease last at least its TTL from now, or `max_secs` if that is less.
+    /// Lets every lease that has a holder last at least its TTL from now, or `max_secs` if that is less.
     fn prolong_all(&mut self, max_secs: i64) {
         // A revocation that was proposed earlier may still be committed.
-        for deadline in self.by_id.values_mut().filter(|deadline| !deadline.revoking) {
+        let all = self.by_id.iter_mut();
+        for (_, deadline) in all.filter(|(id, deadline)| !deadline.revoking && !is_key_lease(**id)) {
             deadline.at = deadline.at.max(after(deadline.ttl_secs.min(max_secs)));
         }
         self.rebuild_heap();
@@ -86,6 +88,8 @@ impl Deadlines {
 pub(crate) struct Lessor {
     own_id: u64,
     deadlines: Arc<Mutex<Deadlines>>,
+    /// The deadlines of expiring keys that a leader has reported.
+    copies: Arc<Mutex<HashMap<i64, Instant>>>,
     changed: Arc<Notify>,
 }
 
@@ -102,6 +106,7 @@ impl Lessor {
         Self {
             own_id,
             deadlines: Arc::default(),
+            copies: Arc::default(),
             changed: Arc::default(),
         }
     }
@@ -111,7 +116,7 @@ impl Lessor {
     }
 
     /// Records that an entry of `leader` is being applied. At the first entry of a term that this member
-    /// leads, every lease gets its full TTL. The applier calls this before [`Lessor::granted`] and
+    /// leads, every lease gets its copied deadline or else its full TTL. The applier calls this before [`Lessor::granted`] and
     /// [`Lessor::revoked`] for the same entry.
     pub(crate) fn follow(&self, leader: Leader, state: impl FnOnce() -> State) {
         let leading = (leader.id == self.own_id).then_some(leader);
@@ -123,11 +128,23 @@ impl Lessor {
             ..Deadlines::default()
         };
         if leading.is_some() {
+            let copies = self.copies.lock().ignore_poison();
             for lease in state().leases() {
-                deadlines.set(lease.id, lease.ttl_secs, after(lease.ttl_secs));
+                let at = copies.get(&lease.id).copied();
+                deadlines.set(
+                    lease.id,
+                    lease.ttl_secs,
+                    at.unwrap_or_else(|| after(lease.ttl_secs)),
+                );
             }
         }
         self.replace(deadlines);
+    }
+
+    /// Replaces the deadlines with which expiring keys continue if this member begins to lead.
+    pub(crate) fn keep_copies(&self, copies: HashMap<i64, Instant>) {
+        let before = std::mem::replace(&mut *self.copies.lock().ignore_poison(), copies);
+        drop(before);
     }
 
     /// Discards all deadlines after another leader has sent a snapshot.
@@ -164,7 +181,8 @@ impl Lessor {
     /// Starts the deadline of a granted lease.
     pub(crate) fn granted(&self, id: i64, ttl_secs: i64) {
         let mut deadlines = self.lock();
-        if deadlines.leader.is_some() {
+        // After a restart, the first entry of a term may be applied together with old grants.
+        if deadlines.leader.is_some() && !(is_key_lease(id) && deadlines.by_id.contains_key(&id)) {
             deadlines.set(id, ttl_secs, after(ttl_secs));
             drop(deadlines);
             self.changed.notify_one();
@@ -393,6 +411,30 @@ mod tests {
         let started = Instant::now();
         assert_eq!(lessor.expired().await, (again, vec![1]));
         assert!(started.elapsed() >= Duration::from_secs(10));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_expiring_key_keeps_its_deadline_where_a_lock_begins_again() {
+        let (lock, copied, new) = (
+            1,
+            cfgstore_common::key_lease_id(1),
+            cfgstore_common::key_lease_id(2),
+        );
+        let mut store = Store::new();
+        for id in [lock, copied, new] {
+            let grant = Command::LeaseGrant(LeaseGrant { id, ttl_secs: 100 });
+            store.apply(0, &Caller::default(), &grant).unwrap();
+        }
+        let lessor = Lessor::new(OWN.id);
+        lessor.keep_copies([(copied, after(40))].into());
+        lessor.follow(OWN, || store.state());
+        lessor.granted(copied, 100);
+        let remaining = || [lock, copied, new].map(|id| lessor.remaining_secs(id).unwrap());
+        assert_eq!(remaining(), [100, 40, 100]);
+        lessor.note_quorum(false);
+        tokio::time::advance(Duration::from_secs(30)).await;
+        lessor.note_quorum(true);
+        assert_eq!(remaining(), [100, 10, 70]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,0 +1,165 @@
+//! Each member's copy of the deadlines of expiring keys, which a new leader continues with.
+//!
+//! Nobody renews the lease of such a key, so it would never end if each leader began its time again. A member therefore asks
+//! the leader for the remaining times, and keeps them in memory and in a file. No wall clock takes part: a copy only ages
+//! while its member runs, so it may end a key late, but never early.
+//!
+//! An outdated record is thus still correct. The file is overwritten in place and never synced, and each record has its own
+//! checksum. `docs/checkpoint-format.md` describes the format.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut};
+use tokio::time::Instant;
+
+use crate::disk::{Disk, read_file};
+use crate::lease::lessor::Lessor;
+use crate::lease::requests::{LeaseOperation, LeaseRequests};
+use crate::platform;
+use crate::raft::state_machine::Published;
+use crate::snapshot::SnapshotDir;
+
+const FILE_NAME: &str = "deadlines";
+const RECORD_BYTES: usize = 16;
+/// The magic, and the format version 1.
+const HEADER: &[u8; RECORD_BYTES] = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0";
+/// Renewals of locks wait for at most this many leases.
+const ASKED_AT_ONCE: usize = 1_024;
+/// The pause between two copies is one second for each such number of leases.
+const COPIED_PER_SECOND: usize = 10_000;
+
+/// The remaining seconds of a lease, and when they were reported.
+type Answer = (i64, u32, Instant);
+
+/// Copies the deadlines until the task is aborted. `files` provides the member's disk.
+pub(crate) async fn run(
+    lessor: Lessor,
+    published: Published,
+    requests: LeaseRequests,
+    files: SnapshotDir,
+    data_dir: PathBuf,
+) {
+    let mut count = 0;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1 + (count / COPIED_PER_SECOND) as u64)).await;
+        let Some(answers) = ask(&published, &requests).await else {
+            continue;
+        };
+        // A store without expiring keys does not touch the disk.
+        if std::mem::replace(&mut count, answers.len()) == 0 && answers.is_empty() {
+            continue;
+        }
+        let (lessor, files, data_dir) = (lessor.clone(), files.clone(), data_dir.clone());
+        let keep = move || {
+            lessor.keep_copies(answers.iter().copied().map(deadline).collect());
+            write(files.disk(), &data_dir, &answers)
+        };
+        if let Ok(Err(error)) = platform::blocking(keep).await {
+            tracing::debug!(%error, "the deadlines of expiring keys were not saved");
+        }
+    }
+}
+
+/// Asks the leader about all leases of expiring keys. It waits while there is no leader.
+async fn ask(published: &Published, requests: &LeaseRequests) -> Option<Vec<Answer>> {
+    let (mut answers, mut after) = (Vec::new(), 0);
+    loop {
+        // A state is not kept while waiting, because it holds the records that a compaction discards.
+        let ids: Vec<i64> = published.state().key_leases(after).take(ASKED_AT_ONCE).collect();
+        let Some(&last) = ids.last() else {
+            return Some(answers);
+        };
+        after = last;
+        let asked = requests.request(LeaseOperation::Times, ids.clone()).ok()?;
+        let times = asked.await.ok()?.ok()?;
+        let now = Instant::now();
+        // A lease that has ended has the time -1.
+        let answer = |(id, secs)| Some((id, u32::try_from(secs).ok()?, now));
+        answers.extend(ids.into_iter().zip(times).filter_map(answer));
+    }
+}
+
+fn deadline((id, secs, from): Answer) -> (i64, Instant) {
+    (id, from + Duration::from_secs(secs.into()))
+}
+
+fn write(disk: &dyn Disk, data_dir: &Path, answers: &[Answer]) -> io::Result<()> {
+    let path = data_dir.join(FILE_NAME);
+    if answers.is_empty() {
+        return disk.remove_if_exists(&path);
+    }
+    let mut out = HEADER.to_vec();
+    for &(id, secs, _) in answers {
+        let start = out.len();
+        out.put_i64_le(id);
+        out.put_u32_le(secs);
+        let crc = crc32c::crc32c(&out[start..]);
+        out.put_u32_le(crc);
+    }
+    let file = disk.open(&path).or_else(|_| disk.create(&path))?;
+    file.write_all_at(&out, 0)
+}
+
+/// Reads the saved deadlines. A key whose record is missing or damaged begins its time again.
+pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
+    let file = disk.open(&data_dir.join(FILE_NAME));
+    let bytes = file.and_then(|file| read_file(&*file)).unwrap_or_default();
+    let records = bytes.strip_prefix(HEADER).unwrap_or_default();
+    let now = Instant::now();
+    let decode = |mut record: &[u8]| {
+        let crc = crc32c::crc32c(&record[..RECORD_BYTES - 4]);
+        let answer = (record.get_i64_le(), record.get_u32_le(), now);
+        (record.get_u32_le() == crc).then(|| deadline(answer))
+    };
+    // The end of the file may be left from a longer copy, so the first record of a lease wins.
+    records
+        .chunks_exact(RECORD_BYTES)
+        .rev()
+        .filter_map(decode)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    fn remaining(dir: &Path) -> Vec<(i64, u64)> {
+        let deadlines = read(&RealDisk, dir).into_iter();
+        let mut found: Vec<_> = deadlines
+            .map(|(id, at)| (id, (at - Instant::now()).as_secs()))
+            .collect();
+        found.sort_unstable();
+        found
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shorter_copy_and_a_damaged_record_leave_the_others_correct() {
+        let dir = tempfile::tempdir().unwrap();
+        let (dir, now) = (dir.path(), Instant::now());
+        assert_eq!(remaining(dir), []);
+        write(&RealDisk, dir, &[(1, 10, now), (2, 20, now), (3, 30, now)]).unwrap();
+        write(&RealDisk, dir, &[(2, 15, now), (3, 25, now)]).unwrap();
+        assert_eq!(remaining(dir), [(2, 15), (3, 25)]);
+
+        let mut bytes = std::fs::read(dir.join(FILE_NAME)).unwrap();
+        bytes[RECORD_BYTES + 8] = 0;
+        bytes.pop();
+        std::fs::write(dir.join(FILE_NAME), bytes).unwrap();
+        assert_eq!(remaining(dir), [(3, 25)]);
+
+        write(&RealDisk, dir, &[]).unwrap();
+        assert!(!dir.join(FILE_NAME).exists());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_file_of_version_1_is_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0\x07\0\0\0\0\0\xc0\x7e\x80\x3a\x09\0\x05\xd9\x2c\x63";
+        std::fs::write(dir.path().join(FILE_NAME), file).unwrap();
+        assert_eq!(remaining(dir.path()), [(0x7ec0_0000_0000_0007, 604_800)]);
+    }
+}
