@@ -63,6 +63,7 @@ struct JsonStatus<'a> {
     term: u64,
     db_size_bytes: i64,
     warnings: &'a [String],
+    alarms: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     agent: Option<JsonAgent<'a>>,
 }
@@ -183,6 +184,7 @@ impl Output {
                 term: status.term,
                 db_size_bytes: status.db_size_bytes,
                 warnings: &status.warnings,
+                alarms: status.alarms.iter().map(|alarm| alarm.kind).collect(),
                 agent: agent.map(|agent| JsonAgent {
                     version: &agent.version,
                     pid: agent.pid,
@@ -207,6 +209,13 @@ impl Output {
         writeln!(self.out, "leader     {leader} (term {})", status.term)?;
         writeln!(self.out, "revision   {}", status.revision)?;
         writeln!(self.out, "data       {} bytes", status.db_size_bytes)?;
+        for alarm in &status.alarms {
+            let (kind, member, remedy) = (alarm.kind, alarm.member_id, alarm.remedy());
+            writeln!(
+                self.out,
+                "alarm      {kind} on member {member:x} stops writes: {remedy}"
+            )?;
+        }
         for warning in &status.warnings {
             writeln!(self.out, "warning    {}", printable(warning))?;
         }

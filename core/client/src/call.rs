@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::connection::{Connection, jittered};
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
-use crate::refusal::{Effect, Failure, advice};
+use crate::refusal::{Effect, Failure, NO_SPACE, NO_SPACE_ADVICE, advice};
 
 /// Maximum size of a response message.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
@@ -68,6 +68,8 @@ impl Call<'_> {
             "; it may have happened: read before you write again"
         } else if failure.has_own_advice() {
             ""
+        } else if failure.text.contains(NO_SPACE) {
+            NO_SPACE_ADVICE
         } else {
             advice(kind)
         };

@@ -344,7 +344,7 @@ impl Client {
         let outcome = async {
             if txn.expiring().next().is_some() {
                 // The box keeps the futures of other writes small.
-                Box::pin(self.attach_leases(&txn, &mut request, &mut leases)).await?;
+                Box::pin(self.attach_leases(call, &txn, &mut request, &mut leases)).await?;
             }
             let attempt = |connection: Connection| {
                 let request = comment.on(request.clone());

@@ -7,6 +7,7 @@ use cfgstore_proto::etcdserverpb::TxnRequest;
 use cfgstore_proto::etcdserverpb::request_op::Request;
 use futures_util::future::join_all;
 
+use crate::call::Call;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::keyspace::printable;
@@ -70,6 +71,7 @@ impl Client {
     /// Grants the leases of a transaction's expiring keys, and adds them to its request and to `leases`.
     pub(crate) async fn attach_leases(
         &self,
+        call: Call<'_>,
         txn: &Txn,
         request: &mut TxnRequest,
         leases: &mut Vec<i64>,
@@ -82,7 +84,7 @@ impl Client {
         // The first lease must not run out while the others are granted.
         let grants = txn
             .expiring()
-            .map(async |(position, ttl)| (position, self.grant_key_lease(ttl).await));
+            .map(async |(position, ttl)| (position, self.grant_key_lease(call, ttl).await));
         let mut outcome = Ok(());
         for (position, granted) in join_all(grants).await {
             match (granted, &mut request.success[position].request) {
@@ -96,13 +98,18 @@ impl Client {
         outcome
     }
 
-    async fn grant_key_lease(&self, ttl: Duration) -> Result<i64> {
+    async fn grant_key_lease(&self, write: Call<'_>, ttl: Duration) -> Result<i64> {
+        // Whatever becomes of the lease, the key is not written. So the grant is repeated like a read.
+        let call = Call::read(write.name, write.about);
         loop {
-            match self.lease_grant_as(key_lease_id(random()?), ttl).await {
+            match self.grant_for(call, key_lease_id(random()?), ttl).await {
                 Ok((id, _)) => return Ok(id),
                 Err(error) if error.kind == ErrorKind::Conflict => {}
-                // Whatever became of the lease, the key was not written.
-                Err(error) => return Err(error.without_effect()),
+                Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {
+                    let message = format!("not written, because the store is unreachable: {error}");
+                    return Err(Error { message, ..error });
+                }
+                Err(error) => return Err(error),
             }
         }
     }

@@ -33,12 +33,15 @@ impl Client {
     /// granted time to live. Fails with [`ErrorKind::Conflict`](crate::ErrorKind::Conflict) if the id is in
     /// use.
     pub async fn lease_grant_as(&self, id: i64, ttl: Duration) -> Result<(i64, Duration)> {
+        self.grant_for(Call::write("lease grant", b""), id, ttl).await
+    }
+
+    pub(crate) async fn grant_for(&self, call: Call<'_>, id: i64, ttl: Duration) -> Result<(i64, Duration)> {
         let ttl_secs = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         let request = pb::LeaseGrantRequest {
             ttl: ttl_secs.clamp(1, i64::MAX as u64) as i64,
             id,
         };
-        let call = Call::write("lease grant", b"");
         let response = self
             .call(call, attempt!(LeaseClient, lease_grant, request))
             .await?;

@@ -63,6 +63,25 @@ pub struct Alarm {
     pub kind: &'static str,
 }
 
+impl Alarm {
+    /// Returns the steps that end the alarm.
+    pub fn remedy(&self) -> &'static str {
+        match self.kind {
+            "NOSPACE" => crate::refusal::NO_SPACE_ADVICE.trim_start_matches("; "),
+            _ => "replace that member, and then run `cfgctl alarm disarm`",
+        }
+    }
+
+    /// Reads one of the errors in a member's status, such as `memberID:12 alarm:NOSPACE`.
+    pub(crate) fn parse(text: &str) -> Option<Alarm> {
+        let field = |name| text.split_whitespace().find_map(|word| word.strip_prefix(name));
+        Some(Alarm {
+            member_id: field("memberID:").map_or(Some(0), |id| id.parse().ok())?,
+            kind: pb::AlarmType::from_str_name(field("alarm:")?)?.as_str_name(),
+        })
+    }
+}
+
 fn alarms(response: pb::AlarmResponse) -> Vec<Alarm> {
     let alarm = |alarm: pb::AlarmMember| Alarm {
         member_id: alarm.member_id,

@@ -37,6 +37,14 @@ use Effect::{NotDone, Refused, Unknown};
 /// etcd's error for an anonymous call while authentication is enabled.
 pub(crate) const NO_USER: &str = "etcdserver: user name is empty";
 
+/// etcd's error for a write during the alarm `NOSPACE`.
+pub(crate) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+
+/// All steps that end the alarm `NOSPACE`, after a semicolon.
+pub(crate) const NO_SPACE_ADVICE: &str = "; if a disk is full, free space there; if the quota is, delete keys or raise \
+    --quota-backend-bytes, run `cfgctl compaction REVISION` with the revision that `cfgctl status` shows, and then \
+    `cfgctl alarm disarm`";
+
 /// etcd's exact error messages. They are part of its API, and clients match on them.
 const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     (
@@ -68,11 +76,7 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     ("etcdserver: key not found", ErrorKind::NotFound, Refused),
     ("etcdserver: leader changed", ErrorKind::Unavailable, Unknown),
     ("etcdserver: lease already exists", ErrorKind::Conflict, Refused),
-    (
-        "etcdserver: mvcc: database space exceeded",
-        ErrorKind::Exhausted,
-        Refused,
-    ),
+    (NO_SPACE, ErrorKind::Exhausted, Refused),
     (
         "etcdserver: mvcc: required revision has been compacted",
         ErrorKind::Compacted,

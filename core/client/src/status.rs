@@ -10,6 +10,7 @@ use cfgstore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::call::{Call, on};
 use crate::client::{Client, revision};
 use crate::error::{ErrorKind, Result};
+use crate::maintenance::Alarm;
 
 /// The status that a server reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,6 +34,8 @@ pub struct Status {
     /// Describes the member's addresses that other hosts can reach without TLS or users, and the
     /// certificates of the member and the agent that expire soon.
     pub warnings: Vec<String>,
+    /// The active alarms, which stop writes.
+    pub alarms: Vec<Alarm>,
 }
 
 impl Status {
@@ -91,6 +94,11 @@ impl Client {
             db_size_bytes: response.db_size,
             agent: None,
             warnings,
+            alarms: response
+                .errors
+                .iter()
+                .filter_map(|text| Alarm::parse(text))
+                .collect(),
         };
         if self.connections().endpoints()[0].is_unix() {
             status.agent = self.agent_status().await?;

@@ -86,17 +86,11 @@ async fn examine_alarms(client: &Client, store: &str, report: &mut Report) {
         Vec::new()
     });
     for alarm in alarms {
-        let remedy = match alarm.kind {
-            "NOSPACE" => {
-                "delete keys and run `cfgctl compaction REVISION`, or raise --quota-backend-bytes; then run `cfgctl alarm disarm`"
-            }
-            _ => "replace that member, and then run `cfgctl alarm disarm`",
-        };
         let message = format!(
             "{store} has the alarm {} on member {:x}",
             alarm.kind, alarm.member_id
         );
-        report.problem(Check::Cluster, message, remedy);
+        report.problem(Check::Cluster, message, alarm.remedy());
     }
 }
 
