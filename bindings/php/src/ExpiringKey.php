@@ -8,7 +8,7 @@ use Cfgstore\Exception\ConflictException;
 use Cfgstore\Fake\FakeClient;
 
 /**
- * A key that ends on time. The store rounds a ttl up and deletes nothing during an outage, so it only cleans up.
+ * A cached item that ends on time. The store rounds a ttl up and deletes nothing during an outage, so it only cleans up.
  *
  * The end is in a second key, which is written in the same revision. It cannot be in the value, because hosts with an
  * earlier version of this package read the same keys during a deployment. What they write has no end of its revision,
@@ -18,19 +18,13 @@ use Cfgstore\Fake\FakeClient;
  */
 final class ExpiringKey
 {
-    public const END_SUFFIX = '#end';
-    /** An earlier version adds up all keys of a semaphore, and takes this text for 0. */
-    private const END_FORMAT = '"until %.6F"';
+    private const END_SUFFIX = '#end';
     /** Keys expire one by one, and a value must not outlast its end. */
     private const END_MARGIN_SECS = 60;
     private const MAX_ATTEMPTS = 1000;
 
-    /** @param bool $mayCount Whether set() may change a number, which keeps its end. */
-    public function __construct(
-        private readonly ClientInterface $client,
-        private readonly string $key,
-        private readonly bool $mayCount = false,
-    ) {
+    public function __construct(private readonly ClientInterface $client, private readonly string $key)
+    {
     }
 
     /** The package's one rule for long times: "for ever", and all above the store's limit, is that limit. */
@@ -57,7 +51,7 @@ final class ExpiringKey
         $ttl = self::ttl($ttl);
         $write = $this->transaction($ifRevision)->putBytes($this->key, $bytes, $ttl);
         if ($ttl < Connection::LONGEST_TTL_SECS) {
-            $end = sprintf(self::END_FORMAT, self::now($this->client) + $ttl);
+            $end = sprintf('%.6F', self::now($this->client) + $ttl);
             $write->putBytes($this->key . self::END_SUFFIX, $end, self::ttl($ttl + self::END_MARGIN_SECS));
         } else {
             $write->delete($this->key . self::END_SUFFIX);
@@ -66,9 +60,9 @@ final class ExpiringKey
         return true;
     }
 
-    public function delete(?int $ifRevision = null): bool
+    public function delete(): bool
     {
-        $this->transaction($ifRevision)->delete($this->key)->delete($this->key . self::END_SUFFIX)->commit();
+        $this->client->transaction()->delete($this->key)->delete($this->key . self::END_SUFFIX)->commit();
         return true;
     }
 
@@ -102,11 +96,12 @@ final class ExpiringKey
     {
         $bytes = $view->getBytes($this->key, null);
         $end = $bytes === null ? null : $view->getBytes($this->key . self::END_SUFFIX, null);
-        if ($end === null || (float) strstr($end, ' ') > self::now($this->client)) {
+        if ($end === null || (float) $end > self::now($this->client)) {
             return $bytes;
         }
         $value = $view->entry($this->key);
-        $written = $this->mayCount && is_int($value->value) ? $value->createRevision : $value->revision;
+        // Counting changes a number and keeps its end.
+        $written = is_int($value->value) ? $value->createRevision : $value->revision;
         return $written <= $view->entry($this->key . self::END_SUFFIX)->revision ? null : $bytes;
     }
 

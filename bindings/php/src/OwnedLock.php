@@ -4,24 +4,25 @@ declare(strict_types=1);
 
 namespace Cfgstore;
 
+use Cfgstore\Exception\ConflictException;
 use Cfgstore\Exception\ExceptionInterface;
-use Cfgstore\Fake\Internal\Json;
+use Cfgstore\Exception\KeyNotFoundException;
 
 /**
  * A lock that outlives its process: an expiring key whose value is the owner. Any process that knows the owner can
  * prolong or release it. Unlike Client::lock(), it has no fencing token, and nothing keeps it alive.
  *
- * An owner is UTF-8 text that no other contender uses. A `$ttl` is in seconds; null, or a longer time, means ten years.
- * The hosts' clocks decide when it ends, for which the lock also uses the key "$key#end". If the store cannot be asked,
- * every method throws instead of answering from this host's copy. All but acquire() can be repeated.
+ * An owner is UTF-8 text that no other contender uses. A `$ttl` is in seconds, and null or a longer time means ten
+ * years. The store ends the lock, so no host's clock can. If the store cannot be asked, every method throws instead of
+ * answering from this host's copy. All but acquire() can be repeated.
  */
 final class OwnedLock
 {
-    private readonly ExpiringKey $key;
+    /** An attempt is repeated only if the key changed between a read and the write, and has the same owner again. */
+    private const MAX_ATTEMPTS = 100;
 
-    public function __construct(private readonly ClientInterface $client, string $key)
+    public function __construct(private readonly ClientInterface $client, private readonly string $key)
     {
-        $this->key = new ExpiringKey($client, $key);
     }
 
     /**
@@ -32,7 +33,10 @@ final class OwnedLock
     public function acquire(string $owner, ?float $ttl): bool
     {
         try {
-            return $this->writeAs(null, fn (int $at): bool => $this->key->put(Json::encode($owner), $ttl, $at));
+            $this->client->put($this->key, $owner, ifRevision: 0, ttl: ExpiringKey::ttl($ttl));
+            return true;
+        } catch (ConflictException) {
+            return false;
         } catch (ExceptionInterface $error) {
             return $error->mayHaveHappened() && $this->isKnownToBelongTo($owner) ? true : throw $error;
         }
@@ -41,34 +45,46 @@ final class OwnedLock
     /** Lets the lock expire $ttl seconds from now. Returns false if $owner does not have it. */
     public function prolong(string $owner, ?float $ttl): bool
     {
-        return $this->writeAs($owner, fn (int $at): bool => $this->key->put(Json::encode($owner), $ttl, $at));
+        $ttl = ExpiringKey::ttl($ttl);
+        $write = fn (int $revision): int => $this->client->put($this->key, $owner, $revision, ttl: $ttl);
+        return $this->writeAs($owner, $write);
     }
 
     /** Returns false if $owner does not have the lock. */
     public function release(string $owner): bool
     {
-        return $this->writeAs($owner, $this->key->delete(...));
+        return $this->writeAs($owner, fn (int $revision): int => $this->client->delete($this->key, $revision));
     }
 
     public function forceRelease(): void
     {
-        $this->key->delete();
+        $this->client->delete($this->key);
     }
 
     /** Returns the owner, or null if the lock is free. */
     public function owner(): ?string
     {
-        // This host's copy, or the request's revision, may not yet show what another host wrote.
-        $this->client->sync();
-        return self::ownerOf($this->key->bytes());
+        $entry = $this->current();
+        return $entry === null ? null : self::ownerOf($entry);
     }
 
-    /** @param \Closure(int): bool $write Writes on the condition that the key is at this revision. */
-    private function writeAs(?string $owner, \Closure $write): bool
+    /** @param \Closure(int): int $write Writes on the condition that the key is at this revision. */
+    private function writeAs(string $owner, \Closure $write): bool
     {
-        return $this->key->change(
-            static fn (?string $bytes, int $revision): bool => self::ownerOf($bytes) === $owner && $write($revision),
-        );
+        for ($attempt = 1;; $attempt++) {
+            $entry = $this->current();
+            if ($entry === null || self::ownerOf($entry) !== $owner) {
+                return false;
+            }
+            try {
+                $write($entry->revision);
+                return true;
+            } catch (ConflictException $conflict) {
+                if ($attempt === self::MAX_ATTEMPTS) {
+                    throw $conflict;
+                }
+            }
+        }
     }
 
     private function isKnownToBelongTo(string $owner): bool
@@ -80,9 +96,20 @@ final class OwnedLock
         }
     }
 
-    /** A key that another program wrote blocks the lock too, whatever its type. */
-    private static function ownerOf(?string $bytes): ?string
+    private function current(): ?Entry
     {
-        return $bytes !== null && is_string($owner = Json::decode($bytes)) ? $owner : $bytes;
+        // This host's copy, or the request's revision, may not yet show what another host wrote.
+        $this->client->sync();
+        try {
+            return $this->client->entry($this->key);
+        } catch (KeyNotFoundException) {
+            return null;
+        }
+    }
+
+    /** A key that another program wrote blocks the lock too, whatever its type. */
+    private static function ownerOf(Entry $entry): string
+    {
+        return is_string($entry->value) ? $entry->value : (string) json_encode($entry->value);
     }
 }

@@ -17,7 +17,7 @@ use Illuminate\Cache\TaggedCache;
 use Illuminate\Cache\TagSet;
 use PHPUnit\Framework\TestCase;
 
-/** Items and locks end on time, although the store deletes their keys later. */
+/** Items end on time, although the store deletes their keys later. */
 final class ExpiryTest extends TestCase
 {
     private FakeClient $state;
@@ -69,9 +69,11 @@ final class ExpiryTest extends TestCase
         }
     }
 
-    public function testALockIsFreeAfterItsEnd(): void
+    public function testALockLastsUntilTheStoreEndsIt(): void
     {
         ($first = $this->store->lock('l', 1))->get();
+        $this->state->advance(1);
+        $this->assertFalse($this->store->lock('l', 600)->get());
         $this->state->advance(1);
         $this->assertSame([false, true], [$first->refresh(600), ($second = $this->store->lock('l', 600))->get()]);
         $this->assertSame([false, true, []], [$first->release(), $second->release(), $this->state->all()]);

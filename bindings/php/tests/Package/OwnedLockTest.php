@@ -54,10 +54,10 @@ final class OwnedLockTest extends TestCase
     {
         $fake = new FakeClient(['l' => 'one']);
         $client = $this->createStub(ClientInterface::class);
-        $client->method('view')->willReturnCallback($fake->view(...));
-        $client->method('transaction')->willReturnCallback(function () use ($fake) {
+        $client->method('entry')->willReturnCallback($fake->entry(...));
+        $client->method('delete')->willReturnCallback(function (string $key, ?int $revision) use ($fake) {
             $fake->put('l', 'two');
-            return $fake->transaction();
+            return $fake->delete($key, $revision);
         });
 
         $this->assertFalse((new OwnedLock($client, 'l'))->release('one'));
@@ -74,8 +74,8 @@ final class OwnedLockTest extends TestCase
         $error = new TimeoutException('no response');
         (new \ReflectionProperty($error, 'mayHaveHappened'))->setValue($error, true);
         $client = $this->createStub(ClientInterface::class);
-        $client->method('transaction')->willThrowException($error);
-        $client->method('view')->willReturn((new FakeClient())->view(), (new FakeClient($stored))->view());
+        $client->method('put')->willThrowException($error);
+        $client->method('entry')->willReturnCallback((new FakeClient($stored))->entry(...));
 
         $this->assertSame($expected, Outcome::of(fn () => (new OwnedLock($client, 'l'))->acquire('me', 60)));
     }

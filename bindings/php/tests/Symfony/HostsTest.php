@@ -106,8 +106,7 @@ final class HostsTest extends HostsTestCase
         $this->assertSame(array_fill(0, 15, 2), array_map(fn (bool ...$round) => array_sum($round), ...$won));
         $claims = self::$cluster->a->client('/shop/prod.state/');
         $claims->sync();
-        $weights = array_filter($claims->all('symfony/semaphores/'), is_int(...));
-        $this->assertCount(30, $weights, 'A refused caller leaves no claim.');
+        $this->assertCount(30, $claims->all('symfony/semaphores/'), 'A refused caller leaves no claim.');
     }
 
     public function testOtherSchemesStayWithSymfonyAndAWrongDsnIsExplained(): void

@@ -133,7 +133,7 @@ final class Store implements StoreContract, LockProvider
 
     private function item(mixed $name): ExpiringKey
     {
-        return new ExpiringKey($this->source->state(), $this->key($name), mayCount: true);
+        return new ExpiringKey($this->source->state(), $this->key($name));
     }
 
     /** Each prefix has a folder of its own, so that flush() of `t1` spares `t10`. */

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Symfony\Lock;
 
+use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\ExpiringKey;
 use Symfony\Component\Semaphore\Exception\SemaphoreAcquiringException;
 use Symfony\Component\Semaphore\Exception\SemaphoreExpiredException;
@@ -22,9 +23,8 @@ final class SemaphoreStore extends Store implements PersistingStoreInterface
     {
         // Callers poll a full semaphore. That must cause no writes, nor claims that stand in the way of others.
         $this->client()->sync();
-        $this->deleteEndedClaims($key);
         if ($this->fits($key)) {
-            $this->own($key)->put((string) $key->getWeight(), $ttlInSecond);
+            $this->client()->put(self::claim($key), $key->getWeight(), ttl: ExpiringKey::ttl($ttlInSecond));
             if ($this->fits($key)) {
                 return;
             }
@@ -35,12 +35,16 @@ final class SemaphoreStore extends Store implements PersistingStoreInterface
 
     public function putOffExpiration(Key $key, float $ttlInSecond): void
     {
-        $claim = $this->own($key);
-        $prolong = fn (?string $weight, int $revision): bool
-            => $weight !== null && $this->fits($key) && $claim->put($weight, $ttlInSecond, $revision);
-        if (!$claim->change($prolong)) {
-            throw new SemaphoreExpiredException($key, 'acquire it again');
+        try {
+            if ($this->exists($key)) {
+                $this->client()->expire(self::claim($key), ExpiringKey::ttl($ttlInSecond));
+
+                return;
+            }
+        } catch (KeyNotFoundException) {
+            // The claim expired between the two calls.
         }
+        throw new SemaphoreExpiredException($key, 'acquire it again');
     }
 
     public function exists(Key $key): bool
@@ -48,28 +52,12 @@ final class SemaphoreStore extends Store implements PersistingStoreInterface
         $this->client()->sync();
 
         // A write whose response was lost can leave a claim that was never admitted.
-        return $this->fits($key) && $this->own($key)->bytes() !== null;
+        return $this->fits($key) && $this->client()->has(self::claim($key));
     }
 
     public function delete(Key $key): void
     {
-        $this->own($key)->delete();
-    }
-
-    /** To ignore such a claim would not do, because its holder's call to prolong it may be under way. */
-    private function deleteEndedClaims(Key $key): void
-    {
-        foreach (array_keys($this->client()->all(self::folder($key))) as $name) {
-            $claim = new ExpiringKey($this->client(), $name);
-            if (!str_ends_with($name, ExpiringKey::END_SUFFIX) && $claim->bytes() === null) {
-                $claim->change(static fn (?string $weight, int $at): bool => $weight === null && $claim->delete($at));
-            }
-        }
-    }
-
-    private function own(Key $key): ExpiringKey
-    {
-        return new ExpiringKey($this->client(), self::claim($key));
+        $this->client()->delete(self::claim($key));
     }
 
     /** Returns whether the weight fits beside the older claims. Without a claim of its own, all are older. */
@@ -81,8 +69,8 @@ final class SemaphoreStore extends Store implements PersistingStoreInterface
         $created = isset($claims[$own]) ? $view->entry($own)->createRevision : PHP_INT_MAX;
         $free = $key->getLimit() - $key->getWeight();
         foreach ($claims as $claim => $weight) {
-            if (is_int($weight) && $view->entry($claim)->createRevision < $created) {
-                $free -= $weight;
+            if ($view->entry($claim)->createRevision < $created) {
+                $free -= (int) $weight;
             }
         }
 

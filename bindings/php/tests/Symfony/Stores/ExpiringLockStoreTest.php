@@ -18,7 +18,8 @@ use Symfony\Component\Lock\Tests\Store as Symfony;
 require_once __DIR__ . '/symfony-tests.php';
 
 /**
- * Three of Symfony's tests are replaced, because they need a write to take less than a second.
+ * Three of Symfony's tests are replaced. Two expect a lock to be gone after a fixed sleep, but the store rounds a TTL
+ * up to at least 2 s and may be late. The third needs a write to take less than a second.
  */
 final class ExpiringLockStoreTest extends Symfony\AbstractStoreTestCase
 {

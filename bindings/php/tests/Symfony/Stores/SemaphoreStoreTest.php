@@ -47,20 +47,13 @@ final class SemaphoreStoreTest extends Symfony\AbstractStoreTestCase
         $this->assertSame([false, true], [$short->isAcquired(), $long->isAcquired()]);
     }
 
-    public function testAClaimEndsBeforeTheStoreDeletesIt(): void
+    public function testALongTtlIsTenYears(): void
     {
         $store = new SemaphoreStore($fake = new FakeClient());
-        $store->save($first = new Key('a', 1), 600.1);
-        // An earlier version of the package adds up the claims in this way.
-        $this->assertSame(1, array_sum(array_map(intval(...), $fake->all())));
-        $fake->advance(600.1);
-        $this->assertFalse($store->exists($first));
-
-        $store->save(new Key('a', 1), 1e12);
+        $store->save($key = new Key('a', 1), 1e12);
+        $store->putOffExpiration($key, 1e12);
         $this->assertCount(1, $claims = array_keys($fake->all()));
         $this->assertEqualsWithDelta(Connection::LONGEST_TTL_SECS, $fake->ttl($claims[0]), 600);
-        $this->expectException(SemaphoreExpiredException::class);
-        $store->putOffExpiration($first, 600);
     }
 
     public function testPollingAFullSemaphoreWritesNothing(): void
