@@ -67,7 +67,7 @@ class ExpiringKeys(situations.Row):
         site.begin_outage()
         command = harness.BUILD / "cfgctl", "--timeout=6", f"--endpoints={site.host.socket}"
         refused = harness.run(*command, "put", "/late", "1", "--ttl", 60, check=False).stderr
-        self.assertIn('not written, because the store is unreachable: put of "/late"', refused)
+        self.assertIn('the store is unreachable: put of "/late"', refused)
         self.assertNotIn("may have happened", refused)
         site.end_outage()
         self.assert_time_went_on(site)

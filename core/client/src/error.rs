@@ -177,6 +177,14 @@ impl Error {
         self
     }
 
+    /// Puts the cause first if it is an outage. The callers of some steps know nothing of their requests.
+    pub(crate) fn naming_outage(mut self) -> Error {
+        if matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Timeout) {
+            self.message.insert_str(0, "the store is unreachable: ");
+        }
+        self
+    }
+
     pub(crate) fn busy(mut self) -> Error {
         self.is_busy = true;
         self

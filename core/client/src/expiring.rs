@@ -105,11 +105,7 @@ impl Client {
             match self.grant_for(call, key_lease_id(random()?), ttl).await {
                 Ok((id, _)) => return Ok(id),
                 Err(error) if error.kind == ErrorKind::Conflict => {}
-                Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {
-                    let message = format!("not written, because the store is unreachable: {error}");
-                    return Err(Error { message, ..error });
-                }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.naming_outage()),
             }
         }
     }

@@ -8,7 +8,7 @@ use cfgstore_proto::etcdserverpb::request_op::Request;
 
 use crate::call::{Call, attempt};
 use crate::client::Client;
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::kv::{Range, RangeResult};
 use crate::replaced::StoreRevision;
 
@@ -28,7 +28,7 @@ impl Client {
                     cluster_id, revision, ..
                 }) => return Ok(StoreRevision { cluster_id, revision }),
                 Err(error) if error.kind == ErrorKind::Denied => is_denied.store(true, Ordering::Relaxed),
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.naming_outage()),
             }
         }
         // This transaction names no key. The nesting makes it linearizable, at the cost of a log entry in etcd.
@@ -39,7 +39,8 @@ impl Client {
         };
         let response = self
             .call(Call::read("revision", b""), attempt!(KvClient, txn, request))
-            .await?;
+            .await
+            .map_err(Error::naming_outage)?;
         let pb::ResponseHeader {
             cluster_id, revision, ..
         } = response.header.unwrap_or_default();
