@@ -5,6 +5,7 @@ import json
 import os
 import socket
 import threading
+import time
 from pathlib import Path
 
 import harness
@@ -69,6 +70,56 @@ class Checks(Base):
         self.assertIn("follows no redirect", local)
         self.assertNotIn("secret", local)
 
+    def test_an_http_check_asks_and_reads_as_consul_does(self):
+        heads = {
+            "many": b"".join(b"X-%d: %b\r\n" % (number, b"a" * 500) for number in range(200)),
+            "folded": b"X-A: b\r\n c\r\n",
+            "careless": b"X-A : b\r\nX B: c\r\n",
+        }
+        asked = {}
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                asked[self.path] = self.headers.get_all("Content-Length"), self.headers.get_all("Accept")
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n" + heads[self.path[1:]] + b"\r\n")
+
+            do_POST = do_GET
+
+        server = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.addCleanup(server.shutdown)
+        host, own = self.world.store(), {"Content-Length": "0", "Accept": "a/b"}
+        for name, more in zip(heads, [{}, {"method": "POST"}, {"method": "POST", "headers": own}], strict=True):
+            register(host, name="pay", id=name, port=server.server_port, check={"http": f"/{name}"} | more)
+        self.expect(host, "pay", dict.fromkeys(heads, "passing"))
+        usual = ["text/plain, text/*, */*"]
+        self.assertEqual(asked, {"/many": (None, usual), "/folded": (["0"], usual), "/careless": (["0"], ["a/b"])})
+
+    def test_registering_again_starts_the_time_until_the_removal_again(self):
+        host = self.world.store()
+        check = {"ttl": "1h", "remove_after": 2}
+        for name in "same", "changed":
+            register(host, name="job", id=name, check=check)
+        time.sleep(1)
+        again = time.monotonic()
+        register(host, name="job", id="same", check=check)
+        register(host, name="job", id="changed", port=1, check=check)
+        eventually(lambda: len(states(host, "job")) < 2)
+        self.assertGreaterEqual(time.monotonic() - again, 2)
+        self.expect(host, "job", {})
+
+    def test_a_wildcard_stands_for_the_address_of_the_host(self):
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        port, wildcards = listener.getsockname()[1], ["0.0.0.0", "::", "0:0::0", "::ffff:0.0.0.0", "0", "0x0"]
+        host = self.world.store("--service-address", "0.0.0.0", *harness.CONSUL)
+        for address in wildcards:
+            register(host, name="pay", id=address, address=address, port=port, check={"tcp": True})
+        check = {"TCP": f"0.0.0.0:{port}", "Interval": "10s"}
+        host.http("PUT", "/v1/agent/service/register", {"Name": "pay", "Address": "0.0.0.0", "Check": check})
+        self.expect(host, "pay", dict.fromkeys(["pay", *wildcards], "passing"))
+        found = json.loads(host.ctl("--json", "service", "find", "pay"))["instances"]
+        self.assertEqual({(one["address"], one["host_address"]) for one in found}, {("127.0.0.1", "127.0.0.1")})
+
     def test_a_ttl_ends_and_the_instance_is_removed_later(self):
         host = self.world.store()
         register(host, name="job", id="stays", check={"ttl": 1, "status": "passing"})
@@ -125,6 +176,63 @@ class Files(Base):
         self.assertIn("chmod o-w", host.log())
         self.assertEqual(host.stop(), 0)
 
+    def test_the_children_of_a_command_end_with_it(self):
+        pids = self.world.dir / "pids"
+        check = {"command": ["sh", "-c", f"sleep 600 & echo $! >>{pids}"]}
+        (self.folder / "a.json").write_text(json.dumps({"name": "a", "check": check}))
+        self.expect(self.world.store("--services-dir", self.folder), "a", {"a": "passing"})
+        status = Path("/proc", pids.read_text().split()[0], "stat")
+        eventually(lambda: not status.exists() or ") Z " in status.read_text())
+
+
+class Namesakes(Base):
+    def setUp(self):
+        (self.member,) = self.cluster = self.world.cluster(1)
+
+    def agent(self, address):
+        flags = "--service-host", "debian", "--service-address", address, "--service-host-ttl", "1h"
+        return self.world.agent(self.cluster, *flags)
+
+    def ports(self):
+        found = self.member.try_ctl("--json", "service", "find", "pay").stdout
+        return [one["port"] for one in json.loads(found or "{}").get("instances", [])]
+
+    def test_the_first_host_keeps_a_key_and_the_other_is_told_and_follows_it(self):
+        for address in "127.0.0.12", "127.0.0.11":
+            with self.subTest(address):
+                first, second = self.agent("127.0.0.11"), self.agent(address)
+                register(first, name="pay", port=1)
+                eventually(lambda: self.ports() == [1])
+                eventually(lambda second=second: "--service-host" in str(register(second, name="pay", port=2)))
+                eventually(lambda second=second: self.assertRegex(second.log(), "WARN.*127.0.0.11 also has the name"))
+                self.assertEqual((self.ports(), metric(second, "cfgstore_services_unpublished")), ([1], 1))
+                second.ctl("service", "deregister", "pay")
+                self.assertEqual(self.ports(), [1])
+                eventually(lambda second=second: "--service-host" in str(register(second, name="pay", port=2)))
+                first.ctl("service", "deregister", "pay")
+                eventually(lambda: self.ports() == [2])
+                second.ctl("service", "deregister", "pay")
+                eventually(lambda: self.ports() == [])
+
+    def test_the_clash_is_named_without_a_common_key(self):
+        first = self.agent("127.0.0.11")
+        register(first, name="pay")
+        register(self.agent("127.0.0.12"), name="mail")
+        eventually(lambda: "127.0.0.12 also has the name" in first.log())
+
+    def test_a_host_that_lost_its_directory_does_not_wait_for_its_old_lease(self):
+        old = self.agent("127.0.0.11")
+        register(old, name="pay", port=1)
+        old.kill()
+        register(self.agent("127.0.0.11"), name="pay", port=2)
+        eventually(lambda: self.ports() == [2])
+
+    def test_a_key_that_a_client_changes_is_written_again(self):
+        register(self.agent("127.0.0.11"), name="pay", port=1)
+        for change in ("del", "/services/pay/pay@debian"), ("put", "/services/pay/pay@debian", "1"):
+            self.member.ctl(*change)
+            eventually(lambda: self.ports() == [1])
+
 
 class Restarts(Base):
     def test_an_agent_resumes_its_lease_without_a_write(self):
@@ -154,6 +262,16 @@ class Restarts(Base):
         self.expect(cluster[0], "pay", {})
         self.expect(agent.start(), "pay", {"pay": "critical", "plain": "passing"})
 
+    def test_a_new_ttl_applies_after_a_restart(self):
+        cluster = self.world.cluster(1)
+        agent = self.world.agent(cluster, "--service-host-ttl", "1h")
+        register(agent, name="pay")
+        agent.flags[-1] = "2s"
+        agent.restart()
+        eventually(lambda: metric(agent, "cfgstore_services_writes_total") == 1)
+        agent.kill()
+        self.expect(cluster[0], "pay", {})
+
     def test_a_store_that_was_down_for_long_trusts_no_old_result(self):
         host = self.world.store()
         register(host, name="pay", check={"ttl": "1h", "status": "passing"})
@@ -166,7 +284,7 @@ class Restarts(Base):
         saved = host.dir / "registrations-1"
         host.dir.mkdir(0o700)
         saved.mkdir()
-        for file in (Path(__file__).parent / "registrations-1").iterdir():
+        for file in (Path(__file__).parent / "fixtures/saved-registrations-format-1").iterdir():
             (saved / file.name).write_bytes(file.read_bytes())
         (saved / "damaged.json").write_text("{")
         self.expect(host.start(), "pay", {"pay-1": "critical"})
@@ -214,6 +332,13 @@ class Permissions(Base):
         agent = self.world.agent(self.cluster, *self.world.login("pay"))
         self.refused(agent.try_ctl("service", "register", "mail"), "refuses the agent's write")
         self.assertEqual(json.loads(agent.ctl("--json", "service", "local"))["instances"], [])
+
+    def test_an_agent_that_may_only_write_publishes_failures(self):
+        self.cluster[0].ctl("role", "grant-permission", "pay", "write", "--prefix", "/services/mail/")
+        agent = self.world.agent(self.cluster, *self.world.login("pay"))
+        register(agent, name="mail")
+        agent.ctl("service", "maintain", "mail")
+        self.expect(self.cluster[0], "mail", {"mail": "critical"})
 
     def test_a_state_that_the_store_refuses_takes_the_instance_out(self):
         host = self.cluster[0]

@@ -8,7 +8,7 @@ use cfgstore_client::services::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::Settings;
+use crate::{Settings, is_wildcard};
 
 /// So many recoveries of an instance are published at once, before it counts as flapping.
 const FREE_RECOVERIES: u32 = 5;
@@ -22,6 +22,19 @@ pub(crate) struct Record {
     pub maintenance: Option<String>,
     /// The published state of each check.
     pub states: Vec<Health>,
+    /// The name of the host on which it was registered, if it spells out that host's address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_of_host: Option<String>,
+}
+
+impl Record {
+    /// Returns whether it is the instance of the machine from whose image this one was made.
+    pub fn is_of_other_host(&self, settings: &Settings) -> bool {
+        self.address_of_host
+            .as_ref()
+            .is_some_and(|host| *host != settings.host)
+            && self.registration.address != settings.address
+    }
 }
 
 pub(crate) struct Entry {
@@ -37,7 +50,7 @@ struct LastResult {
     output: String,
     /// The time of the result, from which a TTL counts.
     at: Instant,
-    /// Since when it has this status.
+    /// Since when it has this status, or since the last registration.
     since: Instant,
     /// It comes from before a restart.
     is_inherited: bool,
@@ -78,6 +91,11 @@ impl Entry {
                 self.record.states[index] = old.record.states[before];
             }
         }
+    }
+
+    /// A program that registers again has started again, and gets the whole time to become ready.
+    pub fn postpone_removal(&mut self, now: Instant) {
+        self.results.iter_mut().for_each(|result| result.since = now);
     }
 
     pub fn checks(&self) -> &[Check] {
@@ -215,16 +233,20 @@ impl Entry {
             weights: registration.weights,
             checks,
             host_address: settings.address.clone(),
-            has_own_address: !registration.address.is_empty(),
+            has_own_address: has_own_address(registration),
             datacenter: String::new(),
         }
     }
 }
 
+fn has_own_address(registration: &Registration) -> bool {
+    !registration.address.is_empty() && !is_wildcard(&registration.address)
+}
+
 pub(crate) fn address_of<'a>(registration: &'a Registration, settings: &'a Settings) -> &'a str {
-    match registration.address.is_empty() {
-        true => &settings.address,
-        false => &registration.address,
+    match has_own_address(registration) {
+        true => &registration.address,
+        false => &settings.address,
     }
 }
 

@@ -8,6 +8,7 @@ mod caller;
 mod catalogue;
 mod entry;
 mod files;
+mod lookout;
 mod probe;
 mod publisher;
 mod registry;
@@ -33,7 +34,7 @@ use probe::Prober;
 use publisher::{Progress, Publisher};
 pub use registry::MAX_INSTANCES;
 use registry::{Registry, unknown};
-pub use settings::{IpNet, Links, Mirror, Settings, parse_network};
+pub use settings::{IpNet, Links, Mirror, Settings, is_wildcard, parse_network};
 pub use table::{Listed, Service, Table};
 
 /// How long a change waits for the store before it is reported as pending.
@@ -89,11 +90,10 @@ impl Discovery {
 
     /// Does all background work until `stopped`. The lease stays, so that a restart within its TTL goes unnoticed.
     pub async fn run(&self, stopped: impl Future<Output = ()>) {
-        let clients = [self.links.client.clone(), self.links.leases.clone()];
         let publisher = Publisher::new(
             self.registry.clone(),
-            clients,
-            self.settings.host_ttl,
+            self.settings.clone(),
+            &self.links,
             self.progress.clone(),
         );
         let work = async {
@@ -160,7 +160,10 @@ impl Discovery {
         let (registry, expected) = (self.registry.clone(), old_key.clone());
         to_its_end(async move { registry.set(registration, None, expected.as_deref()).await }).await?;
         let change = self.published(&id, &key).await;
-        let Some(refusal) = self.progress.borrow().refused.get(key.as_bytes()).cloned() else {
+        let refusal = self.progress.borrow().refused.get(key.as_bytes()).cloned();
+        // These two end without the program's help, so it must stay registered.
+        let is_final = |error: &Error| !matches!(error.kind, ErrorKind::Conflict | ErrorKind::Exhausted);
+        let Some(refusal) = refusal.filter(is_final) else {
             return Ok(change);
         };
         if old_key.is_none() {

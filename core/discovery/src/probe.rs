@@ -15,12 +15,12 @@ use cfgstore_tls::{ClientSettings, Connector};
 use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::Request;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING};
+use hyper::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Semaphore;
 use url::{Position, Url};
 
-use crate::settings::{IpNet, Settings};
+use crate::settings::{IpNet, Settings, is_wildcard};
 
 const DEFAULT_TIME: Duration = Duration::from_secs(10);
 /// Checks must leave descriptors for the clients.
@@ -122,6 +122,7 @@ impl Prober {
 
     fn target(&self, url: &Url, address: &str) -> Result<Target, String> {
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let host = if is_wildcard(host) { address } else { host };
         let port = url.port_or_known_default().filter(|port| *port != 0);
         let port = port.ok_or("it has no port: give the instance one, or name the target in full")?;
         let is_permitted = match host.parse::<IpAddr>() {
@@ -259,11 +260,18 @@ fn request(url: &Url, check: &Check) -> Result<Request<Full<Bytes>>, String> {
         .uri(&url[Position::BeforePath..Position::AfterQuery])
         .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
         .header(CONNECTION, "close")
+        .header(ACCEPT, "text/plain, text/*, */*")
         .body(Full::default())
         .map_err(|error| format!("its URL is not valid: {error}"))?;
+    if method == "POST" {
+        // hyper states no length for an empty body, and many servers then answer 411.
+        request.headers_mut().insert(CONTENT_LENGTH, 0.into());
+    }
     for (name, value) in &check.headers {
         match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
-            (Ok(name), Ok(value)) if name != CONTENT_LENGTH && name != TRANSFER_ENCODING => {
+            (Ok(name), Ok(value))
+                if (name != CONTENT_LENGTH || value == "0") && name != TRANSFER_ENCODING =>
+            {
                 request.headers_mut().insert(name, value);
             }
             _ => return Err(format!("it cannot send the header \"{}\"", printable(name))),

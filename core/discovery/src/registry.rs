@@ -53,7 +53,7 @@ impl Registry {
     /// Resumes the saved registrations.
     pub fn open(settings: Arc<Settings>, prober: Arc<Prober>) -> Arc<Registry> {
         let registry = Arc::new(Registry {
-            saved: Saved::in_data_dir(&settings.data_dir),
+            saved: Saved::of(&settings),
             settings,
             prober,
             slots: Mutex::default(),
@@ -62,7 +62,11 @@ impl Registry {
         });
         for record in registry.saved.records() {
             let id = record.registration.id.clone();
-            match registry.probes(&record.registration) {
+            let probes = match record.is_of_other_host(&registry.settings) {
+                true => Err(Status::failed_precondition("it has the address of another host")),
+                false => registry.probes(&record.registration),
+            };
+            match probes {
                 Ok(probes) => registry.insert(Entry::new(record, Instant::now()), probes),
                 Err(refusal) => tracing::error!(
                     id,
@@ -104,7 +108,7 @@ impl Registry {
         }
     }
 
-    /// Adds or replaces an instance. Registering the same again changes nothing.
+    /// Adds or replaces an instance. Registering the same again only postpones its removal.
     pub async fn set(
         self: &Arc<Self>,
         registration: Registration,
@@ -114,8 +118,11 @@ impl Registry {
         let (id, probes) = (registration.id.clone(), self.probes(&registration)?);
         let _saving = self.saving.lock().await;
         // Workers that start together all register the same instance, and only the first finds the id free.
-        let is_same = |old: &Entry| old.record.registration == registration && old.record.file == file;
-        if self.read(&id, is_same) == Some(true) {
+        if let Some(Slot { entry, .. }) = self.slots().get_mut(&id)
+            && entry.record.registration == registration
+            && entry.record.file == file
+        {
+            entry.postpone_removal(Instant::now());
             return Ok(());
         }
         self.expect(&id, expected)?;
@@ -124,6 +131,8 @@ impl Registry {
         }
         self.check_room(&registration)?;
         let record = Record {
+            address_of_host: (registration.address == self.settings.address)
+                .then(|| self.settings.host.clone()),
             registration,
             file,
             ..Record::default()
@@ -136,6 +145,7 @@ impl Registry {
             .map_err(not_saved)?;
         // A heartbeat may have arrived meanwhile.
         self.read(&id, |old| entry.succeed(old));
+        entry.postpone_removal(Instant::now());
         self.insert(entry, probes);
         self.note_change();
         Ok(())

@@ -1,28 +1,40 @@
-//! The folder `registrations-1` in the data directory: a JSON file for each instance, and the id of the host's lease.
+//! The folder `registrations-1` in the data directory: a JSON file for each instance, and the host's lease.
 //! Another format gets another folder, so that an older release never misreads it.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use ring::digest::{SHA256, digest};
 
+use crate::Settings;
 use crate::entry::Record;
 
 const LEASE: &str = "lease";
 
-pub(crate) struct Saved(PathBuf);
+pub(crate) struct Saved {
+    folder: PathBuf,
+    /// Differs for a copy of the directory: an image of a machine keeps its inodes, but boots again.
+    owner: String,
+    ttl: Duration,
+}
 
 impl Saved {
-    pub fn in_data_dir(data_dir: &Path) -> Saved {
-        Saved(data_dir.join("registrations-1"))
+    pub fn of(settings: &Settings) -> Saved {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let (device, inode) = fs::metadata(&settings.data_dir).map_or((0, 0), |dir| (dir.dev(), dir.ino()));
+        Saved {
+            folder: settings.data_dir.join("registrations-1"),
+            owner: format!("{} {device} {inode} {}", boot.trim(), settings.host),
+            ttl: settings.host_ttl,
+        }
     }
 
     /// Reads all records. A damaged file must not keep the host from serving its configuration.
     pub fn records(&self) -> Vec<Record> {
-        let paths = fs::read_dir(&self.0)
+        let paths = fs::read_dir(&self.folder)
             .into_iter()
             .flatten()
             .flatten()
@@ -40,25 +52,34 @@ impl Saved {
             .collect()
     }
 
-    /// Returns the host's lease, or 0.
-    pub fn lease(&self) -> i64 {
-        let text = fs::read_to_string(self.0.join(LEASE)).unwrap_or_default();
-        text.trim().parse().unwrap_or(0)
+    /// Returns the lines of the lease's file: its id, its TTL in milliseconds, and its owner. Earlier releases wrote only
+    /// the id, and take a new lease if they find more.
+    fn lease_lines(&self) -> [String; 3] {
+        let text = fs::read_to_string(self.folder.join(LEASE)).unwrap_or_default();
+        let mut lines = text.lines();
+        std::array::from_fn(|_| lines.next().unwrap_or_default().to_owned())
     }
 
-    /// Returns how long ago the host was last known to run with its lease.
+    /// Returns the host's lease, or 0 unless it is certainly its own and has the TTL of the settings.
+    pub fn lease(&self) -> i64 {
+        let [id, ttl_ms, owner] = self.lease_lines();
+        let fits = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
+        id.parse().ok().filter(|_| fits).unwrap_or(0)
+    }
+
+    /// Returns how long ago this host was last known to run with its lease.
     pub fn absence(&self) -> Option<Duration> {
-        fs::metadata(self.0.join(LEASE))
-            .ok()?
-            .modified()
-            .ok()?
+        let [_, _, owner] = self.lease_lines();
+        let modified = fs::metadata(self.folder.join(LEASE)).ok()?.modified().ok()?;
+        modified
             .elapsed()
             .ok()
+            .filter(|_| owner.is_empty() || owner == self.owner)
     }
 
     /// Records that the host runs. If that fails, the next start only distrusts the saved states.
     pub fn note_presence(&self) {
-        let path = self.0.join(LEASE);
+        let path = self.folder.join(LEASE);
         tokio::task::spawn_blocking(|| {
             File::options()
                 .write(true)
@@ -70,7 +91,7 @@ impl Saved {
     pub async fn set_lease(&self, lease: i64) -> io::Result<()> {
         self.replace(
             LEASE.to_owned(),
-            (lease != 0).then(|| format!("{lease}\n").into()),
+            (lease != 0).then(|| format!("{lease}\n{}\n{}\n", self.ttl.as_millis(), self.owner).into()),
         )
         .await
     }
@@ -84,7 +105,7 @@ impl Saved {
     }
 
     async fn replace(&self, name: String, content: Option<Vec<u8>>) -> io::Result<()> {
-        let (folder, path) = (self.0.clone(), self.0.join(name));
+        let (folder, path) = (self.folder.clone(), self.folder.join(name));
         let work = move || {
             match content {
                 Some(content) => write(&folder, &path, &content)?,

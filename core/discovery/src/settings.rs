@@ -59,6 +59,15 @@ pub fn parse_network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(single)
 }
 
+/// Returns whether `address` is `0.0.0.0` or `::` in any spelling. A program that listens there has the host's address.
+pub fn is_wildcard(address: &str) -> bool {
+    match address.parse::<IpAddr>() {
+        Ok(ip) => ip.to_canonical().is_unspecified(),
+        // Resolvers also read names such as `0` and `0x0` as addresses.
+        Err(_) => matches!(url::Host::parse(address), Ok(url::Host::Ipv4(ip)) if ip.is_unspecified()),
+    }
+}
+
 /// The parts of the server that discovery uses.
 pub struct Links {
     /// Calls the host's own socket, so a write returns once the mirror shows it.

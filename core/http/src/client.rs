@@ -18,8 +18,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::{InvalidDnsNameError, ServerName};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
-/// Limit of the head of an HTTP/1 response.
-const MAX_HEAD_BYTES: usize = 64 << 10;
+/// Limits of the head of an HTTP/1 response.
+const MAX_HEAD_BYTES: usize = 256 << 10;
+const MAX_HEADERS: usize = 2_048;
 
 /// The step at which a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -113,6 +114,11 @@ pub async fn send(
     } else {
         let (mut sender, connection) = http1::Builder::new()
             .max_buf_size(MAX_HEAD_BYTES)
+            .max_headers(MAX_HEADERS)
+            // The callers need the status, which a careless header must not hide.
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
             .handshake(stream)
             .await?;
         tasks.spawn(connection);

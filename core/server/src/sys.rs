@@ -13,14 +13,20 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Kills a process group. `id` must be the pid of a child that leads the group and has not been reaped.
+/// Kills a process group. `id` must be the pid of a child that leads the group, or has just been reaped.
 pub(crate) fn kill_group(id: u32) {
     let Ok(id) = libc::pid_t::try_from(id) else {
         return;
     };
-    // SAFETY: sending a signal is memory-safe. The pid cannot have been reused, because the child was not
-    // reaped.
-    unsafe { libc::kill(-id, libc::SIGKILL) };
+    // SAFETY: sending a signal is memory-safe. The kernel does not reuse the id while the group has a process, nor in
+    // the moment after its last one was reaped.
+    let has_members = unsafe { libc::kill(-id, libc::SIGKILL) } == 0;
+    // The first process of a container inherits the orphans, which would stay as zombies.
+    if has_members && std::process::id() == 1 {
+        // SAFETY: the status may be null.
+        let reap = move || while unsafe { libc::waitpid(-id, std::ptr::null_mut(), 0) } > 0 {};
+        let _ = std::thread::Builder::new().spawn(reap);
+    }
 }
 
 /// Registers a descriptor with the current tokio runtime.

@@ -51,6 +51,16 @@ final class FakeTest extends TestCase
         $this->assertSame([2], $ports(true));
     }
 
+    public function testRegisteringAgainPostponesTheRemovalAndAWildcardIsTheHost(): void
+    {
+        $fake = new FakeClient();
+        foreach (['0.0.0.0', '::'] as $address) {
+            $fake->services()->register('pay', address: $address, check: ['ttl' => 1, 'remove_after' => 1000]);
+            $fake->advance(600);
+            $this->assertSame(['127.0.0.1'], array_column($fake->services()->local(), 'address'));
+        }
+    }
+
     public function testAWatchGoesBackAThousandRevisions(): void
     {
         $fake = new FakeClient();

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::Path;
 
-use cfgstore_discovery::Settings;
+use cfgstore_discovery::{Settings, is_wildcard};
 
 use super::host_of;
 
@@ -27,7 +27,7 @@ impl ServicesConfig {
         if settings.host.is_empty() {
             settings.host = host_name;
         }
-        if settings.address.is_empty() {
+        if settings.address.is_empty() || is_wildcard(&settings.address) {
             let routed = urls.iter().find_map(|url| address_towards(url));
             settings.address = routed.unwrap_or(Ipv4Addr::LOCALHOST.into()).to_string();
         }

@@ -34,7 +34,7 @@ pub(super) struct Run<'a> {
     pub revision: i64,
 }
 
-/// Kills the command's process group on drop, unless the command has exited.
+/// Kills the command's process group on drop.
 struct Group(Option<u32>);
 
 impl Drop for Group {
@@ -58,7 +58,7 @@ fn prepare(words: &[String]) -> Command {
     command
 }
 
-/// Runs a command without input and output. Dropping the future kills it with its children.
+/// Runs a command without input and output. Its children end with it, and dropping the future kills them all.
 pub(crate) fn run_silently(words: &[String]) -> impl Future<Output = io::Result<ExitStatus>> + Send + use<> {
     let mut command = prepare(words);
     command
@@ -67,10 +67,8 @@ pub(crate) fn run_silently(words: &[String]) -> impl Future<Output = io::Result<
         .stderr(Stdio::null());
     async move {
         let mut child = Child::spawn(&mut command)?;
-        let mut group = Group(child.id());
-        let status = child.wait().await?;
-        group.0 = None;
-        Ok(status)
+        let _group = Group(child.id());
+        child.wait().await
     }
 }
 

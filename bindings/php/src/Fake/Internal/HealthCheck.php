@@ -53,11 +53,11 @@ final class HealthCheck
         return $status;
     }
 
-    /** Takes over the result of the check that this one replaces. */
+    /** Takes over the result of the check that this one replaces. The time until its removal starts again. */
     public function succeed(self $old): void
     {
         [$this->status, $this->output] = [$old->status, $old->output];
-        [$this->reportedAt, $this->changedAt] = [$old->reportedAt, $old->changedAt];
+        $this->reportedAt = $old->reportedAt;
     }
 
     public function report(string $status, string $output, float $now): void

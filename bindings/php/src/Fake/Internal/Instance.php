@@ -108,7 +108,7 @@ final class Instance
             'service' => $this->service,
             'id' => $this->id,
             'host' => self::HOST,
-            'address' => $this->address === '' ? self::HOST_ADDRESS : $this->address,
+            'address' => $this->hasOwnAddress() ? $this->address : self::HOST_ADDRESS,
             'port' => $this->port,
             'status' => end($states),
             'tags' => array_values($this->tags),
@@ -116,8 +116,14 @@ final class Instance
             'weights' => array_replace(['passing' => 1, 'warning' => 1], $this->weights),
             'checks' => array_values($checks),
             'host_address' => self::HOST_ADDRESS,
-            'has_own_address' => $this->address !== '',
+            'has_own_address' => $this->hasOwnAddress(),
         ]);
+    }
+
+    /** Any spelling of 0.0.0.0 and :: stands for the host's address. */
+    private function hasOwnAddress(): bool
+    {
+        return preg_match('/^(::ffff:(?=.+[.:]))?(0x|[0.:])*$/iD', $this->address) !== 1;
     }
 
     private static function escaped(string $part): string
