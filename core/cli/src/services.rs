@@ -145,9 +145,7 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
         return watch(&crate::connect(connection)?, &query, output).await;
     }
     let found = if query.datacenter.is_empty() && !query.fallback {
-        stored::Service::read(&crate::connect(connection)?, &query.name)
-            .await?
-            .matching(&query)
+        find_here(&crate::connect(connection)?, &query, output).await?
     } else {
         let client = agent(connection, false)?;
         client.find_service_by_agent(&query).await.map_err(of_agent)?
@@ -162,6 +160,22 @@ async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> 
         return Err(nothing_found(&query));
     }
     print_instances(&found, output)
+}
+
+/// Asks the members, and during an outage the host's copy, which programs read too.
+async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Result<Vec<Instance>, Error> {
+    let error = match stored::Service::read(client, &query.name).await {
+        Ok(service) => return Ok(service.matching(query)),
+        Err(error) => error,
+    };
+    if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
+        && !matches!(client.options().address, Address::Members(_))
+        && let Ok(found) = client.find_service_by_agent(query).await
+    {
+        output.warn(&format!("warning: this is the last known answer: {error}"));
+        return Ok(found);
+    }
+    Err(error)
 }
 
 async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<(), Failure> {
