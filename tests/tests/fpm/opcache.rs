@@ -4,6 +4,7 @@ use cfgstore_client::PutOptions;
 use cfgstore_client::blocking::Client;
 use cfgstore_tests::{Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, wait_until};
 use serde_json::{Value, json};
+use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -72,6 +73,8 @@ fn requests_while_values_change(settings: &[&str]) -> Value {
     wait_until("the document", || fpm.get("/values.php").status == 200);
     let (answered, stop) = (AtomicUsize::new(0), AtomicBool::new(false));
     let written = AtomicI64::new(0);
+    // PHP itself may crash if opcache restarts beside a request (php-src issue 14471), so a reset runs alone.
+    let requests = RwLock::new(());
     std::thread::scope(|scope| {
         let _stop = StopOnDrop(&stop);
         let writer = scope.spawn(|| {
@@ -92,13 +95,19 @@ fn requests_while_values_change(settings: &[&str]) -> Value {
                         if turn >= REQUESTS && written.load(Ordering::Relaxed) >= WRITES {
                             return;
                         }
-                        let path = if turn % RESETS_ONE_IN == 0 {
-                            "/values.php?reset"
-                        } else {
-                            "/values.php"
+                        let mut request = |path| {
+                            let response = connection.get(path).expect("request");
+                            assert_eq!(response.status, 200, "{}", response.body);
                         };
-                        let response = connection.get(path).expect("request");
-                        assert_eq!(response.status, 200, "{}", response.body);
+                        if turn % RESETS_ONE_IN == 0 {
+                            let _alone = requests.write().expect("no failed request");
+                            request("/values.php?reset");
+                            // opcache restarts at the beginning of the next request.
+                            request("/values.php");
+                        } else {
+                            let _together = requests.read().expect("no failed request");
+                            request("/values.php");
+                        }
                     }
                 })
             })
