@@ -6,7 +6,7 @@ import shutil
 import sys
 import unittest
 
-from harness import PATIENCE, b64, new_url, new_workspace, port_of, run_unit_tests
+from harness import PATIENCE, b64, new_url, new_workspace, port_of, run_unit_tests, wait_for
 
 # Debian's user nobody, in the group of the servers that root starts.
 IN_THE_GROUP = ("setpriv", "--reuid=65534", "--regid=0", "--clear-groups")
@@ -91,6 +91,43 @@ class Remedies(unittest.TestCase):
             self.assertEqual((server.cfgctl(*line.split(), check=False).returncode, content()), (2, before))
             server.cfgctl(*line.split(), "--yes")
             self.assertNotEqual(content(), before)
+
+    def test_an_exact_read_takes_no_path(self):
+        server = self.start()
+        server.cfgctl("put", "db", '{"port": 1}')
+        for flags, status in ((), 0), (["--exact"], 1):
+            self.assertEqual(server.cfgctl("get", "db.port", *flags, check=False).returncode, status)
+        code = """import cfgstore, sys
+client = cfgstore.open(sys.argv[1], call_timeout=60)
+for options in {}, {"exact": True}:
+    print(client.get("db.port", None, **options), client.has("db.port", **options))"""
+        printed = self.workspace.run(sys.executable, "-c", code, server.endpoint).stdout
+        self.assertEqual(printed, b"1 True\nNone False\n")
+
+    def test_apply_prunes_an_exact_prefix_and_skips_a_hidden_file(self):
+        server = self.start()
+        server.cfgctl("put", "/app-old", 1)
+        (self.root / "config").mkdir()
+        for name in ("-new.toml", ".hidden.toml"):
+            (self.root / "config" / name).write_text("a = 1")
+        apply = ["apply", "-f", "config", "--prefix", "/app", "--prune", "--yes"]
+        self.assertEqual(server.cfgctl(*apply, check=False).returncode, 2)
+        server.cfgctl(*apply, "--exact-prefix")
+        self.assertEqual(server.cfgctl("get", "/app", "--prefix", "--keys-only").stdout, b"/app-new\n")
+
+    def test_put_keeps_a_byte_order_mark_if_asked(self):
+        server, marked = self.start(), b"\xef\xbb\xbf{}"
+        for flags, stored in ((), b"{}"), (["--format", "raw"], marked):
+            server.cfgctl("put", "a", "-", *flags, stdin=marked)
+            self.assertEqual(server.v3("kv/range", key=b64("a"))["kvs"][0]["value"], b64(stored))
+
+    def test_a_lease_with_another_id_outlives_its_key(self):
+        server = self.start()
+        for lease in (7, 0x7EC0000000000007):
+            server.v3("lease/grant", ID=str(lease), TTL=600)
+            server.v3("kv/put", key=b64("a"), value=b64("1"), lease=str(lease))
+        server.cfgctl("del", "a")
+        wait_for("the end of one lease", lambda: server.v3("lease/leases").get("leases") == [{"ID": "7"}])
 
     def test_python_reads_from_the_server_if_asked(self):
         code = """import cfgstore, sys

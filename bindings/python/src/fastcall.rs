@@ -124,9 +124,9 @@ fn dispatch<'py>(
 ) -> PyResult<Bound<'py, PyAny>> {
     let is_plain = given.keywords.is_none();
     match (method, given.positional, given.frozen()) {
-        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen),
+        (GET, 1 | 2, Some(frozen)) => client.get().get(&given.at(0), given.default(), frozen, false),
         (GET_BYTES, 1 | 2, _) if is_plain => client.get().get_bytes(&given.at(0), given.default()),
-        (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0))?)
+        (HAS, 1, _) if is_plain => Ok(PyBool::new(given.py, client.get().has(&given.at(0), false)?)
             .to_owned()
             .into_any()),
         (FIRST_TYPED.., 1 | 2, _) if is_plain => {

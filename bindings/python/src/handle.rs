@@ -247,6 +247,35 @@ impl Handle {
         found.map(|found| convert(&found.kv.value, *serial)).transpose()
     }
 
+    /// Like [`Handle::find`], but a dotted name is never a path. The memo is left out, because it may hold a path's
+    /// value under the same name.
+    pub fn exact<T>(
+        &self,
+        key: &Bound<'_, PyAny>,
+        convert: impl FnOnce(&[u8], &[u8], Option<u64>) -> PyResult<T>,
+    ) -> PyResult<Option<T>> {
+        let (py, name) = (key.py(), borrow_key(key)?);
+        let guard = self.begin(py)?;
+        if let Some(entry) = self.with(py, |store, _| store.try_get(&guard, &name))? {
+            return entry
+                .map(|entry| convert(&name, entry.value, guard.serial()))
+                .transpose();
+        }
+        let found = self.copying(py, guard, &name, Store::get)?;
+        found.map(|kv| convert(&name, &kv.value, None)).transpose()
+    }
+
+    /// Returns the decoded value of a key, and never that of a path.
+    pub fn exact_value<'py>(
+        &self,
+        key: &Bound<'py, PyAny>,
+        frozen: bool,
+    ) -> PyResult<Option<Bound<'py, PyAny>>> {
+        self.exact(key, |name, encoded, serial| {
+            Ok(self.cache.decode(key.py(), name, encoded, serial, frozen)?.value)
+        })
+    }
+
     /// Passes the bytes of a key in the first layer to `convert`.
     #[inline]
     pub fn stored<T>(

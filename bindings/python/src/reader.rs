@@ -69,23 +69,26 @@ impl Reader {
     ///
     /// A dotted name that is no key is a path: "database.replicas.0" is item 0 of the list "replicas" in the key
     /// "database". The name is split at each of its last 16 dots, and the longest existing key is used. In a path,
-    /// a backslash escapes a dot or a backslash.
+    /// a backslash escapes a dot or a backslash. With exact=True, the name is only a key.
     ///
     /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
     /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
     #[pyo3(
-        signature = (key, default=Fallback::Raise, *, frozen=false),
-        text_signature = "($self, key, default=..., *, frozen=False)"
+        signature = (key, default=Fallback::Raise, *, frozen=false, exact=false),
+        text_signature = "($self, key, default=..., *, frozen=False, exact=False)"
     )]
     pub fn get<'py>(
         &self,
         key: &Bound<'py, PyAny>,
         default: Fallback,
         frozen: bool,
+        exact: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.0
-            .value(key, frozen)?
-            .map_or_else(|| missing(key, default), Ok)
+        let found = match exact {
+            true => self.0.exact_value(key, frozen)?,
+            false => self.0.value(key, frozen)?,
+        };
+        found.map_or_else(|| missing(key, default), Ok)
     }
 
     /// Like get(), but raises WrongType unless the value is an int. With the default None, a stored null is
@@ -148,9 +151,13 @@ impl Reader {
         }
     }
 
-    /// Returns whether a key or path exists.
-    pub fn has(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
-        self.0.has(key)
+    /// Returns whether a key or path exists. With exact=True, only a key counts.
+    #[pyo3(signature = (key, *, exact=false))]
+    pub fn has(&self, key: &Bound<'_, PyAny>, exact: bool) -> PyResult<bool> {
+        match exact {
+            true => Ok(self.0.exact(key, |_, _, _| Ok(()))?.is_some()),
+            false => self.0.has(key),
+        }
     }
 
     fn __contains__(&self, key: &Bound<'_, PyAny>) -> PyResult<bool> {
@@ -160,7 +167,7 @@ impl Reader {
     fn __getitem__<'py>(&self, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         match self.0.remembered(key, Read::Plain) {
             Some(Remembered::Value(value)) => Ok(value),
-            _ => self.get(key, Fallback::Raise, false),
+            _ => self.get(key, Fallback::Raise, false, false),
         }
     }
 

@@ -23,6 +23,19 @@ class Paths(StoreTest):
                 self.assertRaises(cfgstore.NotFound, config.entry, "db.port")
                 self.assertRaises(cfgstore.NotFound, config.get, "db.x")
 
+    def test_an_exact_read_takes_no_path_and_uses_all_layers(self):
+        self.config.put("/base/db", {"port": 1})
+        self.config.put("/base/db.json", [2])
+        for options in [{}, {"linearizable": True}]:
+            client = self.open(self.address, layers=["/prod/", "/base/"], **options)
+            for config in [client, client, client.view()]:
+                self.assertEqual([config.get("db.port"), config.has("db.port")], [1, True])
+                self.assertEqual([config.get("db.port", 7, exact=True), config.has("db.port", exact=True)], [7, False])
+                self.assertRaises(cfgstore.NotFound, config.get, "db.port", exact=True)
+                config.get("db.json", exact=True).append(3)
+                self.assertEqual([config.get("db.json", exact=True), config.has("db.json", exact=True)], [[2], True])
+                self.assertEqual(config.get("db.json", frozen=True, exact=True), (2,))
+
     def test_a_repeated_read_sees_each_change(self):
         other = self.open(self.address)
         for writer in [self.config, other]:

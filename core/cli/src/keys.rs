@@ -58,13 +58,14 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
         KeysCommand::Get {
             key,
             rev,
+            exact,
             raw,
             format,
             from,
             ..
         } => {
             let shape = format.map_or(if raw { Shape::Raw } else { Shape::Stored }, Shape::File);
-            return paths::get(client, &key, rev.unwrap_or(0), &from, shape, output).await;
+            return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
         }
         KeysCommand::Set { target, value } => {
             let value = Input::of_argument(&value)?.text()?.into_bytes();

@@ -361,13 +361,20 @@ impl Shape {
 pub async fn get(
     client: &Client,
     name: &str,
+    is_exact: bool,
     revision: i64,
     from: &InLayers,
     shape: Shape,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let mut reader = Reader::new(client, &from.layers, from.merge, revision)?;
-    let found = reader.find(name).await?;
+    let found = match is_exact {
+        true => match reader.read(name.as_bytes(), None).await? {
+            (_, Some(denial)) => return Err(denial.into()),
+            (found, None) => found,
+        },
+        false => reader.find(name).await?,
+    };
     let at_path = found
         .as_ref()
         .and_then(|document| Some((document, document.selected()?)));

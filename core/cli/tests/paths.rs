@@ -46,6 +46,16 @@ fn a_put_that_hides_a_path_warns() {
 }
 
 #[test]
+fn an_exact_get_takes_no_path() {
+    let server = Server::cfgstored();
+    server.ok(&["put", "db", r#"{"port":1}"#]);
+    server.ok(&["put", "db.json", "2"]);
+    assert_eq!(server.ok(&["get", "db.port"]), "1\n");
+    assert_eq!(server.fails(&["get", "db.port", "--exact"]).0, 1);
+    assert_eq!(server.ok(&["get", "db.json", "--exact"]), "2\n");
+}
+
+#[test]
 fn layers_are_merged_and_explained() {
     let server = Server::cfgstored();
     server.ok(&["put", "/base/db", r#"{"host":"a","pool":{"size":1,"x":2}}"#]);

@@ -27,6 +27,9 @@ pub enum KeysCommand {
         /// Print only the keys
         #[arg(long)]
         keys_only: bool,
+        /// Read only the key with this name, and no path
+        #[arg(long, conflicts_with = "prefix")]
+        exact: bool,
         /// Print a JSON string without its quotes and escapes
         #[arg(long, conflicts_with_all = ["prefix", "keys_only", "explain"])]
         raw: bool,
