@@ -71,6 +71,20 @@ fn members_are_listed_added_updated_and_removed() {
 }
 
 #[test]
+fn a_single_member_adds_another_at_once_and_goes_on_writing() {
+    let peer = free_url();
+    let server = Server::cfgstored_with(&[
+        "--listen-peer-urls",
+        &peer,
+        "--initial-advertise-peer-urls",
+        &peer,
+    ]);
+    server.ok(&["member", "add", "n", "--peer-urls", &free_url()]);
+    server.ok(&["put", "a", "1"]);
+    assert_eq!(server.ok(&["member", "list"]).lines().count(), 2);
+}
+
+#[test]
 fn endpoints_report_status_hash_and_health() {
     let etcd = Server::etcd();
     etcd.ok(&["put", "k", "v"]);
