@@ -61,14 +61,13 @@ server() {
 
 c-runtime() {
     place 644 "$build/libcfgstore.so.0" "$libdir/libcfgstore.so.0"
-    # Programs that were linked to version 0.1 load this name, so it does not belong to the development files.
-    link libcfgstore.so.0 "$libdir/libcfgstore.so"
     [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || PATH=$PATH:/sbin ldconfig
 }
 
 c-dev() {
     place 644 "$build/cfgstore.h" "$prefix/include/cfgstore.h"
     place 644 "$build/libcfgstore.a" "$libdir/libcfgstore.a"
+    link libcfgstore.so.0 "$libdir/libcfgstore.so"
     template "$libdir/pkgconfig/cfgstore.pc"
     template "$libdir/cmake/cfgstore/cfgstoreConfig.cmake"
     template "$libdir/cmake/cfgstore/cfgstoreConfigVersion.cmake"
@@ -97,7 +96,7 @@ fi
 for part; do
     case $part in
         server | c-runtime | c-dev | php) "$part" ;;
-        c) c-runtime; c-dev ;;
+        c) c-dev; c-runtime ;;
         python) echo "install: Python's module is installed by \`pip install .\`" ;;
         *) fail "'$part' is not a part; the parts are server, php and c" ;;
     esac

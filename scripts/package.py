@@ -99,7 +99,9 @@ def describe(phps: list[Php]) -> list[Package]:
         ),
         Package(
             "c-dev", "development files for the C library of cfgstore", "libcfgstore-dev", "libcfgstore-devel",
-            "libdevel", {"Depends": "libcfgstore0 (= {version})"}, {"Requires": "libcfgstore = {version}"},
+            # Release 194d852a has the link libcfgstore.so in libcfgstore0.
+            "libdevel", {"Depends": "libcfgstore0 (= {version})", "Replaces": "libcfgstore0 (<= {version})"},
+            {"Requires": "libcfgstore = {version}"},
         ),
     ]
     # Debian has no thread-safe PHP, and the php-fpm of other distributions is not thread-safe either.
@@ -255,7 +257,12 @@ def stage(release: Release, package: Package, kind: str) -> Path:
         else:
             write(tree / "etc/php.d/40-cfgstore.ini", "extension=cfgstore.so\n")
         return tree
-    install(release, tree, "/usr", f"/usr/lib/{MACHINE}-linux-gnu" if is_deb else "/usr/lib64", package.part)
+    libdir = f"/usr/lib/{MACHINE}-linux-gnu" if is_deb else "/usr/lib64"
+    install(release, tree, "/usr", libdir, package.part)
+    if package.part == "c-runtime":
+        # Programs that were linked to version 0.1 load this name, also on hosts without the development files.
+        (tree / "usr/lib").mkdir(exist_ok=True)
+        (tree / "usr/lib/libcfgstore.so").symlink_to(os.path.relpath(f"{libdir}/libcfgstore.so.0", "/usr/lib"))
     if package.part == "server":
         write(tree / "etc/cfgstore/client.conf", ROOT / "deploy/client.conf")
         for unit in ROOT.glob("deploy/systemd/*.service"):

@@ -118,6 +118,7 @@ def move_to_cluster(artefacts: Artefacts, machine: Machine) -> None:
 
 def remove_and_purge(artefacts: Artefacts, machine: Machine) -> None:
     usage.link_to_first_soname(machine)
+    machine.run("dpkg --search /usr/lib/*/libcfgstore.so | cut -d: -f1", "libcfgstore-dev")
     artefacts.remove(machine, "purge", "libcfgstore-dev")
     machine.run("c/old", DATABASE)
     # The store in /tmp/other is not the package's.
