@@ -14,6 +14,9 @@ export interface Line {
 
 export const linesOf = (value: Bytes | undefined): string[] => (value === undefined ? [] : readable(value).split("\n"));
 
+/** A property that is appended gives the line before it a comma, which is no change of that line. */
+export const withoutCommas = (lines: string[]): string[] => lines.map((line) => line.replace(/,$/, ""));
+
 export function compareLines(before: string[], after: string[]): Line[] {
   const shorter = Math.min(before.length, after.length);
   let head = 0;

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { draft } from "../state/draft";
-import { editedKeys } from "../state/edits";
+import { hasUnsavedWork } from "../state/edits";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
 import { identity } from "../state/session";
@@ -63,7 +63,7 @@ export function Sidebar({ onSkip }: { onSkip: () => void }) {
 
 function Account() {
   const [asking, setAsking] = useState(false);
-  const logOut = () => (draft.value.length || editedKeys().length ? setAsking(true) : restart());
+  const logOut = () => (hasUnsavedWork() ? setAsking(true) : restart());
   const { user, roles, root, auth_enabled } = identity.value;
   const rights = roles.join(", ") || (root ? "All rights" : "No roles");
   const otherTheme = theme.value === "dark" ? "light" : "dark";

@@ -1,7 +1,8 @@
 // The unsaved edit of each key.
 import { batch, signal } from "@preact/signals";
 import type { Bytes } from "../lib/bytes";
-import { storedSignal, volatile } from "./stored";
+import { draft } from "./draft";
+import { storedSignal } from "./stored";
 
 /** How an editor's text becomes a value. "compact" is JSON that is edited with indentation and stored without. */
 export type Format = "compact" | "json" | "text" | "hex";
@@ -18,11 +19,11 @@ export interface Edit {
 
 const plainEdits = storedSignal<Edit[]>("edits", []);
 const secretEdits = signal<Edit[]>([]);
-secretEdits.subscribe((edits) => (edits.length ? volatile.add("secrets") : volatile.delete("secrets")));
 
 const allEdits = () => [...plainEdits.value, ...secretEdits.value];
 
 export const editedKeys = (): Bytes[] => allEdits().map(({ key }) => key);
+export const hasUnsavedWork = (): boolean => draft.value.length + allEdits().length > 0;
 export const editOf = (key: Bytes): Edit | undefined => allEdits().find((edit) => edit.key === key);
 
 export function dropEdit(key: Bytes): void {

@@ -8,15 +8,17 @@ const LARGE_DELAY_MS = 1000;
 const large = new Set<string>();
 const postponed = new Map<string, unknown>();
 const signals = new Map<string, Signal<unknown>>();
-
-/** The names of unsaved work that exists only in memory. The browser asks before it leaves the page with any. */
-export const volatile = new Set<string>();
+let restarting = false;
 
 document.addEventListener("visibilitychange", flush);
-addEventListener("beforeunload", (event) => {
-  flush();
-  if (volatile.size) event.preventDefault();
-});
+addEventListener("beforeunload", flush);
+
+/** Makes the browser ask before it leaves unsaved work. It does not tell a reload from the end of the tab. */
+export function askBeforeLeaving(hasWork: () => boolean): void {
+  addEventListener("beforeunload", (event) => {
+    if (!restarting && hasWork()) event.preventDefault();
+  });
+}
 
 function read(name: string): unknown {
   try {
@@ -34,9 +36,8 @@ function write(name: string, value: unknown): void {
     if (json?.length > LARGE_LENGTH) large.add(name);
     else large.delete(name);
     if (json) sessionStorage.setItem(name, json);
-    volatile.delete(name);
   } catch {
-    volatile.add(name);
+    // The value stays in memory, and the browser asks before it leaves the page.
   }
 }
 
@@ -68,6 +69,6 @@ export function restart(...kept: string[]): void {
   postponed.clear();
   sessionStorage.clear();
   for (const name of kept) write(name, signals.get(name)?.peek());
-  volatile.clear();
+  restarting = true;
   location.reload();
 }

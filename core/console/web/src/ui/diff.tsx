@@ -1,14 +1,20 @@
 import { Fragment } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { Bytes } from "../lib/bytes";
+import { type Bytes, EMPTY } from "../lib/bytes";
 import { count } from "../lib/format";
-import { compareLines, type Line, linesOf } from "../lib/lines";
-import { isSealed, plainText, visible } from "../lib/values";
+import { compareLines, type Line, linesOf, withoutCommas } from "../lib/lines";
+import { headingsOfText, pathsOfJson } from "../lib/places";
+import { isJson, isSealed, plainText, visible } from "../lib/values";
 import { Button } from "./form";
 import { Notice } from "./states";
 
 const CONTEXT_LINES = 3;
 const PAGE_LINES = 300;
+const MAX_PLACE_LENGTH = 300;
+
+type PlacedLine = Line & { place?: string };
+
+const isChanged = (line: Line): boolean => !line.before || !line.after;
 
 /** A missing value means that the key does not exist. */
 interface Versions {
@@ -30,46 +36,82 @@ function remark({ before, after }: Versions, linesDiffer: boolean): string | und
   return linesDiffer || isSealed(before) || isSealed(after) ? undefined : "Only the white space differs.";
 }
 
+/** Returns the lines of both versions, each with its place in the value. */
+function compare({ before, after }: Versions): PlacedLine[] {
+  const [old, now] = [linesOf(before), linesOf(after)];
+  const [oldIsJson, nowIsJson] = [before, after].map(
+    (value) => !isSealed(value) && isJson(plainText(value ?? EMPTY) ?? ""),
+  );
+  const lines = oldIsJson && nowIsJson ? compareLines(withoutCommas(old), withoutCommas(now)) : compareLines(old, now);
+  // A value that is created or deleted is shown whole.
+  if (before === undefined || after === undefined) return lines;
+  const oldPlaces = (oldIsJson ? pathsOfJson : headingsOfText)(old);
+  const nowPlaces = (nowIsJson ? pathsOfJson : headingsOfText)(now);
+  return lines.map((line) => {
+    const [texts, places, number] = line.after ? [now, nowPlaces, line.after] : [old, oldPlaces, line.before ?? 0];
+    return { ...line, text: texts[number - 1] ?? "", place: isChanged(line) ? places[number - 1] : undefined };
+  });
+}
+
 export function Diff({ before, after }: Versions) {
   const [limit, setLimit] = useState(PAGE_LINES);
-  const { rows, note } = useMemo(() => {
-    const lines = compareLines(linesOf(before), linesOf(after));
+  const { lines, excerpt, note } = useMemo(() => {
+    const lines = compare({ before, after });
     const nearChange = (at: number) =>
-      lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1).some((line) => !line.before || !line.after);
-    const rows = lines.flatMap((line, at) => (nearChange(at) ? { line, at } : []));
-    return { rows, note: remark({ before, after }, rows.length > 0) };
+      lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1).some(isChanged);
+    const excerpt = [...lines.keys()].filter(nearChange);
+    return { lines, excerpt, note: remark({ before, after }, excerpt.length > 0) };
   }, [before, after]);
+  const [opened, setOpened] = useState({ lines, rows: [] as number[] });
+  const asked = opened.lines === lines ? opened.rows : [];
+  const rows = [...excerpt.slice(0, limit), ...asked].sort((a, b) => a - b);
+
+  /** A long gap opens in parts: upwards from the change below it, or downwards from the last one. */
+  function gap(from: number, to: number) {
+    if (from >= to) return null;
+    const length = Math.min(to - from, PAGE_LINES);
+    const first = to === lines.length ? from : to - length;
+    const open = () => setOpened({ lines, rows: [...asked, ...Array.from({ length }, (_, at) => first + at)] });
+    return (
+      <button type="button" class="diff-gap" onClick={open}>
+        Show {length < to - from && `${length} of `}
+        {count(to - from, "unchanged line")}
+      </button>
+    );
+  }
   return (
     <div class="diff">
       {unseals({ before, after }) && <Notice tone="warn">A sealed value is replaced by plain text.</Notice>}
       {note && <div class="diff-gap">{note}</div>}
-      {rows.slice(0, limit).map(({ line, at }, row) => {
-        const skipped = at - (rows[row - 1]?.at ?? -1) - 1;
-        return (
-          <Fragment key={at}>
-            {skipped > 0 && <div class="diff-gap">{count(skipped, "unchanged line")}</div>}
-            <DiffLine {...line} />
-          </Fragment>
-        );
-      })}
-      {rows.length > limit && (
+      {rows.map((at, row) => (
+        <Fragment key={at}>
+          {gap((rows[row - 1] ?? -1) + 1, at)}
+          <DiffLine {...(lines[at] as PlacedLine)} />
+        </Fragment>
+      ))}
+      {excerpt.length > limit ? (
         <div class="diff-gap">
           <Button small onClick={() => setLimit(limit * 3)}>
-            Show more ({count(rows.length - limit, "line")} left)
+            Show more ({count(excerpt.length - limit, "line")} left)
           </Button>
         </div>
+      ) : (
+        gap((rows.at(-1) ?? lines.length) + 1, lines.length)
       )}
     </div>
   );
 }
 
-function DiffLine({ text, before, after }: Line) {
+function DiffLine({ text, before, after, place }: PlacedLine) {
   const Tag = !before ? "ins" : !after ? "del" : "span";
+  const half = MAX_PLACE_LENGTH / 2;
+  const shown = place && place.length > MAX_PLACE_LENGTH ? `${place.slice(0, half)}…${place.slice(-half)}` : place;
   return (
     <div class={`diff-line diff-${Tag}`}>
       <span class="line-number">{before}</span>
       <span class="line-number">{after}</span>
       <Tag class="diff-text">{visible(text)}</Tag>
+      {shown && <span class="diff-place">{visible(shown)}</span>}
     </div>
   );
 }

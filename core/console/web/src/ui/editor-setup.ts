@@ -2,7 +2,6 @@ import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { bracketMatching, HighlightStyle, indentOnInput, syntaxHighlighting } from "@codemirror/language";
 import { lintKeymap } from "@codemirror/lint";
 import { search, searchKeymap } from "@codemirror/search";
-import { EditorState } from "@codemirror/state";
 import { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 
@@ -35,8 +34,6 @@ const colours = HighlightStyle.define([
 ]);
 
 export const setup = [
-  // By default, CodeMirror would drop the carriage returns of a value.
-  EditorState.lineSeparator.of("\n"),
   EditorView.lineWrapping,
   lineNumbers(),
   highlightSpecialChars(),

@@ -1,9 +1,10 @@
 import { isolateHistory } from "@codemirror/commands";
 import { json } from "@codemirror/lang-json";
 import { setDiagnostics } from "@codemirror/lint";
-import { Compartment, EditorState, Transaction } from "@codemirror/state";
+import { Annotation, Compartment, EditorState, Transaction } from "@codemirror/state";
 import { EditorView } from "@codemirror/view";
 import { useLayoutEffect, useRef } from "preact/hooks";
+import { editorOffset, LineEnds } from "../lib/line-ends";
 import { setup } from "./editor-setup";
 import { Icon } from "./icon";
 
@@ -27,11 +28,15 @@ interface EditorProps {
 }
 
 const mode = new Compartment();
+/** Marks a change that the user did not make in the editor. */
+const given = Annotation.define<boolean>();
 
 export function Editor({ label, value, onChange, problems, plain, revision }: EditorProps) {
   const host = useRef<HTMLDivElement>(null);
   const view = useRef<EditorView>(null);
   const shown = useRef(value);
+  const ends = useRef<LineEnds>(null);
+  ends.current ??= new LineEnds(value);
   const shownRevision = useRef(revision);
   const notify = useRef(onChange);
   notify.current = onChange;
@@ -40,8 +45,14 @@ export function Editor({ label, value, onChange, problems, plain, revision }: Ed
   useLayoutEffect(() => {
     // In a shadow root, CodeMirror uses constructed style sheets, which the policy allows.
     const root = host.current?.attachShadow({ mode: "open" });
-    const listener = EditorView.updateListener.of(({ docChanged, state }) => {
-      const text = docChanged ? state.doc.toString() : shown.current;
+    const listener = EditorView.updateListener.of(({ docChanged, changes, startState, state, transactions }) => {
+      if (!docChanged || transactions.some((each) => each.annotation(given))) return;
+      changes.iterChanges((from, to, at, _, inserted) => {
+        const first = state.doc.lineAt(at).number - 1;
+        const removed = startState.doc.lineAt(to).number - startState.doc.lineAt(from).number;
+        ends.current?.replace(first, first + removed, inserted.lines - 1);
+      });
+      const text = ends.current?.join(state.doc.toJSON()) ?? "";
       if (text === shown.current) return;
       shown.current = text;
       notify.current?.(text);
@@ -65,22 +76,28 @@ export function Editor({ label, value, onChange, problems, plain, revision }: Ed
     const undoable = revision === shownRevision.current;
     shownRevision.current = revision;
     if (value === shown.current) return;
-    const changes = { from: 0, to: shown.current.length, insert: value };
+    const changes = { from: 0, to: view.current?.state.doc.length, insert: value };
     shown.current = value;
+    ends.current = new LineEnds(value);
     view.current?.dispatch({
       changes,
-      annotations: [Transaction.addToHistory.of(undoable), isolateHistory.of("full")],
+      annotations: [given.of(true), Transaction.addToHistory.of(undoable), isolateHistory.of("full")],
     });
   }, [value, revision]);
 
   useLayoutEffect(() => {
     const inside = problems?.filter(({ to }) => to <= shown.current.length) ?? [];
-    const marks = inside.map((problem) => ({ ...problem, severity: "error" as const }));
+    const marks = inside.map((problem) => ({ ...problem, ...rangeOf(problem), severity: "error" as const }));
     view.current?.dispatch(setDiagnostics(view.current.state, marks));
   }, [problems]);
 
-  function select({ from, to }: Problem) {
-    if (to <= value.length) view.current?.dispatch({ selection: { anchor: from, head: to }, scrollIntoView: true });
+  function rangeOf({ from, to }: Problem) {
+    return { from: editorOffset(shown.current, from), to: editorOffset(shown.current, to) };
+  }
+
+  function select(problem: Problem) {
+    const { from, to } = rangeOf(problem);
+    view.current?.dispatch({ selection: { anchor: from, head: to }, scrollIntoView: true });
     view.current?.focus();
   }
 

@@ -39,6 +39,7 @@ function Content({ set }: { set: ChangeSet }) {
   const violationsOf = ({ key }: Difference) => set.violations?.violations.filter((each) => each.key === key) ?? [];
   const blocks = (each: Difference) => each.conflict || violationsOf(each).length > 0;
   const differences = [...set.differences.filter(blocks), ...set.differences.filter((each) => !blocks(each))];
+  const together = new Map(set.differences.map(({ key, proposed }) => [key, proposed]));
   const [description, title] = [set.description.trim(), titleOf(set)];
   const details = description.startsWith(title) ? description.slice(title.length).trim() : description;
   return (
@@ -66,7 +67,9 @@ function Content({ set }: { set: ChangeSet }) {
       )}
       <Paged items={differences}>
         {(shown) =>
-          shown.map((each) => <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} />)
+          shown.map((each) => (
+            <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} together={together} />
+          ))
         }
       </Paged>
     </>

@@ -1,7 +1,9 @@
 import type { ComponentChildren } from "preact";
 import type { Difference, Violation } from "../../api";
+import { type Bytes, toText } from "../../lib/bytes";
 import { isJson } from "../../lib/values";
 import { Badge, Card, Diff, KeyLink, Notice, Value } from "../../ui";
+import { HiddenPaths } from "../key/hidden-paths";
 
 export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
   if (deleted) return <Badge tone="bad">deleted</Badge>;
@@ -11,10 +13,12 @@ export function EffectBadge({ created, deleted }: { created: boolean; deleted: b
 interface DifferenceProps {
   difference: Difference;
   violations?: Violation[];
+  /** The values of all keys of the change. */
+  together: Map<Bytes, Bytes | undefined>;
   actions?: ComponentChildren;
 }
 
-export function DifferenceCard({ difference, violations, actions }: DifferenceProps) {
+export function DifferenceCard({ difference, violations, together, actions }: DifferenceProps) {
   const { key, base, proposed, conflict } = difference;
   const title = (
     <>
@@ -33,6 +37,7 @@ export function DifferenceCard({ difference, violations, actions }: DifferencePr
       {base !== undefined && proposed !== undefined && isJson(base) && !isJson(proposed) && (
         <Notice tone="warn">JSON is replaced by a value that is not valid JSON.</Notice>
       )}
+      {proposed !== undefined && <HiddenPaths name={key} text={toText(proposed) ?? ""} together={together} />}
       {conflict ? <Conflict difference={difference} /> : <Diff before={base} after={proposed} />}
     </Card>
   );

@@ -2,7 +2,7 @@ import { call, type KeyValue } from "../../api";
 import { toStored } from "../../api/keyring";
 import { type Bytes, showKey } from "../../lib/bytes";
 import { isSealed } from "../../lib/values";
-import { addToDraft, type DraftEntry, removeFromDraft } from "../../state/draft";
+import { addToDraft, type DraftEntry, draft, removeFromDraft } from "../../state/draft";
 import { type Load, useAction, useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
 import { identity, mayRead, mayWrite } from "../../state/session";
@@ -76,7 +76,12 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
   return (
     <>
       <ErrorNotice error={rebase.error} />
-      <DifferenceCard difference={difference} violations={verdict.data?.violations?.violations} actions={actions} />
+      <DifferenceCard
+        difference={difference}
+        violations={verdict.data?.violations?.violations}
+        together={new Map(draft.value.map(({ key, value }) => [key, value]))}
+        actions={actions}
+      />
     </>
   );
 }

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { type Change, type KeyValue, stream } from "../../api";
 import { authorName, count } from "../../lib/format";
-import { compareLines, linesOf } from "../../lib/lines";
+import { compareLines, linesOf, withoutCommas } from "../../lib/lines";
 import { isSealed, visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { keyHref } from "../../state/router";
@@ -16,9 +16,6 @@ interface BlamedLine {
   /** Undefined if the change is no longer kept. */
   change?: Change;
 }
-
-/** A property that is appended gives the line before it a comma, which is no change of that line. */
-const withoutCommas = (lines: string[]) => lines.map((line) => line.replace(/,$/, ""));
 
 /** Follows each line back through the history, until a change has introduced it. */
 async function blame({ key, value, mod_revision }: KeyValue, signal: AbortSignal): Promise<BlamedLine[]> {

@@ -1,11 +1,12 @@
 import { useState } from "preact/hooks";
 import type { Change } from "../../api";
 import { toStored } from "../../api/keyring";
-import { showKey } from "../../lib/bytes";
+import { showKey, toText } from "../../lib/bytes";
 import { addToDraft } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { Button, CommentField, Dialog, Diff, Loaded, toast } from "../../ui";
 import { FrozenNotice } from "./frozen";
+import { HiddenPaths } from "./hidden-paths";
 import type { Subject } from "./subject";
 
 interface ChangeDialogProps {
@@ -46,6 +47,7 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
     >
       <p>{rules.length ? "The key is protected, so this becomes a change set." : "Programs see the change at once."}</p>
       {frozenBy !== undefined && <FrozenNotice id={frozenBy} />}
+      {restore && <HiddenPaths name={key} text={toText(restore.value) ?? ""} />}
       <CommentField proposal={rules.length > 0} value={comment} onChange={setComment} />
       <Loaded load={load}>{({ base, value }) => <Diff before={base} after={value} />}</Loaded>
     </Dialog>

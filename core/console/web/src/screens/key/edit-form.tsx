@@ -1,6 +1,5 @@
 import { useRef, useState } from "preact/hooks";
 import { type Bytes, toBytes } from "../../lib/bytes";
-import { pretty } from "../../lib/values";
 import type { Edit } from "../../state/edits";
 import { useSettled } from "../../state/load";
 import { mayWrite } from "../../state/session";
@@ -17,12 +16,13 @@ import {
   Notice,
   type Problem,
 } from "../../ui";
-import { bytesOf, isJsonFormat } from "./text";
+import { HiddenPaths } from "./hidden-paths";
+import { bytesOf, indented, isJsonFormat } from "./text";
 import { type EditSource, useEdit } from "./use-edit";
 
 export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => void }) {
   const { key, stored, rules, secret, frozenBy } = source.subject;
-  const { edit, comment, change, discard, finish, error, conflict, unsaved, pending, check, fitsSchemas } =
+  const { edit, comment, change, setPlain, discard, finish, error, conflict, unsaved, pending, check, fitsSchemas } =
     useEdit(source);
   const [comparing, setComparing] = useState(false);
   // The last problems stay until the next check ends, so that the form does not jump at each key.
@@ -37,11 +37,9 @@ export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => vo
       {unsaved && <Badge tone="warn">Unsaved</Badge>}
       {fitsSchemas && <Badge tone="good">Fits the schema</Badge>}
       {secret && writable && <Badge tone="info">Sealed before saving</Badge>}
-      {writable && edit.format !== "hex" && (
-        <Checkbox label="Plain text" checked={!json} onChange={(on) => change({ format: on ? "text" : "compact" })} />
-      )}
+      {writable && edit.format !== "hex" && <Checkbox label="Plain text" checked={!json} onChange={setPlain} />}
       {writable && json && (
-        <Button small onClick={() => change({ text: pretty(edit.text) })}>
+        <Button small onClick={() => change({ text: indented(edit.text) })}>
           Indent
         </Button>
       )}
@@ -64,6 +62,7 @@ export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => vo
   );
   return (
     <>
+      <HiddenPaths name={key} text={edit.text} />
       {conflict && (
         <Notice tone="warn" actions={rebase}>
           {stored

@@ -1,5 +1,6 @@
 // Converts between a value and the text in its editor. An unchanged text gives the same bytes again.
 import { type Bytes, toBytes } from "../../lib/bytes";
+import { usualEnd } from "../../lib/line-ends";
 import { compact, hexLines, isJson, plainText, pretty } from "../../lib/values";
 import type { Edit, Format } from "../../state/edits";
 
@@ -24,6 +25,11 @@ export function bytesOf({ text, format }: Text): Bytes | undefined {
   }
   if (isJsonFormat(format) && !isJson(text)) return undefined;
   return toBytes(format === "compact" ? compact(text) : text);
+}
+
+/** Indents JSON, and keeps its kind of line end and what follows its last token. */
+export function indented(text: string): string {
+  return isJson(text) ? pretty(text).replaceAll("\n", usualEnd(text)) + text.slice(text.trimEnd().length) : text;
 }
 
 export function formatAdvice(format: Format): string {

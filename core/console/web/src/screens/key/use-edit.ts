@@ -34,6 +34,11 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
     else keepEdit(next);
   }
 
+  /** Only a value that was compact, or is new, is stored without its layout. */
+  function setPlain(plain: boolean) {
+    change({ format: plain ? "text" : clean.format === "compact" ? "compact" : "json" });
+  }
+
   function discard() {
     dropEdit(key);
     comment.value = "";
@@ -77,6 +82,7 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
     edit,
     comment,
     change,
+    setPlain,
     discard,
     finish,
     error: (attempted.current === edit && finish.error) || check.error,

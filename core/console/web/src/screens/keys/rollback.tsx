@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { readChanges } from "../../api/history";
-import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
+import { type Bytes, prefixRange, showKey, toText } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { href, navigate, parseInteger, prefixHref, route } from "../../state/router";
@@ -23,6 +23,7 @@ import {
   TextField,
   toast,
 } from "../../ui";
+import { HiddenPaths } from "../key/hidden-paths";
 import { Breadcrumbs } from "./path";
 import { Revisions } from "./revisions";
 import { type Plan, planRollback, proposeRollback, rollBack, versionsOf } from "./rollback-plan";
@@ -75,6 +76,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
     const { changes } = plan.preview;
     const [secret] = plan.unsealed;
     if (!changes.length) return <Notice tone="good">All keys are as they were at revision {revision}.</Notice>;
+    const together = new Map(changes.map((change) => [change.key, versionsOf(change).after]));
     const start = mayWrite(prefix) && (
       <Button kind="primary" disabled={!!load.error || secret !== undefined} onClick={() => setChosen(plan)}>
         {plan.proposal ? "Propose rollback…" : "Roll back…"}
@@ -102,6 +104,9 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
                 title={<KeyLink name={change.key} />}
                 actions={change.kind === "DELETE" && <Badge tone="bad">Will be deleted</Badge>}
               >
+                {change.kind === "PUT" && (
+                  <HiddenPaths name={change.key} text={toText(change.value) ?? ""} together={together} />
+                )}
                 <Diff {...versionsOf(change)} />
               </Card>
             ))

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { button, editor, gone, openKey, save, write } from "./controls";
+import { go, test } from "./harness";
+
+test("an edit keeps the line ends and the layout", async ({ world, prefix, open }) => {
+  const page = await open("/keys");
+  const press = (keys: string) => async () => {
+    for (const key of ["Control+Home", ...keys.split(" ")]) await editor(page).press(key);
+  };
+  const toggled = (keys: string) => async () => {
+    for (let times = 0; times < 2; times++) await page.getByLabel("Plain text").click();
+    await gone(page.getByText("Unsaved"));
+    await press(keys)();
+  };
+  async function repair() {
+    await page.getByLabel("Plain text").uncheck();
+    await button(page, "Line 4 is not JSON: invalid symbol").click();
+    await page.keyboard.type("2");
+  }
+  const cases: [string, () => Promise<void>, string][] = [
+    ["a=1\r\nb=2\r\n", press("End 0 Enter c"), "a=10\r\nc\r\nb=2\r\n"],
+    ["a\r\nb\nc\rd\r\ne", press("ArrowDown Backspace End 1 ArrowDown End 2"), "ab1\nc2\rd\r\ne"],
+    ["a\r\nb\r\n", () => write(page, "c\nd\r\ne\n"), "c\r\nd\r\ne\r\n"],
+    ['{"a":1}\r\n', () => button(page, "Indent").click(), '{\r\n  "a": 1\r\n}\r\n'],
+    ['{\n    "a": 1\n}', toggled("ArrowDown End 0"), '{\n    "a": 10\n}'],
+    ['{"a":1}', toggled("ArrowDown End 0"), '{"a":10}'],
+    ["[\r\n\r\n\t1,\r\n\tx\r\n]", repair, "[\r\n\r\n\t1,\r\n\t2\r\n]"],
+  ];
+  for (const [at, [before, edit, after]] of cases.entries()) {
+    await world.put(prefix + at, before);
+    await openKey(page, prefix + at);
+    await edit();
+    await save(page);
+    assert.equal(await world.get(prefix + at), after);
+  }
+});
+
+test("the browser asks before it leaves unsaved work", async ({ prefix, open }) => {
+  const asks = (page: Page) => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+  const page = await open("/rules?tab=schemas");
+  assert.equal(await asks(page), false);
+  await button(page, "Bind a schema").first().click();
+  assert.equal(await asks(page), true);
+  await button(page, "Cancel").click();
+  await go(page, `/key?key=${prefix}a`);
+  assert.equal(await asks(page), false);
+  await write(page, "1");
+  assert.equal(await asks(page), true);
+  await save(page, "Add to draft");
+  const [question] = await Promise.all([page.waitForEvent("dialog"), page.close({ runBeforeUnload: true })]);
+  await question.dismiss();
+  await button(page, "Remove from draft").click();
+  assert.equal(await asks(page), false);
+});

@@ -1,0 +1,72 @@
+import assert from "node:assert/strict";
+import { toBytes } from "../src/lib/bytes";
+import { documentsOf, hasPath } from "../src/lib/paths";
+import { headingsOfText, pathsOfJson } from "../src/lib/places";
+import { pretty } from "../src/lib/values";
+import { propose } from "./change-sets";
+import { button, card, gone, link, openKey, save, sees, write } from "./controls";
+import { go, test } from "./harness";
+
+test("lines have places, and names have documents", { only: "embedded" }, async () => {
+  const json = pretty('{"a.b":["x:{",{"\\u00e9\\":":[]},[2]],"":{"c":1}}').split("\n");
+  const paths = ["", "", ".0", ".1", '.1.é":', ".1", ".2", ".2.0", ".2", ""].map((rest) => `a\\.b${rest}`);
+  assert.deepEqual(pathsOfJson(json), ["", ...paths.slice(1), "", ".c", "", ""]);
+  assert.deepEqual(headingsOfText(["a:", "  b:", "# c", "    d: 1", "e: 2"]).slice(3), ["a: › b:", ""]);
+  assert.deepEqual(headingsOfText(["[a]\r", "b=1\r", "[c]\r", "b=1\r"]), ["", "[a]", "", "[c]"]);
+
+  assert.deepEqual(documentsOf(toBytes(".a.b\\.c\\\\.d.")), [".a.b\\.c\\\\.d", ".a.b\\.c\\\\", ".a"]);
+  assert.equal(documentsOf(toBytes("a.".repeat(40))).length, 16);
+  const found = (path: string) => hasPath({ "é.b": [null], c: "text" }, toBytes(path));
+  const tried = ["é\\.b.0", "é\\.b.00", "é\\.b.length", "é\\.b.0.a", "c", "c.0", "toString"];
+  assert.deepEqual(tried.filter(found), ["é\\.b.0", "c"]);
+});
+
+test("a difference names its paths, and shows hidden lines", async ({ world, prefix, open, inspect }) => {
+  const [key, ini] = [`${prefix}tenants`, `${prefix}pools`];
+  const tenant = { host: "h", port: 1, user: "u", pool: 5, ssl: true, enabled: true };
+  const tenants = { north: tenant, south: tenant, west: tenant, list: Array(400).fill(0) };
+  await world.put(key, JSON.stringify(tenants));
+  await world.put(ini, "[web]\na=1\n[jobs]\na=1\nb=2\nc=3\nd=4\nworkers=1\n");
+  const id = await propose(world, "Turn one off", {
+    [key]: JSON.stringify({ ...tenants, north: { ...tenant, added: 1 }, south: { ...tenant, enabled: false } }),
+    [ini]: "[web]\na=1\n[jobs]\na=1\nb=2\nc=3\nd=4\nworkers=0\n",
+  });
+  const page = await open(`/changes?id=${id}`);
+  await sees(card(page, ini), "[jobs]");
+  const places = await card(page, key).locator(".diff-place").allInnerTexts();
+  assert.deepEqual(places, ["north.added", "south.enabled", "south.enabled"]);
+  await inspect(page, "difference");
+  for (const lines of ["5 unchanged lines", "1 unchanged line", "300 of 409 unchanged lines", "109 unchanged lines"]) {
+    await button(card(page, key), `Show ${lines}`).click();
+  }
+  await gone(card(page, key).locator(".diff-gap"));
+  assert.equal(await card(page, key).locator(".diff-line").count(), 430);
+  await world.call("changesets/discard", { id });
+});
+
+test("a key that hides a path is named before it is written", async ({ world, prefix, open, inspect }) => {
+  const [database, cache] = [`${prefix}database`, `${prefix}cache`];
+  await world.put(database, '{"port":5432}');
+  const page = await open(`/key?key=${database}.port`, { user: "author" });
+  await sees(page, `This key hides port in ${database}`);
+  await write(page, '"high"');
+  await inspect(page, "hidden-path");
+  await save(page, "Add to draft");
+  await link(page, "Review and propose the draft").click();
+  await sees(card(page, `${database}.port`), "This key hides port");
+
+  const values = { [`${database}.port`]: "1", [`${database}.bak`]: "1", [cache]: '{"ttl":1}', [`${cache}.ttl`]: "2" };
+  const id = await propose(world, "New port", values);
+  await go(page, `/changes?id=${id}`);
+  await sees(page, `This key hides port in ${database}`);
+  await sees(page, `This key hides ttl in ${cache}`);
+  await sees(page, `The key ${cache}.ttl hides ttl in this document`);
+  assert.equal(await page.getByText("hides").count(), 3);
+  await inspect(page, "hidden-path-review");
+
+  await world.call("changesets/publish", { id });
+  await openKey(page, database);
+  await sees(page, `The key ${database}.port hides port in this document`);
+  await write(page, "{}");
+  await gone(page.getByText("hides"));
+});
