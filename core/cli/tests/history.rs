@@ -127,6 +127,26 @@ fn a_log_is_followed_across_a_restart() {
 }
 
 #[test]
+fn a_difference_late_in_a_long_value_is_shown() {
+    let server = Server::cfgstored();
+    let long = "é".repeat(200);
+    for end in ["1", "2"] {
+        server.ok(&["put", "/a/document", &format!(r#"{{"text":"{long}{end}"}}"#)]);
+        server.ok(&["put", "/a/text", &format!("{long}\nworkers={end}")]);
+    }
+    let text = String::from_utf8(server.run(&["diff", "--prefix", "/a/", "3"]).stdout).unwrap();
+    for part in [
+        "text: …é",
+        "é1\" → …é",
+        "é2\"\n",
+        "workers=1\" → …é",
+        "workers=2\"\n",
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
 fn diff_and_blame_compare_revisions() {
     let server = sample_server();
     let diff = |arguments: &[&str]| {

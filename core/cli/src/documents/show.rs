@@ -13,6 +13,8 @@ use crate::value::to_line;
 
 /// Values are truncated to this many characters.
 const MAX_SHOWN: usize = 120;
+/// If two values differ only later, this many characters before their first difference are shown.
+const CONTEXT: usize = 40;
 
 /// Output style. Colours are used only on a terminal.
 pub struct Style {
@@ -37,12 +39,31 @@ impl Style {
         }
     }
 
+    fn abridged(&self, text: String) -> String {
+        if self.is_unabridged { text } else { truncate(&text) }
+    }
+
+    /// Formats the change of a value so that its first difference is visible.
+    fn pair(&self, before: String, after: String) -> String {
+        let common = before
+            .chars()
+            .zip(after.chars())
+            .take_while(|(old, new)| old == new)
+            .count();
+        let is_hidden = !self.is_unabridged && common >= MAX_SHOWN && before != after;
+        let excerpt = |text: String| match text.char_indices().nth(common.saturating_sub(CONTEXT)) {
+            Some((at, _)) if is_hidden => format!("…{}", truncate(&text[at..])),
+            _ => self.abridged(text),
+        };
+        format!("{} → {}", excerpt(before), excerpt(after))
+    }
+
     fn bytes(&self, bytes: &[u8]) -> String {
         let is_sealed = || is_envelope(bytes) && Value::of_stored(bytes).is_ok_and(|value| value.is_sealed());
         if self.is_unabridged && !is_sealed() {
             to_line(bytes)
         } else {
-            shown_bytes(bytes)
+            whole_bytes(bytes)
         }
     }
 
@@ -50,7 +71,7 @@ impl Style {
         if self.is_unabridged {
             printable(&value.to_json()).into_owned()
         } else {
-            shown(value)
+            whole(value)
         }
     }
 
@@ -80,16 +101,17 @@ impl Style {
     /// Prints the difference for one key.
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
         let key = to_line(&difference.key);
+        let shown = |bytes: &[u8]| self.abridged(self.bytes(bytes));
         match (&difference.before, &difference.after) {
-            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", self.bytes(after))),
-            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", self.bytes(before))),
+            (None, Some(after)) => self.line(output, "", '+', &format!("{key}: {}", shown(after))),
+            (Some(before), None) => self.line(output, "", '-', &format!("{key}: {}", shown(before))),
             (Some(before), Some(after)) => match self.documents(difference) {
                 Some((old, new)) => self.paths(output, &key, &old, &new),
                 None => self.line(
                     output,
                     "",
                     '~',
-                    &format!("{key}: {} → {}", self.bytes(before), self.bytes(after)),
+                    &format!("{key}: {}", self.pair(self.bytes(before), self.bytes(after))),
                 ),
             },
             (None, None) => Ok(()),
@@ -98,7 +120,11 @@ impl Style {
 
     /// Prints a key whose previous value is unknown.
     pub fn replaced(&self, output: &mut Output, key: &[u8], after: &[u8]) -> io::Result<()> {
-        let text = format!("{}: (no longer kept) → {}", to_line(key), self.bytes(after));
+        let text = format!(
+            "{}: (no longer kept) → {}",
+            to_line(key),
+            self.abridged(self.bytes(after))
+        );
         self.line(output, "", '~', &text)
     }
 
@@ -112,7 +138,7 @@ impl Style {
                 output,
                 "",
                 '~',
-                &format!("{key}: {} → {}", self.value(old), self.value(new)),
+                &format!("{key}: {}", self.pair(self.value(old), self.value(new))),
             );
         }
         self.line(output, "", '~', key)?;
@@ -128,10 +154,10 @@ impl Style {
                 ),
                 (Some(before), Some(after)) => (
                     '~',
-                    format!("{path}: {} → {}", self.value(before), self.value(after)),
+                    format!("{path}: {}", self.pair(self.value(before), self.value(after))),
                 ),
-                (None, Some(after)) => ('+', format!("{path}: {}", self.value(after))),
-                (Some(before), None) => ('-', format!("{path}: {}", self.value(before))),
+                (None, Some(after)) => ('+', format!("{path}: {}", self.abridged(self.value(after)))),
+                (Some(before), None) => ('-', format!("{path}: {}", self.abridged(self.value(before)))),
                 (None, None) => continue,
             };
             self.line(output, "    ", mark, &text)?;
@@ -162,15 +188,23 @@ fn is_reordered(old: &Value, new: &Value) -> bool {
 
 /// Like [`shown`], for a value as it is stored.
 pub fn shown_bytes(bytes: &[u8]) -> String {
-    Value::of_stored(bytes).map_or_else(|_| truncate(&to_line(bytes)), |value| shown(&value))
+    truncate(&whole_bytes(bytes))
 }
 
 /// Formats a value on one line, hiding sealed values.
 pub fn shown(value: &Value) -> String {
+    truncate(&whole(value))
+}
+
+fn whole_bytes(bytes: &[u8]) -> String {
+    Value::of_stored(bytes).map_or_else(|_| to_line(bytes), |value| whole(&value))
+}
+
+fn whole(value: &Value) -> String {
     if value.is_sealed() {
         "<sealed>".to_owned()
     } else {
-        truncate(&value.to_json())
+        printable(&value.to_json()).into_owned()
     }
 }
 
