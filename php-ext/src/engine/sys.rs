@@ -92,6 +92,7 @@ unsafe extern "C" {
         index: &mut u64,
         position: &mut u32,
     ) -> c_int;
+    pub safe fn zend_memory_usage(real_usage: bool) -> usize;
     pub fn zend_objects_not_comparable(left: *mut Zval, right: *mut Zval) -> c_int;
     pub fn zend_parse_arg_bool_slow(argument: *mut Zval, result: *mut bool, number: u32) -> bool;
     pub fn zend_parse_arg_double_slow(argument: *mut Zval, result: *mut f64, number: u32) -> bool;

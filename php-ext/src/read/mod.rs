@@ -17,6 +17,7 @@ mod scope;
 mod services;
 mod slots;
 mod store;
+mod sweep;
 mod value;
 mod version;
 

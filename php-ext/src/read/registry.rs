@@ -30,6 +30,8 @@ pub struct Registry {
     pub default: RefCell<Option<Rc<Scope>>>,
     /// Whether some scope or look-up holds request memory.
     pub(super) has_request_values: Cell<bool>,
+    /// The memory of all values that were ever decoded.
+    pub(super) decoded_bytes: Cell<u64>,
     stores: RefCell<Vec<(StoreKey, Rc<Store>)>>,
     scopes: RefCell<Vec<Rc<Scope>>>,
     /// Whether the request runs opcache's preload script and has opened a store.
@@ -144,6 +146,14 @@ impl Registry {
         let scope = Rc::new(Scope::new(store.clone(), layers, true));
         scopes.push(scope.clone());
         scope
+    }
+
+    pub(super) fn each_scope_of(&self, store: &Store, mut visit: impl FnMut(&Scope)) {
+        for scope in self.scopes.borrow().iter() {
+            if std::ptr::eq(&*scope.store, store) {
+                visit(scope);
+            }
+        }
     }
 
     /// Such a script must not start the store, which would then belong to root and not to the pool's user.

@@ -68,6 +68,15 @@ impl Slot {
         self.value().filter(|_| self.version.is_some())
     }
 
+    pub(super) fn name(&self) -> &[u8] {
+        &self.key[WORD..]
+    }
+
+    /// Returns whether the value depended on a lot when it was last read.
+    pub(super) fn is_released(&self) -> bool {
+        self.released.is_some()
+    }
+
     /// Confirms the value of a slot that does not and did not depend on a lot. Returns whether it is such a slot.
     pub(super) fn confirm(&self, validity: Validity) -> bool {
         let is_plain = self.released.is_none() && validity.stamp == validity.view;
@@ -230,8 +239,7 @@ impl Slots {
         }
         if self.count >= self.prune_at {
             // Deleted keys and keys that never existed must not accumulate in a long-running process.
-            self.rebuild(self.buckets.len(), |slot| slot.is_used_in(validity.view));
-            self.prune_at = MIN_PRUNE_AT.max(2 * self.count);
+            self.prune_at = MIN_PRUNE_AT.max(2 * self.prune(validity.view, |_| false));
         }
         if 4 * self.count >= self.buckets.len() {
             self.rebuild(2 * self.buckets.len(), |_| true);
@@ -252,6 +260,13 @@ impl Slots {
         });
         slot.fill(validity, value, version, key_length);
         self.link(slot);
+    }
+
+    /// Drops the slots that `keep` declines, and returns how many are left. Those of the current view always stay,
+    /// because the slots of its paths point into their values.
+    pub fn prune(&mut self, view: u64, keep: impl Fn(&Slot) -> bool) -> usize {
+        self.rebuild(self.buckets.len(), |slot| slot.is_used_in(view) || keep(slot));
+        self.count
     }
 
     fn link(&mut self, mut slot: Box<Slot>) {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use ext_php_rs::types::Zval;
 
 use super::now_ms;
-use crate::engine::sys::Block;
+use crate::engine::sys::{self, Block};
 use crate::engine::zval::{self, Shared};
 use crate::engine::{json, protect};
 use crate::failure::{Failure, Result};
@@ -20,8 +20,12 @@ use crate::module::globals;
 
 const GRACE_MS: u64 = 60_000;
 const GRACE_VIEWS: u64 = 2;
-/// Above this total size, the grace period does not apply, and new values are refcounted.
+/// Above this total size, new values are refcounted.
 const MAX_RETIRED_BYTES: usize = 64 << 20;
+/// Above this total size, the grace period does not apply. That leaves a request room for a [sweep](super::sweep).
+const MAX_GRACE_BYTES: usize = 48 << 20;
+/// The allocator is asked to return its free memory if this much is freed at once.
+const MIN_TRIMMED_BYTES: usize = 16 << 20;
 
 /// A decoded value, or an undefined one if the key does not exist.
 pub struct Value {
@@ -56,7 +60,11 @@ impl Value {
             memory: std::ptr::null_mut(),
             size: 0,
         };
+        let used_bytes = sys::zend_memory_usage(false);
         let value = protect(|| json::decode(bytes, immutable.then_some(&mut block)))?;
+        let size_bytes = block.size + sys::zend_memory_usage(false).saturating_sub(used_bytes);
+        let decoded_bytes = &registry.decoded_bytes;
+        decoded_bytes.set(decoded_bytes.get() + size_bytes as u64);
         Ok(Value {
             zval: Shared::new(value.ok_or(Failure::Pending)?),
             block: (block.size > 0).then(|| (block, registry.retired.clone())),
@@ -115,14 +123,22 @@ impl RetiredBlocks {
     }
 
     fn free_expired_at(&self, now_ms: u64, views: u64) {
-        let mut blocks = self.oldest_first.borrow_mut();
+        let (mut blocks, bytes_before) = (self.oldest_first.borrow_mut(), self.bytes.get());
         while let Some(oldest) = blocks.front() {
             let expired = now_ms >= oldest.until_ms && views >= oldest.until_views;
-            if !expired && self.bytes.get() <= MAX_RETIRED_BYTES {
+            if !expired && self.bytes.get() <= MAX_GRACE_BYTES {
                 break;
             }
             self.bytes.set(self.bytes.get() - oldest.block.size);
             blocks.pop_front();
+        }
+        if bytes_before - self.bytes.get() >= MIN_TRIMMED_BYTES {
+            // By itself, glibc returns only the end of its heap, and the oldest blocks are at the start.
+            #[cfg(target_env = "gnu")]
+            // SAFETY: the call has no precondition.
+            unsafe {
+                libc::malloc_trim(0);
+            }
         }
     }
 }

@@ -34,6 +34,10 @@ impl Version {
         }
     }
 
+    pub fn revisions(&self) -> impl Iterator<Item = i64> {
+        std::iter::once(self.first_revision).chain(self.later_revisions.iter().copied())
+    }
+
     pub fn is_of(&self, snapshot: &Snapshot, entries: &[Entry]) -> bool {
         let is_same = (self.cluster_id, self.first_revision)
             == (snapshot.cluster_id(), first_revision(entries))
