@@ -401,15 +401,12 @@ fn every_command_that_a_message_advises_is_accepted() {
             .lines()
             .find(|line| line.starts_with("Usage:"))
             .unwrap_or_default();
-        let required = usage.split(' ').skip(2).filter(|word| !word.starts_with('['));
+        let mut required = usage.split(' ').skip(2).filter(|word| !word.starts_with('['));
         let is_alone = words
             .iter()
             .all(|word| usage.split(' ').any(|name| name == *word));
         let lacks_option =
             |word: &str| word.starts_with("--") && !words.contains(&word) && !words.contains(&&word[1..3]);
-        assert!(
-            is_alone || !required.into_iter().any(lacks_option),
-            "{command}: {usage}"
-        );
+        assert!(is_alone || !required.any(lacks_option), "{command}: {usage}");
     }
 }
