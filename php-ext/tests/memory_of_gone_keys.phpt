@@ -57,7 +57,6 @@ foreach (getenv('CFGSTORE_VALGRIND') ? [2, 9] : [112, 9] as $round => $lists) {
 }
 PHP;
 echo strtok(php($code, ['cfgstore.value_mode' => 'immutable'], true, ['-q', '-T', '2']), "\n");
-?>
 --EXPECT--
 ok - keys that come and go
 ok - a key that stays
