@@ -4,6 +4,7 @@
  */
 #include "php.h"
 #include "SAPI.h"
+#include "zend_exceptions.h"
 
 static ZEND_FUNCTION(worker_request)
 {

@@ -92,6 +92,11 @@ class Pool:
 
     def get(self, query=""):
         """Returns the page, or None if the request has failed."""
+        head, body = self.respond(PAGE, query)
+        return body if body and "Status: 5" not in head else None
+
+    def respond(self, script, query):
+        """Returns the head and the body of a response."""
 
         def record(kind, content):
             return struct.pack(">BBHHxx", 1, kind, 1, len(content)) + content
@@ -99,7 +104,7 @@ class Pool:
         def pair(name, value):
             return struct.pack(">II", len(name) | 1 << 31, len(value) | 1 << 31) + (name + value).encode()
 
-        fields = {"SCRIPT_FILENAME": str(PAGE), "REQUEST_METHOD": "GET", "QUERY_STRING": query}
+        fields = {"SCRIPT_FILENAME": str(script), "REQUEST_METHOD": "GET", "QUERY_STRING": query}
         parameters = b"".join(itertools.starmap(pair, fields.items()))
         request = record(1, struct.pack(">HB5x", 1, 0)) + record(4, parameters) + record(4, b"") + record(5, b"")
         with socket.socket(socket.AF_UNIX) as connection:
@@ -112,7 +117,7 @@ class Pool:
                     content = stream.read(length + padding)[:length]
                     output += content if kind == 6 else b""
         head, _, body = output.decode().partition("\r\n\r\n")
-        return body if body and "Status: 5" not in head else None
+        return head, body
 
     def pages(self, count):
         return collections.Counter(self.get() for _ in range(count))
