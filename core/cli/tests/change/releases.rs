@@ -252,7 +252,7 @@ fn a_follower_outlasts_a_restart_and_leaves_the_release_running() {
     signal("-INT", &interrupted.0.0);
     interrupted.0.ends(130, "release 1 goes on");
 
-    let (mut patient, mut output) = patient;
+    let (mut patient, output) = patient;
     server.while_stopped(|_| {
         impatient.0.ends(3, "release 1 may still run");
         let mut errors = std::io::BufReader::new(patient.0.stderr.as_mut().unwrap());
