@@ -24,7 +24,8 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 role,
                 require_release,
             };
-            let running = client.change_sets(&[ChangeSetState::Releasing], 0).await?;
+            // Setting the rule reports whatever hinders this read.
+            let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
             client.protect(&rule).await?;
             if is_open_ended(&prefix) {
                 output.warn(&format!(
@@ -33,7 +34,7 @@ pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) 
                 ));
             }
             warn_if_field(Some(client), &rule.prefix, output).await;
-            name_releases(&running, &rule, output);
+            name_releases(&running.unwrap_or_default(), &rule, output);
             output.print(rule_line(&rule), rule_json(&rule))
         }
         ProtectCommand::Remove { prefix } => {
