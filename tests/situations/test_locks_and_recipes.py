@@ -124,6 +124,19 @@ class LocksAndRecipes(situations.Row):
         self.assert_all_pass_on(client, tokens)
         self.assert_all_end(client, [*locks, later])
 
+    @situations.slow
+    def test_restore_of_the_embedded_store(self):
+        """A holder does not take its lock over into the restored store."""
+        site = self.site()
+        php = Php(self.world, site.host)
+        php(f"($lock = $config->readLock('a', ttl: {LONG}))->token")
+        backup = site.backup()
+        php("$lock->upgrade()")
+        site.host.stop()
+        site.restore(backup)
+        self.assertFalse(php("$lock->isHeld()"))
+        python(self.world, site.host).write_lock("a", wait=PATIENCE_SECS)
+
     def test_cloned_host(self):
         """The clone holds none of its original's locks, and its start and its end release none."""
         site = self.site(members=1, agents=1)

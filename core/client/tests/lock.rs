@@ -246,6 +246,7 @@ fn acquired(token: i64) -> Response {
         token,
         lease: 1,
         valid_ms: 3_600_000,
+        cluster_id: 1,
     })
 }
 

@@ -403,6 +403,7 @@ fn agent_hold() {
         token: 2,
         lease: 3,
         valid_ms: 4,
+        cluster_id: 0,
     };
     let response = agent::HoldResponse {
         response: Some(hold_response::Response::Acquired(acquired)),

@@ -104,6 +104,7 @@ impl AgentHold {
                 token: held.token,
                 lease: held.lease,
             },
+            cluster_id: held.cluster_id,
             can_check,
             knowledge: knowledge.clone(),
         };

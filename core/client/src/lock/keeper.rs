@@ -128,6 +128,8 @@ impl Stream {
 pub(super) struct Keeper {
     pub client: Client,
     pub lock: pb::Resume,
+    /// The store in which the lock was acquired, or 0 if its agent did not say.
+    pub cluster_id: u64,
     /// Whether the agent answers checks. One of an earlier release ignores them.
     pub can_check: bool,
     pub knowledge: Arc<watch::Sender<Knowledge>>,
@@ -254,6 +256,9 @@ impl Keeper {
         let resume = Request::Resume(self.lock.clone());
         match Stream::open(&self.client, connection.clone(), resume).await {
             Ok((stream, Some(Response::Acquired(held)))) => {
+                if self.cluster_id != 0 && ![0, self.cluster_id].contains(&held.cluster_id) {
+                    return Err(super::RESTORED.to_owned());
+                }
                 self.knowledge.send_replace(stream.knowledge(held.valid_ms));
                 Ok(Some(stream))
             }

@@ -186,15 +186,16 @@ impl Holds {
             _ => Either::Right(self.watch_deletion(lock)),
         };
         // The key may have been deleted before the subscription.
-        match self.client.range(&Range::key(&key).keys_only()).await {
+        let cluster_id = match self.client.range(&Range::key(&key).keys_only()).await {
             Ok(found) if found.kvs.is_empty() => return HoldEnd::deleted(),
-            Ok(_) => {}
+            Ok(found) => found.cluster_id,
             Err(error) => return refused(&error),
-        }
+        };
         let acquired = pb::Acquired {
             key,
             token: lock.token(),
             lease: lock.lease(),
+            cluster_id,
             ..Default::default()
         };
         tokio::select! {

@@ -215,6 +215,7 @@ impl MemberHolder {
             key: key.clone(),
             token,
             lease,
+            cluster_id: self.ctx.cluster_id(),
             ..Default::default()
         };
         tokio::select! {
