@@ -29,7 +29,8 @@ class Table(unittest.TestCase):
         page = (harness.ROOT / "docs/reliability.md").read_text()
         section = page.partition("\n## Features in each situation\n")[2].partition("\n## ")[0]
         rows = {test_name(part.partition("\n")[0]): part for part in section.split("\n### ")[1:]}
-        self.assertLessEqual(set(ROWS), set(rows))
+        self.assertEqual(sorted(rows), ROWS)
+        self.assertGreaterEqual(len(ROWS), 8)
         for name in ROWS:
             stated = re.findall(r"^\| ([a-z ]+) \| \S.* \|$", rows[name], re.MULTILINE)
             self.assertEqual(stated, ["situation", *situations.COLUMNS], name)
