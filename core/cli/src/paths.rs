@@ -153,7 +153,7 @@ pub async fn warn_if_shadowing(client: &Client, key: impl AsRef<[u8]>) {
     }
 }
 
-/// Warns of a rule's key, prefix or pattern that looks like a path. The server can refuse it only once the field exists.
+/// Warns of a rule's key, prefix or pattern that looks like a path. It may also name a future key.
 /// Without a client, it is unknown whether the name selects a key.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);

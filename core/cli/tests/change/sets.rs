@@ -329,7 +329,12 @@ fn a_rule_for_a_field_names_the_document() {
     ] {
         let naming = |name| rule.replace("NAME", name);
         for field in ["/pay.limit", "/pay.card.pin", "/pay.card.", "/pay."] {
-            refused(server, &naming(field), 2, "is a path in the document /pay,");
+            if rule.starts_with("protect") || rule.ends_with("--sealed") {
+                refused(server, &naming(field), 2, "is a path in the document /pay,");
+            } else {
+                let (code, output) = outcome(server, &naming(field));
+                assert!(code == 0 && output.contains("such as /pay,"), "{rule}: {output}");
+            }
         }
         // The server cannot tell a later field from a later key.
         for (name, warning) in [("/pay.fee", "such as /pay,"), ("/new.fee", "such as /new,")] {
@@ -338,19 +343,6 @@ fn a_rule_for_a_field_names_the_document() {
         }
         assert!(!outcome(server, &naming("/page.html")).1.contains("whole keys"));
     }
-    refused(
-        server,
-        "role grant-permission r write /pay.limit",
-        2,
-        "name /pay,",
-    );
-    prepare(
-        server,
-        &[
-            "role grant-permission r write /pay",
-            "role grant-permission r write /pay.limit",
-        ],
-    );
     let bound = server.with_input(&words("schema bind /pay.limit - --json"), b"{}");
     assert!(String::from_utf8(bound.stdout).unwrap().contains("name /pay,"));
 }

@@ -3,11 +3,10 @@
 use std::ops::ControlFlow;
 
 use cfgstore_client::paths::{json, path};
-use cfgstore_store::{AuthCommand, Caller, KeyRange, PermissionKind, State, prefix_range_end};
+use cfgstore_store::{KeyRange, State, prefix_range_end};
 use tonic::Status;
 
 use crate::auth::keys_text;
-use crate::context::Context;
 
 /// Returns the key of the document in which a key or prefix is a path, unless it selects a key itself.
 fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
@@ -35,7 +34,7 @@ pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<String> {
     let [name, document] =
         [keys.start(), document_of(state, keys)?].map(|key| keys_text(KeyRange::Single(key)));
     Some(format!(
-        "{name} is a path in the document {document}, but rules and permissions cover only whole keys; name \
+        "{name} is a path in the document {document}, but rules cover only whole keys; name \
          {document}, or first store that field as a key of its own"
     ))
 }
@@ -44,30 +43,4 @@ pub(super) fn check(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
     objection(state, keys).map_or(Ok(()), |why| {
         Err(Status::invalid_argument(format!("cfgstore: {why}")))
     })
-}
-
-/// Like [`check`], for a call that has not read the state yet. The answer reveals a document, so it is only for root.
-pub(super) async fn check_as_root(ctx: &Context, caller: &Caller, keys: KeyRange<'_>) -> Result<(), Status> {
-    check(&*ctx.read_as_root(caller).await?, keys)
-}
-
-/// A role that has the same right for the whole document lacks nothing, so its grant passes.
-pub(crate) async fn check_grant(ctx: &Context, caller: &Caller, command: &AuthCommand) -> Result<(), Status> {
-    let AuthCommand::RoleGrantPermission { role, permission } = command else {
-        return Ok(());
-    };
-    let state = ctx.read_as_root(caller).await?;
-    let Some((role, document)) = state
-        .auth()
-        .role(role)
-        .zip(document_of(&state, permission.keys()))
-    else {
-        return Ok(());
-    };
-    let sufficient = [permission.kind, PermissionKind::ReadWrite];
-    let mut held = role.permissions().iter();
-    match held.any(|held| sufficient.contains(&held.kind) && held.keys().contains(document)) {
-        true => Ok(()),
-        false => check(&state, permission.keys()),
-    }
 }

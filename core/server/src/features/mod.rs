@@ -4,7 +4,7 @@
 //! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
 
 pub(crate) mod change_sets;
-pub(crate) mod fields;
+mod fields;
 mod history;
 pub(crate) mod hosts;
 mod keys;

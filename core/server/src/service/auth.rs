@@ -11,7 +11,7 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
-use crate::features::{change_sets, fields};
+use crate::features::change_sets;
 use crate::grpc::Request;
 use crate::grpc::unread::bounded;
 
@@ -26,7 +26,6 @@ impl Auth {
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         request.describe(|_| object(&command));
         change_sets::void_approvals(&self.0, &request.caller(), &command).await?;
-        fields::check_grant(&self.0, &request.caller(), &command).await?;
         let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
         Ok(Some(done.header))
     }

@@ -270,10 +270,6 @@ impl HistoryService {
             ));
         };
         request.describe(|_| format!("prefix {}", auth::keys_text(KeyRange::Single(&rule.prefix))));
-        if !remove {
-            let end = cfgstore_store::prefix_range_end(&rule.prefix);
-            super::fields::check_as_root(&self.ctx, &caller, KeyRange::new(&rule.prefix, &end)).await?;
-        }
         let retention = Retention {
             count: rule.count,
             max_age_secs: rule.max_age_secs,

@@ -19,7 +19,6 @@ use tonic::{Response, Status};
 use super::history::messages_between;
 use super::{Notifier, events};
 use crate::auth;
-use crate::features::fields;
 use crate::grpc::Request;
 
 /// Time limit for resending dead letters in one call. The remaining ones need another call.
@@ -43,7 +42,6 @@ impl Notifier {
         allowed
             .check(&rule.target)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        fields::check_as_root(&self.ctx, &caller, KeyRange::new(&rule.key, &rule.range_end)).await?;
         if !rule.events.is_empty() {
             // An older leader would misread the rule, so this raises the feature level first.
             let raise = match rule.events.iter().any(|kind| kind.is_of_release()) {
