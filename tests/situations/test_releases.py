@@ -74,7 +74,7 @@ class Releases(situations.Row):
         self.assert_withdrawn(release, pool, "requests with the change failed")
 
     def test_full_store(self):
-        """The judge and a person can withdraw. A step that has passed says why it waits, and ends once there is room."""
+        """The judge and a person can withdraw. A passed step says why it waits, and ends once there is room."""
         site, pool = self.shop()
         harmful = self.start(site, "throw")
         others = []
