@@ -163,8 +163,14 @@ def open_fixture(workspace, root, about):
         agent.kill()
         return content
     if kind == "services":
+        lease = (root / "store/registrations-1/lease").read_text().split()
         host = Discovery(workspace, root / "store")
         content = read_services(host)
+        host.json("PUT", "agent/service/register", Name="next")
+        (instance,) = host.server.v3("kv/range", key=b64("/services/next/next@web1"))["kvs"]
+        # A file that also names the lease's owner belongs to the directory in which it was written.
+        if len(lease) == 1 and [instance["lease"]] != lease:
+            raise Failure("the member did not resume its lease")
         host.server.kill()
         return content
     if kind == "cluster":

@@ -19,6 +19,7 @@ pub(crate) struct Saved {
     /// Differs for a copy of the directory: an image of a machine keeps its inodes, but boots again.
     owner: String,
     ttl: Duration,
+    is_member: bool,
 }
 
 impl Saved {
@@ -29,6 +30,7 @@ impl Saved {
             folder: settings.data_dir.join("registrations-1"),
             owner: format!("{} {device} {inode} {}", boot.trim(), settings.host),
             ttl: settings.host_ttl,
+            is_member: settings.is_member,
         }
     }
 
@@ -64,7 +66,9 @@ impl Saved {
     pub fn lease(&self) -> i64 {
         let [id, ttl_ms, owner] = self.lease_lines();
         let fits = owner == self.owner && ttl_ms.parse() == Ok(self.ttl.as_millis());
-        id.parse().ok().filter(|_| fits).unwrap_or(0)
+        // A lease without an owner is safe for a member, because a copy of its directory is another store.
+        let is_inherited = owner.is_empty() && self.is_member;
+        id.parse().ok().filter(|_| fits || is_inherited).unwrap_or(0)
     }
 
     /// Returns how long ago this host was last known to run with its lease.

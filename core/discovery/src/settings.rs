@@ -24,6 +24,8 @@ pub struct Settings {
     pub host_ttl: Duration,
     /// The server's data directory, which keeps the registrations.
     pub data_dir: PathBuf,
+    /// The data directory also holds the store, so the host is no agent.
+    pub is_member: bool,
     /// A folder of files with registrations.
     pub services_dir: Option<PathBuf>,
     /// The networks to which checks may connect, or `None` for loopback and the host's address.
@@ -44,6 +46,7 @@ impl Default for Settings {
             address: String::new(),
             host_ttl: Duration::from_secs(10),
             data_dir: PathBuf::new(),
+            is_member: false,
             services_dir: None,
             check_networks: None,
             recovery_interval: Duration::from_secs(10),

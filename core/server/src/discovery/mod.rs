@@ -58,6 +58,7 @@ impl HostServices {
             ..Options::default()
         });
         let client = client.map_err(|error| StartError::config("--socket", error.message))?;
+        let is_member = members.is_none();
         let (leases, urls) = members.unwrap_or_else(|| (client.clone(), config.client_urls()));
         let links = Links {
             client,
@@ -65,7 +66,8 @@ impl HostServices {
             mirror: Arc::new(mirror.clone()),
             run_command: |command| hooks::run_silently(command).boxed(),
         };
-        let settings = config.services.completed(&config.data_dir, host_name(), &urls);
+        let mut settings = config.services.completed(&config.data_dir, host_name(), &urls);
+        settings.is_member = is_member;
         Discovery::open(settings, links)
             .map_err(|error| StartError::config("--other-datacenter", error.message))
     }
