@@ -229,7 +229,7 @@ impl Context {
         self.member.read_barrier().await.map_err(errors::of_read)
     }
 
-    /// Checks that `cost_bytes` more bytes fit in the quota, compacting first if history is bounded. If they
+    /// Checks that `cost_bytes` more bytes fit in the quota, compacting first unless all history is kept. If they
     /// do not fit, raises the alarm, which makes every member reject such writes until it is disarmed.
     pub async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
         if self.fits_quota(&self.member.state(), cost_bytes) {
@@ -240,7 +240,7 @@ impl Context {
 
     async fn make_room(&self, cost_bytes: usize) -> Result<(), Status> {
         let fits = |state: &State| self.fits_quota(state, cost_bytes);
-        if self.config.auto_compaction.is_bounded(&self.member.state()) {
+        if self.config.auto_compaction.yields_to_quota(&self.member.state()) {
             compactor::compact_until(self, fits).await;
             if fits(&self.member.state()) {
                 return Ok(());

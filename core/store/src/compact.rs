@@ -29,7 +29,7 @@ impl State {
         self.record_count -= discarded.count;
         self.size_bytes -= discarded.cost_bytes;
         self.history_key_bytes -= discarded.key_bytes;
-        self.expiring_history_bytes -= discarded.expiring_bytes;
+        self.expiring_bytes -= discarded.expiring_bytes;
         if let Some(tree) = &mut self.tree {
             tree.nodes.release_old_entries();
             // The previous compact revision is used, because the newest events may not be delivered yet.

@@ -59,8 +59,7 @@ pub struct State {
     pub(crate) size_bytes: u64,
     pub(crate) live_bytes: u64,
     pub(crate) history_key_bytes: u64,
-    pub(crate) expiring_live_bytes: u64,
-    pub(crate) expiring_history_bytes: u64,
+    pub(crate) expiring_bytes: u64,
 }
 
 impl State {
@@ -89,8 +88,7 @@ impl State {
             size_bytes: 0,
             live_bytes: 0,
             history_key_bytes: 0,
-            expiring_live_bytes: 0,
-            expiring_history_bytes: 0,
+            expiring_bytes: 0,
         }
     }
 
@@ -139,12 +137,7 @@ impl State {
 
     /// Returns an upper bound for the part of [`State::size_bytes`] used by keys that expire, with their old revisions.
     pub fn expiring_bytes(&self) -> u64 {
-        self.expiring_live_bytes + self.expiring_history_bytes
-    }
-
-    /// Returns the part of [`State::expiring_bytes`] that a compaction frees.
-    pub fn expiring_history_bytes(&self) -> u64 {
-        self.expiring_history_bytes
+        self.expiring_bytes
     }
 
     /// Returns the store's time, which is never ahead of the latest timestamp from a leader.

@@ -320,10 +320,8 @@ impl State {
         if let Some(replaced) = next.replaced() {
             self.live_bytes -= key_cost_bytes(replaced) + record_cost_bytes(replaced);
             self.history_key_bytes += replaced.key().len() as u64;
-            self.expiring_live_bytes -= expiring_cost_bytes(replaced);
-            self.expiring_history_bytes += expiring_cost_bytes(replaced);
         }
-        self.expiring_live_bytes += expiring_cost_bytes(record);
+        self.expiring_bytes += expiring_cost_bytes(record);
         if record.is_tombstone() {
             self.history_key_bytes += record.key().len() as u64;
         } else {

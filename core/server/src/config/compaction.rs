@@ -39,6 +39,11 @@ impl AutoCompaction {
         self == Self::Bounded || (self == Self::BoundedWithZooKeeper && state.tree().is_some())
     }
 
+    /// Returns whether history may be discarded early, to make room for a write.
+    pub(crate) fn yields_to_quota(self, state: &State) -> bool {
+        matches!(self, Self::Periodic(_) | Self::Revisions(_)) || self.is_bounded(state)
+    }
+
     /// Parses etcd's `--auto-compaction-mode` and `--auto-compaction-retention`. The retention is a duration
     /// in mode `periodic` (a bare number means hours) and a number of revisions in mode `revision`. 0
     /// disables compaction.

@@ -7,7 +7,6 @@ use cfgstore_common::is_key_lease;
 use cfgstore_store::{Put, State};
 use tonic::Status;
 
-use crate::config::compaction::AutoCompaction;
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::tasks::compactor;
 
@@ -35,7 +34,7 @@ pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
     }
 }
 
-/// Checks that `cost_bytes` more bytes of expiring keys fit. Unless all history is to be kept, their old revisions are
+/// Checks that `cost_bytes` more bytes of expiring keys fit. Unless all history is to be kept, old revisions are
 /// discarded first, before the retention has passed.
 pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
     let quota = ctx.config.quota_backend_bytes;
@@ -43,20 +42,20 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
     if cost_bytes == 0 || fits(&ctx.member.state()) {
         return Ok(());
     }
-    let policy = ctx.config.auto_compaction;
-    let reclaimable = |state: &State| match policy {
-        AutoCompaction::Periodic(_) | AutoCompaction::Revisions(_) => state.expiring_history_bytes(),
-        _ if policy.is_bounded(state) => state.history_bytes(),
-        _ => 0,
-    };
-    let is_done = |state: &State| fits(state) || reclaimable(state) * WORTHWHILE <= state.expiring_bytes();
-    Box::pin(compactor::compact_until(ctx, is_done)).await;
+    let may_compact = ctx.config.auto_compaction.yields_to_quota(&ctx.member.state());
+    let is_worthwhile = |state: &State| state.history_bytes() * WORTHWHILE > state.expiring_bytes();
+    if may_compact {
+        Box::pin(compactor::compact_until(ctx, |state| {
+            fits(state) || !is_worthwhile(state)
+        }))
+        .await;
+    }
     let state = ctx.member.state();
     if fits(&state) {
         return Ok(());
     }
     let (used, free) = (state.expiring_bytes(), quota.saturating_sub(state.size_bytes()));
-    let remedy = match state.history_bytes() * WORTHWHILE > used && reclaimable(&state) == 0 {
+    let remedy = match !may_compact && is_worthwhile(&state) {
         true => "run `cfgctl compaction REVISION`, and set --auto-compaction-retention on the members",
         false => "store less or for a shorter time, delete some, or raise --quota-backend-bytes",
     };

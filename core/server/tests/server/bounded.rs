@@ -137,7 +137,7 @@ async fn put_expiring(server: &TestServer, key: &str, round: usize) -> Result<()
 const A_DAY: AutoCompaction = AutoCompaction::Periodic(std::time::Duration::from_secs(24 * 3600));
 
 #[tokio::test]
-async fn old_revisions_of_expiring_keys_go_before_the_retention_has_passed() {
+async fn old_revisions_go_before_the_retention_has_passed_if_a_write_needs_their_room() {
     for policy in [A_DAY, AutoCompaction::Revisions(1_000_000)] {
         let server = start_with_policy(policy).await;
         for round in 0..2 * QUOTA / VALUE_BYTES {
@@ -159,6 +159,10 @@ async fn old_revisions_of_expiring_keys_go_before_the_retention_has_passed() {
             }
         }
         server.put("setting", &"x".repeat(2 * QUOTA / 5)).await;
+        // Jobs and keys on other leases leave old revisions too.
+        for round in 0..2 * QUOTA / VALUE_BYTES {
+            server.put("job", &value(round)).await;
+        }
         assert_eq!(alarms(&server).await, 0);
     }
 }

@@ -184,15 +184,11 @@ fn compare_state(state: &State, model: &Model) {
     let of_history = kept.iter().filter(|record| !is_live(record));
     let history_keys: usize = of_history.map(|record| record.key().len()).sum();
     assert_eq!(state.history_key_bytes(), history_keys as u64);
-    let expiring = |live: bool| -> usize {
-        let records = kept.iter().filter(|record| is_live(record) == live);
-        let records = records.filter(|record| cfgstore_common::is_key_lease(record.lease()));
-        records
-            .map(|record| 100 + record.value().len() + 48 + record.key().len() + 128)
-            .sum()
-    };
-    assert_eq!(state.expiring_history_bytes(), expiring(false) as u64);
-    assert_eq!(state.expiring_bytes(), (expiring(false) + expiring(true)) as u64);
+    let expiring = kept
+        .iter()
+        .filter(|record| cfgstore_common::is_key_lease(record.lease()));
+    let expiring = expiring.map(|record| 100 + record.value().len() + 48 + record.key().len() + 128);
+    assert_eq!(state.expiring_bytes(), expiring.sum::<usize>() as u64);
 }
 
 fn reload(state: &State) -> Store {
