@@ -97,6 +97,10 @@ impl Participant {
         let mut error = loop {
             sends += 1;
             match step.clone().send(client, &self.keys).await {
+                // The renewal of the lease may notice this only later.
+                Ok(found) if ![0, found.cluster_id].contains(&self.cluster_id) => {
+                    break lock::lost(&self.keys.label(), lock::RESTORED);
+                }
                 Ok(mut found) => match found.ranges.pop() {
                     Some(own) if !own.kvs.is_empty() => return Ok(found),
                     _ => break self.gone(),

@@ -10,7 +10,6 @@ use super::requests::{Step, single};
 use crate::blocking::LONGEST_WAIT;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lock;
 use crate::watch::Watch;
 
 /// Without an event, a waiter reads again after a third of its time to live, within these bounds. It then
@@ -61,10 +60,6 @@ impl<'a> Waiter<'a> {
     pub async fn read<const N: usize>(&mut self, reads: [RangeRequest; N]) -> Result<[RangeResponse; N]> {
         loop {
             match self.me.send(self.client, Step::reading(reads.to_vec())).await {
-                // The renewal of the lease may notice this only later.
-                Ok(found) if found.cluster_id != self.me.cluster_id => {
-                    return Err(lock::lost(&self.me.keys.label(), lock::RESTORED));
-                }
                 Ok(mut found) => {
                     self.revision = found.revision;
                     return Ok(std::array::from_fn(|index| {
