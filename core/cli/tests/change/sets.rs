@@ -343,6 +343,13 @@ fn a_rule_for_a_field_names_the_document() {
         }
         assert!(!outcome(server, &naming("/page.html")).1.contains("whole keys"));
     }
+    prepare(
+        server,
+        &[
+            r#"put /pay {"limit":5,"fee":1}"#,
+            "protect set /pay.fee --approvals 0",
+        ],
+    );
     let bound = server.with_input(&words("schema bind /pay.limit - --json"), b"{}");
     assert!(String::from_utf8(bound.stdout).unwrap().contains("name /pay,"));
 }

@@ -87,7 +87,12 @@ impl<'a> TreeView<'a> {
         };
         let mut deleted = BTreeSet::new();
         ops.any(|op| match op {
-            Op::SetAcl { path, .. } => is_above_protected(path),
+            // Programs set the ACL of their root at each start.
+            Op::SetAcl { path, acl, .. } => {
+                is_above_protected(path)
+                    && (deleted.contains(path)
+                        || self.tree.get(path.as_bytes()).is_none_or(|node| node.acl != *acl))
+            }
             // Clients create the ancestors of their nodes, and expect `NodeExists`.
             Op::Create(Create {
                 path,

@@ -76,6 +76,11 @@ fn the_acl_of_a_folder_cannot_hide_protected_keys() {
         }
         .into()
     };
+    let unchanged = Write::SetAcl {
+        path: "/shop",
+        acl: vec![Acl::OPEN],
+        version: -1,
+    };
     let private = |path| create_for(path, "ip", "10.0.0.1");
     let mut client = store.session();
     expect(
@@ -85,6 +90,7 @@ fn the_acl_of_a_folder_cannot_hide_protected_keys() {
             (hide("/shop"), Err(NoAuth)),
             (hide("/"), Err(NoAuth)),
             (hide("/shop/dev"), Ok(())),
+            (unchanged.into(), Ok(())),
             (private("/shop/new"), Err(NoAuth)),
             (create("/shop/new", ""), Ok(())),
             (private("/shop/new"), Err(NodeExists)),

@@ -90,10 +90,13 @@ impl ProtectionService {
         };
         let state = self.0.read_as_root(&request.caller()).await?;
         check(&rule, state.auth())?;
-        fields::check(
-            &state,
-            KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
-        )?;
+        // An existing rule guards the keys that could override a field, and may be tightened.
+        if state.protections().iter().all(|old| old.prefix != rule.prefix) {
+            fields::check(
+                &state,
+                KeyRange::new(&rule.prefix, &prefix_range_end(&rule.prefix)),
+            )?;
+        }
         if !state.protections().contains(&rule) {
             let put = Put {
                 key: Protection::key(&rule.prefix),
