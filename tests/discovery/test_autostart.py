@@ -18,6 +18,7 @@ class Flags(harness.Case):
     def write(self, file, text):
         file.parent.mkdir(exist_ok=True)
         file.write_text(f"{text}\nmirror-dir: {self.world.dir}/mirror\n")
+        file.chmod(0o644)
 
     def serves_all(self, file, *options):
         self.host.dns, self.host.consul = f"udp://127.0.0.1:{free_port()}", f"http://127.0.0.1:{free_port()}"
@@ -50,7 +51,7 @@ other-datacenter: ["a=http://127.0.0.1:{free_port()}", "b=http://127.0.0.1:{free
             ("listen-dns-url: udp://127.0.0.1:1", 0o644, "listen-dns-url"),
             ("socket: /nowhere", 0o644, "chooses socket"),
             ("label: 'a", 0o644, "not YAML"),
-            ("label: a=1", 0o666, "chmod o-w"),
+            ("label: a=1", 0o664, "chmod go-w"),
         ):
             self.write(file, text)
             os.chmod(file, mode)

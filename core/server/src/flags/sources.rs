@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Secret;
@@ -163,7 +163,8 @@ fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap
         let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
         command().error(ErrorKind::ValueValidation, text)
     };
-    let flags = read(path).map_err(refuse)?;
+    let file = File::open(path).map_err(|error| refuse(error.to_string()))?;
+    let flags = read(file).map_err(refuse)?;
     let program = program.cloned().unwrap_or_default();
     let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
     command()
@@ -185,16 +186,25 @@ fn autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
 /// Parses the flags of the file, and then the client's command line.
 fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
     // A flag can run a command, and a group may share the directory.
-    let (found, user) = (
-        path.metadata().map_err(|error| error.to_string())?,
-        cfgstore_os::effective_user_id(),
-    );
-    if !found.is_file() || ![0, user].contains(&found.uid()) || found.mode() & 0o002 != 0 {
-        return Err(format!(
-            "must be a file of root or of user {user} that other users cannot write; use chown and chmod o-w"
-        ));
+    let user = cfgstore_os::effective_user_id();
+    let untrusted = || {
+        format!(
+            "must be a file of root or of user {user} that others cannot write, and no link; use chown and chmod go-w"
+        )
+    };
+    let opened = File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(path);
+    let file = opened.map_err(|error| match error.raw_os_error() {
+        Some(libc::ELOOP) => untrusted(),
+        _ => error.to_string(),
+    })?;
+    let found = file.metadata().map_err(|error| error.to_string())?;
+    if !found.is_file() || ![0, user].contains(&found.uid()) || found.mode() & 0o022 != 0 {
+        return Err(untrusted());
     }
-    let flags = read(path)?;
+    let flags = read(file)?;
     let is_set = |name: &&str| flags.iter().any(|flag| flag.starts_with(&format!("--{name}=")));
     if let Some(name) = CHOSEN_BY_CLIENT.into_iter().find(is_set) {
         return Err(format!(
@@ -213,11 +223,11 @@ fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgM
     })
 }
 
-fn read(path: &Path) -> Result<Vec<String>, String> {
+fn read(file: File) -> Result<Vec<String>, String> {
     // A pipe or a device does not tell its size, so the read itself is bounded.
     let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_CONFIG_FILE_BYTES + 1).read_to_end(&mut bytes))
+    file.take(MAX_CONFIG_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
         .map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
         return Err(format!(
