@@ -42,7 +42,12 @@ async fn acquire(ctx: &Context) -> bool {
         match ctx.try_propose(ctx.limits(), &Caller::internal(), &grant).await {
             Ok(Ok(_)) => return true,
             Ok(Err(CommandError::LeaseExists { .. })) if Instant::now() >= deadline => return true,
-            Ok(Err(CommandError::LeaseExists { .. })) => sleep(POLL_INTERVAL).await,
+            Ok(Err(CommandError::LeaseExists { .. })) => {
+                // Each attempt is a log entry, so the next one waits for the lease's end.
+                while ctx.member.state().lease(LEASE).is_some() && Instant::now() < deadline {
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
             _ => return false,
         }
     }
