@@ -161,6 +161,7 @@ async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     paths::shadowing(
         client,
         changes.map(|it| (&it.change.key[..], it.change.after.clone())),
+        &[],
     )
     .await
 }

@@ -21,7 +21,7 @@ use crate::output::Output;
 use crate::value::quoted;
 
 /// The hints of one command take at most this many reads of this many names, within one `--timeout`.
-const MAX_READS: usize = 16;
+pub const MAX_READS: usize = 16;
 const PAGE_NAMES: u32 = 1_024;
 /// Comparing two names takes quadratic time.
 const MAX_NAME_BYTES: usize = 128;

@@ -104,10 +104,12 @@ fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
 }
 
-/// Returns a warning for each put that hides a path of the same name. A write without a value is a deletion.
+/// Returns a warning for each put that hides a path of the same name, or escapes its schema. A write without a value is a
+/// deletion. `stored` are keys that the caller has read; of the others, only a few are read.
 pub async fn shadowing<'a>(
     client: &Client,
     writes: impl Iterator<Item = (&'a [u8], Option<Bytes>)>,
+    stored: &'a [KeyValue],
 ) -> Vec<String> {
     let mut known = BTreeMap::from_iter(writes);
     let puts = Vec::from_iter(
@@ -115,11 +117,15 @@ pub async fn shadowing<'a>(
             .iter()
             .filter_map(|(key, value)| value.as_ref().map(|_| *key)),
     );
-    let mut warnings = Vec::new();
+    for kv in stored {
+        known.entry(&kv.key[..]).or_insert_with(|| Some(kv.value.clone()));
+    }
+    let (mut warnings, mut reads, mut schemas) = (Vec::new(), 0..hints::MAX_READS, None);
     for key in puts {
         for (document, path) in documents(key) {
             let value = match known.entry(document) {
                 Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(_) if reads.next().is_none() => continue,
                 Entry::Vacant(entry) => match client.get(document).await {
                     Ok(found) => entry.insert(found.map(|found| found.value)),
                     Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
@@ -133,7 +139,20 @@ pub async fn shadowing<'a>(
             let has = match json::find(value, path) {
                 Some(_) => "also has",
                 None if is_envelope(value) => "is sealed, and may have",
-                None => break,
+                None => {
+                    if schemas.is_none() {
+                        schemas = Some(client.schemas().await.unwrap_or_default());
+                    }
+                    let covers = |pattern: &str, key: &[u8]| match pattern.strip_suffix('*') {
+                        Some(prefix) => key.starts_with(prefix.as_bytes()),
+                        None => key == pattern.as_bytes(),
+                    };
+                    let mut all = schemas.iter().flatten();
+                    if !all.any(|it| covers(&it.pattern, document) && !covers(&it.pattern, key)) {
+                        break;
+                    }
+                    "may get"
+                }
             };
             let [key, document, path] = [key, document, path].map(to_line);
             warnings.push(format!(
@@ -148,7 +167,7 @@ pub async fn shadowing<'a>(
 
 /// Warns if a key that was just written hides a path of the same name.
 pub async fn warn_if_shadowing(client: &Client, key: impl AsRef<[u8]>) {
-    for warning in shadowing(client, [(key.as_ref(), Some(Bytes::new()))].into_iter()).await {
+    for warning in shadowing(client, [(key.as_ref(), Some(Bytes::new()))].into_iter(), &[]).await {
         hints::say(&format!("warning: {warning}"));
     }
 }

@@ -69,7 +69,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             .changes
             .iter()
             .map(|change| (&change.key[..], change.after.clone()));
-        for warning in crate::paths::shadowing(client, writes).await {
+        for warning in crate::paths::shadowing(client, writes, &stored.kvs).await {
             output.warn(&format!("warning: {warning}"));
         }
     }

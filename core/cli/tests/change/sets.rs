@@ -389,6 +389,17 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
     prints(server, "change show 1 --json", WARNING);
     assert_eq!(warnings("cp /other /s/db.port"), 1);
     assert_eq!(warnings("del /s/db.port --propose --comment e"), 0);
+    assert!(
+        server
+            .with_input(&words("schema bind /s/db -"), b"{}")
+            .status
+            .success()
+    );
+    prints(
+        server,
+        "put /s/db.host 2",
+        "the key /s/db may get a value at host",
+    );
 
     // The document arrives together with the key.
     prepare(server, &["del /s/db", "del /s/db.port"]);
