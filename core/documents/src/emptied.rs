@@ -12,6 +12,13 @@ pub(crate) fn warning(format: Format, text: &str, value: &Value) -> Option<Strin
         };
         return (!is_written_out).then(|| "it has no settings, so its value is {}".to_owned());
     }
+    if format == Format::Php && *value == Value::Array(Vec::new()) {
+        return Some(
+            "it has no settings, so its value is [], which overrides a lower layer and Laravel's file; (object) [] would \
+             keep them"
+                .to_owned(),
+        );
+    }
     // The other formats have an empty object there, which leaves the value of a lower layer alone.
     let (line, result) = match format {
         Format::Yaml => (only_comments(text, yaml_code, is_empty_in_yaml)?, "null"),
@@ -83,7 +90,8 @@ mod tests {
             (Format::Yaml, "a: 1\nb:\n\n  # c: 1\n", "line 2"),
             (Format::Yaml, "a:\n  b: # 1\nc: 1", "line 2"),
             (Format::Yaml, "a:\n# b: 1\nc: 1", "line 1"),
-            (Format::Php, "<?php return [\n  // 'a' => 1,\n];", "line 1"),
+            (Format::Php, "<?php return [\n  // 'a' => 1,\n];", "it has no"),
+            (Format::Php, "<?php return [];", "it has no"),
             (
                 Format::Php,
                 "<?php return ['a' => 1,\n'b' => array(\n/* 1 */\n)];",
