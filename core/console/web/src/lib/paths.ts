@@ -1,5 +1,5 @@
 // Paths in documents, in the syntax of core/paths: dots separate the segments, and a backslash escapes a dot or itself.
-import { type Bytes, toText } from "./bytes";
+import { type Bytes, toBytes, toText } from "./bytes";
 
 const MAX_DOCUMENTS = 16;
 const SEGMENT = /(?:\\[.\\]|[^.])*/y;
@@ -31,4 +31,9 @@ export function hasPath(document: unknown, path: Bytes): boolean {
     value = (value as Record<string, unknown>)[name];
   }
   return true;
+}
+
+/** A schema's pattern is a key, or a prefix followed by `*`. */
+export function matchesPattern(pattern: string, key: Bytes): boolean {
+  return pattern.endsWith("*") ? key.startsWith(toBytes(pattern.slice(0, -1))) : key === toBytes(pattern);
 }

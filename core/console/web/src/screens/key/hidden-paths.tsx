@@ -1,6 +1,6 @@
 import { call } from "../../api";
 import { type Bytes, showKey, toText } from "../../lib/bytes";
-import { documentsOf, hasPath } from "../../lib/paths";
+import { documentsOf, hasPath, matchesPattern } from "../../lib/paths";
 import { rangesBelow } from "../../lib/ranges";
 import { useLoad } from "../../state/load";
 import { identity, mayRead } from "../../state/session";
@@ -40,13 +40,22 @@ async function readRelatives(name: Bytes, signal: AbortSignal): Promise<Map<Byte
 export function HiddenPaths({ name, text, together }: HiddenPathsProps) {
   const live = (key: Bytes) => name.startsWith(`${key}.`) || key.startsWith(`${name}.`);
   const stored = useLoad((signal) => readRelatives(name, signal), [name, identity.value], { live }).data;
+  const hasDocument = documentsOf(name).some((key) => stored?.has(key));
+  const schemas = useLoad(
+    async (signal) => (hasDocument ? (await call("schemas/list", {}, { signal })).schemas : []),
+    [hasDocument],
+    { live: false },
+  ).data;
   if (!stored) return null;
   const values = new Map([...stored, ...(together ?? [])]);
   const keys = [...values.keys()].filter((key) => live(key) && values.get(key) !== undefined);
   const pathIn = (document: Bytes, key: Bytes) => key.slice(document.length + 1) as Bytes;
 
   const document = documentsOf(name).find((key) => keys.includes(key));
-  const hides = document && hasPath(parse(toText(values.get(document) as Bytes)), pathIn(document, name));
+  const hides =
+    document &&
+    (hasPath(parse(toText(values.get(document) as Bytes)), pathIn(document, name)) ||
+      schemas?.some(({ pattern }) => matchesPattern(pattern, document) && !matchesPattern(pattern, name)));
   const dotted = keys.filter((key) => documentsOf(key).includes(name));
   const own = dotted.length ? parse(text) : undefined;
   const hiding = dotted.filter((key) => hasPath(own, pathIn(name, key)));

@@ -1,7 +1,8 @@
 import { useState } from "preact/hooks";
 import { call, isOutage, type KeyValue, type ProtectionRule, type Schema } from "../../api";
 import { keyringCovers } from "../../api/keyring";
-import { type Bytes, toBytes } from "../../lib/bytes";
+import type { Bytes } from "../../lib/bytes";
+import { matchesPattern } from "../../lib/paths";
 import { isSealed } from "../../lib/values";
 import { type DraftEntry, propose } from "../../state/draft";
 import { type Load, useLoad } from "../../state/load";
@@ -58,9 +59,7 @@ async function loadRules(key: Bytes, signal: AbortSignal) {
     call("schemas/list", {}, { signal }),
     mayWrite(key) && keyringCovers(key),
   ]);
-  const schemas = all.schemas.filter(({ pattern }) =>
-    pattern.endsWith("*") ? key.startsWith(toBytes(pattern.slice(0, -1))) : key === toBytes(pattern),
-  );
+  const schemas = all.schemas.filter(({ pattern }) => matchesPattern(pattern, key));
   return { rules: covering(rules, key), schemas, secret: covered || schemas.some(({ sealed }) => sealed) };
 }
 

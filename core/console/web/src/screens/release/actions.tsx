@@ -19,6 +19,9 @@ export function Actions({ set, pause }: { set: Released; pause: Action<[resume: 
           Withdraw
         </Button>
       )}
+      {set.state === "RELEASING" && !set.may_release && set.may_reject && !release.paused && !release.plan?.manual && (
+        <Button onClick={() => pause.run(false)}>Pause</Button>
+      )}
       {set.state === "RELEASING" && set.may_release && (
         <>
           {(release.paused || !release.plan?.manual) && (
