@@ -12,7 +12,7 @@ use Cfgstore\Fake\FakeClient;
  *
  * The end is in a second key, which is written in the same revision. It cannot be in the value, because hosts with an
  * earlier version of this package read the same keys during a deployment. What they write has no end of its revision,
- * and lasts until the store deletes it.
+ * and lasts until the store deletes it. Only an integer that replaces an item looks like a count, and may end with that.
  *
  * @internal
  */

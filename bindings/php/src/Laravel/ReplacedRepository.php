@@ -21,7 +21,7 @@ use Illuminate\Support\ServiceProvider;
  */
 final class ReplacedRepository implements \ArrayAccess, \IteratorAggregate
 {
-    private function __construct(private readonly Repository $old, private readonly ConfigRepository $new)
+    private function __construct(private readonly ConfigRepository $new)
     {
     }
 
@@ -40,7 +40,7 @@ final class ReplacedRepository implements \ArrayAccess, \IteratorAggregate
             }
         }
         if ($old instanceof Repository) {
-            (new \ReflectionProperty(Repository::class, 'items'))->setValue($old, new self($old, $new));
+            (new \ReflectionProperty(Repository::class, 'items'))->setValue($old, new self($new));
         }
     }
 
@@ -76,7 +76,7 @@ final class ReplacedRepository implements \ArrayAccess, \IteratorAggregate
     {
         // The frames are this method, the access, Arr::set() and the repository's set().
         [2 => $inner, 3 => $outer] = debug_backtrace(DEBUG_BACKTRACE_PROVIDE_OBJECT, 4) + [2 => [], 3 => []];
-        if (($outer['object'] ?? null) !== $this->old || $outer['function'] !== 'set') {
+        if (!($outer['object'] ?? null) instanceof Repository || $outer['function'] !== 'set') {
             return false;
         }
         $this->new->set($outer['args'][0], $inner['args'][2]);

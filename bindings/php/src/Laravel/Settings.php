@@ -22,7 +22,7 @@ final class Settings
      */
     private const NEED_NO_EXTENSION = [
         '_complete', 'cache:table', 'config:publish', 'docs', 'dusk', 'env:decrypt', 'env:encrypt', 'event:cache',
-        'event:generate', 'event:list', 'inspire', 'install:api', 'install:broadcasting', 'lang:publish', 'make:*',
+        'event:generate', 'event:list', 'inspire', 'install:broadcasting', 'lang:publish', 'make:*',
         'notifications:table', 'optimize:clear', 'queue:*table', 'sail:*', 'session:table', 'storage:link',
         'storage:unlink', 'stub:publish', 'test', 'view:cache', 'view:clear',
     ];
