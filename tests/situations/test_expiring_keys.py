@@ -63,12 +63,13 @@ class ExpiringKeys(situations.Row):
         """Nothing expires, and a write says that the store is unreachable. Keys that are due end afterwards."""
         site = self.site(members=3, agents=1)
         self.put_for_a_week(site)
-        site.host.ctl("put", "/short", "1", "--ttl", 5)
+        site.host.ctl("put", "/short", "1", "--ttl", 8)
         site.begin_outage()
-        command = harness.BUILD / "cfgctl", "--timeout=6", f"--endpoints={site.host.socket}"
+        command = harness.BUILD / "cfgctl", "--timeout=9", f"--endpoints={site.host.socket}"
         refused = harness.run(*command, "put", "/late", "1", "--ttl", 60, check=False).stderr
         self.assertIn('the store is unreachable: put of "/late"', refused)
         self.assertNotIn("may have happened", refused)
+        self.assertEqual(site.host.php("echo (new Cfgstore\\Client())->get('/short');"), "1")
         site.end_outage()
         self.assert_time_went_on(site)
         harness.eventually(lambda: is_gone(site.host, "/short"))
@@ -107,14 +108,15 @@ class ExpiringKeys(situations.Row):
     def test_restore(self):
         """The keys of the backup return with their whole time, and end after it."""
         site = self.site(members=1, agents=1)
-        site.host.ctl("put", "/code", "1", "--ttl", WEEK)
-        site.host.ctl("put", "/short", "1", "--ttl", 5)
+        self.put_for_a_week(site)
+        site.host.ctl("put", "/short", "1", "--ttl", 8)
         backup = site.backup()
         site.host.ctl("del", "/code")
+        began = time.monotonic()
         site.restore(backup)
-        harness.eventually(lambda: not is_gone(site.host, "/code"))
+        self.assertLessEqual(left(site.leader, "/short"), 8)
+        self.assertGreaterEqual(left(site.leader, "/code"), WEEK - (time.monotonic() - began))
         harness.eventually(lambda: is_gone(site.host, "/short"))
-        self.assertLess(left(site.host, "/code"), WEEK)
 
     test_cloned_host = situations.does_not_apply("A key belongs to no host.")
 
