@@ -120,6 +120,7 @@
    <file name="core/cli/src/keyring/values.rs" role="src"/>
    <file name="core/cli/src/keys.rs" role="src"/>
    <file name="core/cli/src/lease.rs" role="src"/>
+   <file name="core/cli/src/leased.rs" role="src"/>
    <file name="core/cli/src/lock.rs" role="src"/>
    <file name="core/cli/src/main.rs" role="src"/>
    <file name="core/cli/src/migrate.rs" role="src"/>
@@ -320,7 +321,10 @@
    <file name="core/console/web/src/api/keyring.ts" role="src"/>
    <file name="core/console/web/src/lib/bytes.ts" role="src"/>
    <file name="core/console/web/src/lib/format.ts" role="src"/>
+   <file name="core/console/web/src/lib/line-ends.ts" role="src"/>
    <file name="core/console/web/src/lib/lines.ts" role="src"/>
+   <file name="core/console/web/src/lib/paths.ts" role="src"/>
+   <file name="core/console/web/src/lib/places.ts" role="src"/>
    <file name="core/console/web/src/lib/ranges.ts" role="src"/>
    <file name="core/console/web/src/lib/values.ts" role="src"/>
    <file name="core/console/web/src/main.tsx" role="src"/>
@@ -369,6 +373,7 @@
    <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/frozen.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/hidden-paths.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/history.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/key.css" role="src"/>
@@ -513,6 +518,7 @@
    <file name="core/discovery/src/entry.rs" role="src"/>
    <file name="core/discovery/src/files.rs" role="src"/>
    <file name="core/discovery/src/lib.rs" role="src"/>
+   <file name="core/discovery/src/lookout.rs" role="src"/>
    <file name="core/discovery/src/probe.rs" role="src"/>
    <file name="core/discovery/src/publisher.rs" role="src"/>
    <file name="core/discovery/src/registry.rs" role="src"/>
@@ -529,6 +535,7 @@
    <file name="core/documents/Cargo.toml" role="src"/>
    <file name="core/documents/src/budget.rs" role="src"/>
    <file name="core/documents/src/diff.rs" role="src"/>
+   <file name="core/documents/src/emptied.rs" role="src"/>
    <file name="core/documents/src/env.rs" role="src"/>
    <file name="core/documents/src/env_print.rs" role="src"/>
    <file name="core/documents/src/env_value.rs" role="src"/>
@@ -748,6 +755,7 @@
    <file name="core/replica/src/identity.rs" role="src"/>
    <file name="core/replica/src/initial_cluster.rs" role="src"/>
    <file name="core/replica/src/leadership.rs" role="src"/>
+   <file name="core/replica/src/lease/copies.rs" role="src"/>
    <file name="core/replica/src/lease/expiry.rs" role="src"/>
    <file name="core/replica/src/lease/lessor.rs" role="src"/>
    <file name="core/replica/src/lease/mod.rs" role="src"/>
@@ -937,13 +945,16 @@
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/approvals.rs" role="src"/>
    <file name="core/server/src/features/change_sets/confidential.rs" role="src"/>
    <file name="core/server/src/features/change_sets/mod.rs" role="src"/>
    <file name="core/server/src/features/change_sets/proposal.rs" role="src"/>
    <file name="core/server/src/features/change_sets/records.rs" role="src"/>
    <file name="core/server/src/features/change_sets/room.rs" role="src"/>
    <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
+   <file name="core/server/src/features/fields.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
    <file name="core/server/src/features/history/mod.rs" role="src"/>
@@ -1091,6 +1102,7 @@
    <file name="core/server/src/service/auth.rs" role="src"/>
    <file name="core/server/src/service/cluster.rs" role="src"/>
    <file name="core/server/src/service/election.rs" role="src"/>
+   <file name="core/server/src/service/expiring.rs" role="src"/>
    <file name="core/server/src/service/gate.rs" role="src"/>
    <file name="core/server/src/service/health.rs" role="src"/>
    <file name="core/server/src/service/jobs.rs" role="src"/>
@@ -1310,6 +1322,7 @@
    <file name="php-ext/c/decode.c" role="src"/>
    <file name="php-ext/c/encode.c" role="src"/>
    <file name="php-ext/c/engine.c" role="src"/>
+   <file name="php-ext/c/outcome.c" role="src"/>
    <file name="php-ext/c/secrets.c" role="src"/>
    <file name="php-ext/c/stream.c" role="src"/>
    <file name="php-ext/c/trace.c" role="src"/>
@@ -1371,6 +1384,7 @@
    <file name="php-ext/src/read/services.rs" role="src"/>
    <file name="php-ext/src/read/slots.rs" role="src"/>
    <file name="php-ext/src/read/store.rs" role="src"/>
+   <file name="php-ext/src/read/sweep.rs" role="src"/>
    <file name="php-ext/src/read/value.rs" role="src"/>
    <file name="php-ext/src/read/version.rs" role="src"/>
    <file name="php-ext/src/security.rs" role="src"/>
