@@ -146,6 +146,7 @@ join "ZooKeeper clients and Kafka"
 step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
 step "service discovery"           tests/discovery/run.py
 step "releases in php-fpm"         tests/releases/run.py
+step "table of situations"         tests/situations/run.py
 step "conformance of PHP, C and Python" tests/conformance/run.py
 join "simulation"
 join "documentation and its examples"
