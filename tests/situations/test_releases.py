@@ -53,6 +53,7 @@ class Releases(situations.Row):
         pool.get()
         self.assert_withdrawn(release, pool, "20 of 20 requests")
 
+    @situations.slow
     def test_new_leader(self):
         """The new leader judges the requests from before the election too."""
         site, pool = self.shop(members=3, agents=1)
@@ -90,6 +91,7 @@ class Releases(situations.Row):
         site.free()
         eventually(lambda: "published" in site.ctl("release", "status", others[1]))
 
+    @situations.slow
     def test_restore(self):
         """A release in the backup is withdrawn, and one that began later vanishes. Hosts serve the stable values."""
         site, pool = self.shop(members=1, agents=1)
@@ -140,6 +142,7 @@ class Releases(situations.Row):
         self.assert_withdrawn(suspect, pool, "the change may have silenced it")
         suspect.host.ctl("put", "/shop/mode", '"free"')
 
+    @situations.slow
     def test_changed_permission(self):
         """A host that loses the permission for a key loses its candidate too, and a step does not wait for it."""
         site, pool = self.shop(members=1, agents=1)
