@@ -117,6 +117,10 @@ class ExpiringKeys(situations.Row):
         self.assertLessEqual(left(site.leader, "/short"), 8)
         self.assertGreaterEqual(left(site.leader, "/code"), WEEK - (time.monotonic() - began))
         harness.eventually(lambda: is_gone(site.host, "/short"))
+        # The agent also follows a second restore, of the same backup.
+        site.host.ctl("del", "/code")
+        site.restore(backup)
+        harness.eventually(lambda: not is_gone(site.host, "/code"))
 
     test_cloned_host = situations.does_not_apply("A key belongs to no host.")
 

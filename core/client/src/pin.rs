@@ -27,8 +27,8 @@ pub const ANCESTORS_HEADER: &str = "cfgstore-ancestors";
 ///
 /// Revisions of different clusters are unrelated, so a copy of one cluster must not receive changes from
 /// another at the same addresses. The cluster id of every connection is checked before use. The pin moves
-/// only to a cluster that was restored from a backup of the pinned one. It never moves back, and connections
-/// to the old cluster are closed.
+/// only to a cluster that was restored from a backup of the pinned one, or of one of its ancestors. It never
+/// moves back, and connections to the old cluster are closed.
 ///
 /// The clients also use the members that the cluster lists, so they outlast the replacement of all others.
 #[derive(Debug, Clone, Default)]
@@ -46,6 +46,8 @@ struct Pinned {
     oldest_key: Option<KeyValue>,
     /// The clusters from which the pin has moved away.
     left: Vec<u64>,
+    /// Those of the pinned cluster. If a restore took the wrong backup, the next one descends from them.
+    ancestors: Vec<u64>,
 }
 
 impl ClusterPin {
@@ -131,7 +133,8 @@ impl ClusterPin {
                      stop that server, or stop the agent and remove its directory to return to it"
                 )));
             }
-            if known != 0 && !ancestors.contains(&known) {
+            let is_related = |id: &u64| *id == known || pinned.ancestors.contains(id);
+            if known != 0 && !ancestors.iter().any(is_related) {
                 return Err(io::Error::other(format!(
                     "it belongs to cluster {found:016x}, which was not restored from a backup of cluster \
                      {known:016x}, of which this host has a copy; use the members of the original cluster, \
@@ -148,6 +151,7 @@ impl ClusterPin {
                 old.shut_down();
             }
         }
+        pinned.ancestors = ancestors.to_vec();
         let socket = Arc::downgrade(socket);
         pinned
             .sockets
@@ -245,6 +249,10 @@ mod tests {
         assert_eq!(pin.id(), 3);
         let still_open = new_end.read(&mut [0]).unwrap_err();
         assert_eq!(still_open.kind(), io::ErrorKind::WouldBlock);
+        // A second restore takes another backup of the first cluster.
+        pin.accept(4, &[9], &old).unwrap_err();
+        pin.accept(4, &[7, 1], &old).unwrap();
+        pin.accept(3, &[7, 1], &new).unwrap_err();
     }
 
     #[test]
