@@ -14,6 +14,9 @@ use crate::tasks::compactor;
 /// live keys would discard all history with each refused write, and cancel every watch that lags.
 const WORTHWHILE: u64 = 8;
 
+/// Larger writes stop earlier, so that a cache of pages leaves room for locks, counters and switches.
+const SMALL_WRITE_BYTES: usize = 2_048;
+
 /// Returns the bytes that a put writes to a key that expires, or 0 for another key.
 pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
     let (mut lease, mut value_bytes) = (put.lease, put.value.len());
@@ -38,7 +41,15 @@ pub(super) fn bytes_of_put(ctx: &Context, put: &Put) -> usize {
 /// discarded first, before the retention has passed.
 pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), Status> {
     let quota = ctx.config.quota_backend_bytes;
-    let fits = |state: &State| state.size_bytes() + state.expiring_bytes() + 2 * cost_bytes as u64 <= quota;
+    let fits = |state: &State| {
+        let used = state.expiring_bytes();
+        let reserved = if cost_bytes > SMALL_WRITE_BYTES {
+            used / 8
+        } else {
+            0
+        };
+        state.size_bytes() + used + reserved + 2 * cost_bytes as u64 <= quota
+    };
     if cost_bytes == 0 || fits(&ctx.member.state()) {
         return Ok(());
     }
@@ -60,7 +71,7 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
         false => "store less or for a shorter time, delete some, or raise --quota-backend-bytes",
     };
     Err(Status::resource_exhausted(format!(
-        "cfgstore: keys that expire use {used} bytes and may not use more than stays free for configuration \
-             ({free} bytes); {remedy}"
+        "cfgstore: keys that expire have no room left: they use {used} bytes, and about as much must stay free \
+             for configuration ({free} bytes are); {remedy}"
     )))
 }

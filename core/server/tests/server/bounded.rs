@@ -189,6 +189,11 @@ async fn expiring_keys_leave_half_of_the_room_to_other_keys() {
             (QUOTA / VALUE_BYTES / 2 - 1, Code::ResourceExhausted)
         );
         assert!(refused.message().contains(remedy), "{refused}");
+        let lock = pb::PutRequest {
+            lease: cfgstore_common::key_lease_id(round as u64),
+            ..put("lock", "me")
+        };
+        server.kv().put(lock).await.unwrap();
         // A compaction that cannot help is not made.
         let old = pb::RangeRequest {
             revision: first,
