@@ -28,7 +28,14 @@ pub async fn run(
         OperateCommand::Lease(command) => lease::run(&connect_running(connection)?, command, output).await,
         OperateCommand::Defrag { cluster } => defragment(connection, cluster, output).await,
         OperateCommand::Compaction { revision, physical } => {
-            connect_running(connection)?.compact(revision, physical).await?;
+            let mut compacted = connect_running(connection)?.compact(revision, physical).await;
+            if let Err(error) = &mut compacted
+                && error.kind == cfgstore_client::ErrorKind::Compacted
+            {
+                error.message =
+                    format!("revision {revision} has been compacted already, so nothing is left to do");
+            }
+            compacted?;
             output.print(
                 format!("compacted revision {revision}"),
                 json!({ "compacted": revision }),

@@ -252,6 +252,12 @@ fn a_prefix_is_rolled_back() {
 
     // A rollback to a pruned revision fails.
     server.ok(&["compaction", "8"]);
+    assert!(
+        server
+            .fails(&["compaction", "8"])
+            .1
+            .contains("nothing is left to do")
+    );
     server.ok(&["retention", "set", "/shop/", "--count", "1", "--max-age", "90d"]);
     let (code, text) = server.fails(&["rollback", "/shop/db", "--to", "4"]);
     assert!(
