@@ -8,11 +8,13 @@ use Cfgstore\Exception\ConflictException;
 use Cfgstore\Fake\FakeClient;
 
 /**
- * A cached item that ends on time. The store rounds a ttl up and deletes nothing during an outage, so it only cleans up.
+ * A cached item that ends on time. The store rounds a ttl up and deletes nothing during an outage, so it only cleans
+ * up.
  *
  * The end is in a second key, which is written in the same revision. It cannot be in the value, because hosts with an
  * earlier version of this package read the same keys during a deployment. What they write has no end of its revision,
- * and lasts until the store deletes it. Only an integer that replaces an item looks like a count, and may end with that.
+ * and lasts until the store deletes it. Only an integer that replaces an item looks like a count, and may end with
+ * that item.
  *
  * @internal
  */
