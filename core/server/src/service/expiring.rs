@@ -12,9 +12,10 @@ use crate::tasks::compactor;
 
 /// A compaction must be able to free more than `1 / WORTHWHILE` of what expiring keys use. Otherwise a cache that is full of
 /// live keys would discard all history with each refused write, and cancel every watch that lags.
-const WORTHWHILE: u64 = 8;
+const WORTHWHILE: u64 = 32;
 
-/// Larger writes stop earlier, so that a cache of pages leaves room for locks, counters and switches.
+/// Larger writes stop earlier, so that a cache of pages leaves room for locks, counters and switches. That room
+/// must hold enough old revisions for a compaction to be worthwhile.
 const SMALL_WRITE_BYTES: usize = 2_048;
 
 /// Returns the bytes that a put writes to a key that expires, or 0 for another key.
@@ -72,6 +73,6 @@ pub(super) async fn check_share(ctx: &Context, cost_bytes: usize) -> Result<(), 
     };
     Err(Status::resource_exhausted(format!(
         "cfgstore: keys that expire have no room left: they use {used} bytes, and about as much must stay free \
-             for configuration ({free} bytes are); {remedy}"
+         for configuration ({free} bytes are); {remedy}"
     )))
 }

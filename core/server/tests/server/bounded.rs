@@ -193,14 +193,18 @@ async fn expiring_keys_leave_half_of_the_room_to_other_keys() {
             lease: cfgstore_common::key_lease_id(round as u64),
             ..put("lock", "me")
         };
-        server.kv().put(lock).await.unwrap();
+        server.kv().put(lock.clone()).await.unwrap();
         // A compaction that cannot help is not made.
         let old = pb::RangeRequest {
             revision: first,
             ..get("setting")
         };
         server.kv().range(old).await.unwrap();
-        server.put("setting", &"x".repeat(QUOTA / 2)).await;
+        // The old revisions of small writes do not use up their room.
+        for _ in 0..if policy == AutoCompaction::Off { 0 } else { 100 } {
+            server.kv().put(lock.clone()).await.unwrap();
+        }
+        server.put("setting", &"x".repeat(2 * QUOTA / 5)).await;
         assert_eq!(alarms(&server).await, 0);
     }
 }
