@@ -11,6 +11,7 @@ passthru("cc -D_GNU_SOURCE -shared -fPIC $includes -o $files");
 
 $client = client();
 $client->put('n', 1);
+$settings = ['cfgstore.client_name' => 'franken', 'output_buffering' => 0];
 $server = php_start('
     $client = new Cfgstore\Client("' . test_prefix() . '");
     // The value changes after each line.
@@ -39,7 +40,7 @@ $server = php_start('
     ini_set("display_errors", "0");
     ini_set("error_log", "/dev/null");
     worker_request(fn () => throw new Exception());
-    worker_request(fn () => header("Status: 503"));', ['cfgstore.client_name' => 'franken', 'output_buffering' => 0], options: ['-d', "extension=$library"]);
+    worker_request(fn () => header("Status: 503"));', $settings, options: ['-d', "extension=$library"]);
 for ($n = 2; ($line = fgets($server->output)) !== false; $n++) {
     echo $line;
     $client->put('n', $n);
