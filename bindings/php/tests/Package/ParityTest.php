@@ -206,7 +206,7 @@ final class ParityTest extends TestCase
                 ['weights' => ['passing' => 0]], ['weights' => ['critical' => 1]], ['check' => ['/health']],
                 ['check' => ['ttl' => '10x']], ['check' => ['ttl' => 0.5]], ['check' => ['command' => ['true']]],
                 ['check' => ['ttl' => 5, 'tcp' => true]], ['check' => ['ttl' => 5, 'interval' => 5]],
-                ['meta' => ['a' => str_repeat('x', 16384)]],
+                ['meta' => ['a' => str_repeat('x', 16384)]], ['check' => ['ttl' => 0]],
             ];
             foreach ($wrong as $index => $arguments) {
                 yield "wrong $index" => fn () => $services->register('x', ...$arguments);

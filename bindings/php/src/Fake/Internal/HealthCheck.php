@@ -39,7 +39,7 @@ final class HealthCheck
         $this->labels = ['name' => $fields['name'] ?? '', 'kind' => $kinds[0], 'notes' => $fields['notes'] ?? ''];
         Check::strings('the id, name and notes of a check', [$fields['id'] ?? '', ...$this->labels]);
         $this->id = ($fields['id'] ?? '') === '' ? $defaultId : $fields['id'];
-        $this->ttlSecs = self::seconds($fields['ttl'] ?? null);
+        $this->ttlSecs = self::seconds($fields['ttl'] ?? null, least: 1e-9);
         $this->removeAfterSecs = self::seconds($fields['remove_after'] ?? null);
         $hasTimes = self::seconds($fields['interval'] ?? null) !== null || isset($fields['timeout']);
         Check::that($this->ttlSecs === null || !$hasTimes, 'a TTL check has no interval and no timeout');
@@ -90,15 +90,15 @@ final class HealthCheck
         return array_diff($fields + ['output' => $withOutput ? $this->output : ''], ['']);
     }
 
-    private static function seconds(mixed $time): ?float
+    private static function seconds(mixed $time, float $least = 1): ?float
     {
         $time = is_string($time) && is_numeric($time) ? (float) $time : $time;
         if (is_string($time) && preg_match_all('/\G(\d*\.?\d+)(h|ms|m|s|us|ns)/', $time, $parts)) {
             $seconds = static fn (string $number, string $unit): float => (float) $number * self::UNIT_SECS[$unit];
             $time = implode($parts[0]) === $time ? array_sum(array_map($seconds, $parts[1], $parts[2])) : $time;
         }
-        $isValid = $time === null || ((is_int($time) || is_float($time)) && $time >= 1 && $time <= 30 * 86400);
-        Check::that($isValid, 'the times of a check are seconds or text such as "1m30s", from 1 s to 30 days');
+        $isValid = $time === null || ((is_int($time) || is_float($time)) && $time >= $least && $time <= 30 * 86400);
+        Check::that($isValid, "this time of a check is seconds or text such as 1m30s, from $least s to 30 days");
         return $time;
     }
 }
