@@ -58,15 +58,16 @@ pub(crate) enum Target {
 }
 
 pub(crate) fn target(encoded: &str) -> Result<Target, Refusal> {
+    const KV_ROOT: &str = "/v1/kv";
     let path = percent_decode_str(encoded).decode_utf8();
     let path = path.map_err(|_| Refusal::bad("the path is not UTF-8"))?;
-    if path.contains("//") || path.split('/').any(|part| matches!(part, "." | "..")) {
-        return Ok(Target::Moved(
-            utf8_percent_encode(&cleaned(&path), ESCAPED).to_string(),
-        ));
-    }
-    if path == "/v1/kv" {
-        return Ok(Target::Moved("/v1/kv/".to_owned()));
+    if path == KV_ROOT || path.contains("//") || path.split('/').any(|part| matches!(part, "." | "..")) {
+        let clean = cleaned(&path);
+        let slash = if clean == KV_ROOT { "/" } else { "" };
+        return Ok(Target::Moved(format!(
+            "{}{slash}",
+            utf8_percent_encode(&clean, ESCAPED)
+        )));
     }
     let call = path
         .strip_prefix("/v1/")
@@ -142,6 +143,7 @@ mod tests {
         );
         for (path, clean) in [
             ("/v1/kv", "/v1/kv/"),
+            ("/v1//kv", "/v1/kv/"),
             ("/v1/kv//a", "/v1/kv/a"),
             ("/v1/kv/%2Fa/", "/v1/kv/a/"),
             ("/v1/kv/a/../q%3F", "/v1/kv/q%3F"),
