@@ -395,10 +395,10 @@ fn a_key_that_hides_a_field_is_named_to_its_author_and_its_reviewer() {
             .status
             .success()
     );
-    prints(
-        server,
-        "put /s/db.host 2",
-        "the key /s/db may get a value at host",
+    assert!(
+        outcome(server, "put /s/db.host 2")
+            .1
+            .contains("the key /s/db may get a value at host")
     );
 
     // The document arrives together with the key.
