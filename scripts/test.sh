@@ -144,10 +144,12 @@ join "extension tests under valgrind"
 join "monitoring"
 join "ZooKeeper clients and Kafka"
 step "tests under load"            scripts/test-package.py --jobs 2 cfgstore-tests $loaded -- --test-threads=1 --skip fresh::
-step "service discovery"           tests/discovery/run.py
+# These four mostly wait for leases, checks and steps.
+beside - "service discovery"       tests/discovery/run.py
 step "releases in php-fpm"         tests/releases/run.py
 step "table of situations"         tests/situations/run.py
 step "conformance of PHP, C and Python" tests/conformance/run.py
+join "service discovery"
 join "simulation"
 join "documentation and its examples"
 # These tests compare the times of writes and reads, so nothing else runs beside them.
