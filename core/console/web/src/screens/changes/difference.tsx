@@ -25,6 +25,7 @@ export function DifferenceCard({ difference, violations, together, actions }: Di
       <KeyLink name={key} /> <EffectBadge created={base === undefined} deleted={proposed === undefined} />
     </>
   );
+  const shown = conflict ? <Conflict difference={difference} /> : <Diff before={base} after={proposed} />;
   return (
     <Card flush title={title} actions={actions}>
       {!!violations?.length && (
@@ -37,8 +38,13 @@ export function DifferenceCard({ difference, violations, together, actions }: Di
       {base !== undefined && proposed !== undefined && isJson(base) && !isJson(proposed) && (
         <Notice tone="warn">JSON is replaced by a value that is not valid JSON.</Notice>
       )}
-      {proposed !== undefined && <HiddenPaths name={key} text={toText(proposed) ?? ""} together={together} />}
-      {conflict ? <Conflict difference={difference} /> : <Diff before={base} after={proposed} />}
+      {proposed === undefined ? (
+        shown
+      ) : (
+        <HiddenPaths name={key} text={toText(proposed) ?? ""} together={together}>
+          {shown}
+        </HiddenPaths>
+      )}
     </Card>
   );
 }

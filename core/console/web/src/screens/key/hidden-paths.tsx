@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { call } from "../../api";
 import { type Bytes, showKey, toText } from "../../lib/bytes";
 import { documentsOf, hasPath, matchesPattern } from "../../lib/paths";
@@ -15,6 +16,8 @@ interface HiddenPathsProps {
   text: string;
   /** The values that other keys get at the same time. Undefined means a deletion. */
   together?: Map<Bytes, Bytes | undefined>;
+  /** They wait for the warning, so that nobody approves what they show without it. */
+  children?: ComponentChildren;
 }
 
 function parse(text: string | undefined): unknown {
@@ -37,17 +40,17 @@ async function readRelatives(name: Bytes, signal: AbortSignal): Promise<Map<Byte
 }
 
 /** Warns if a key hides a path in another key, or if others hide its paths. Readers look a name up as a key first. */
-export function HiddenPaths({ name, text, together }: HiddenPathsProps) {
+export function HiddenPaths({ name, text, together, children }: HiddenPathsProps) {
   const live = (key: Bytes) => name.startsWith(`${key}.`) || key.startsWith(`${name}.`);
-  const stored = useLoad((signal) => readRelatives(name, signal), [name, identity.value], { live }).data;
+  const { data: stored, error } = useLoad((signal) => readRelatives(name, signal), [name, identity.value], { live });
   const hasDocument = documentsOf(name).some((key) => stored?.has(key));
   const schemas = useLoad(
     async (signal) => (hasDocument ? (await call("schemas/list", {}, { signal })).schemas : []),
     [hasDocument],
     { live: false },
   ).data;
-  if (!stored) return null;
-  const values = new Map([...stored, ...(together ?? [])]);
+  if (!stored && !error && documentsOf(name).length) return null;
+  const values = new Map([...(stored ?? []), ...(together ?? [])]);
   const keys = [...values.keys()].filter((key) => live(key) && values.get(key) !== undefined);
   const pathIn = (document: Bytes, key: Bytes) => key.slice(document.length + 1) as Bytes;
 
@@ -74,6 +77,7 @@ export function HiddenPaths({ name, text, together }: HiddenPathsProps) {
           that path get that key's value until it is deleted.
         </Notice>
       ))}
+      {children}
     </>
   );
 }
