@@ -137,10 +137,11 @@ class ExpiringKeys(situations.Row):
 
     @situations.slow
     def test_changed_permission(self):
-        """A key ends although its writer has lost the permission and its prefix is protected."""
+        """A key ends although its writer has lost the permission. Its prefix cannot be protected until then."""
         site = self.site(members=1, agents=1)
         site.enable_users({"shop": {"/shop/": "readwrite"}})
         site.host.ctl("put", "/shop/code", "1", "--ttl", 6)
+        site.host.ctl("put", "/shop/sale", "1", "--ttl", WEEK)
         site.revoke("shop", "/shop/")
-        site.ctl("protect", "set", "/shop/", "--approvals", 1)
+        self.assertIn("has a lease", site.leader.try_ctl("protect", "set", "/shop/", "--approvals", 0).stderr)
         harness.eventually(lambda: is_gone(site.leader, "/shop/code"))
