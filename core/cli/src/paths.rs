@@ -9,6 +9,7 @@ use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, PathOptions, Range};
+use cfgstore_common::Pattern;
 use serde::Serialize;
 
 use crate::arguments::{InLayers, PathWrite};
@@ -143,12 +144,9 @@ pub async fn shadowing<'a>(
                     if schemas.is_none() {
                         schemas = Some(client.schemas().await.unwrap_or_default());
                     }
-                    let covers = |pattern: &str, key: &[u8]| match pattern.strip_suffix('*') {
-                        Some(prefix) => key.starts_with(prefix.as_bytes()),
-                        None => key == pattern.as_bytes(),
-                    };
-                    let mut all = schemas.iter().flatten();
-                    if !all.any(|it| covers(&it.pattern, document) && !covers(&it.pattern, key)) {
+                    let all = schemas.iter().flatten();
+                    let mut patterns = all.filter_map(|it| Pattern::parse(&it.pattern).ok());
+                    if !patterns.any(|it| it.matches(document) && !it.matches(key)) {
                         break;
                     }
                     "may get"
