@@ -7,7 +7,7 @@
 //! # Source layout
 //!
 //! The modules are declared below in groups, and each imports only the groups before its own.
-//! `tests/server/order.rs` holds this order, and lists its exceptions.
+//! `core/common/tests/order.rs` holds this order, and lists its exceptions.
 
 // Definitions that know nothing of a server.
 mod framing;

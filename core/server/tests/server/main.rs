@@ -33,7 +33,6 @@ mod metrics;
 mod minor_services;
 mod mirror;
 mod misbehaving_clients;
-mod order;
 mod release_hosts;
 mod remote;
 mod remote_failures;

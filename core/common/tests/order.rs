@@ -22,7 +22,7 @@ fn regex(pattern: &str) -> Regex {
 
 impl Modules {
     fn declared() -> Modules {
-        let root = include_str!("../../src/lib.rs");
+        let root = include_str!("../../server/src/lib.rs");
         let (declaration, word) = (regex(r"(?m)^(?:pub )?mod (\w+);"), regex(r"\w+"));
         let mut groups = BTreeMap::new();
         for (group, text) in root.split("\n\n").enumerate() {
@@ -61,7 +61,7 @@ impl Modules {
 
     /// Returns each file with each module that it imports.
     fn imports(&self) -> Vec<(String, String)> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
         let (mut paths, mut imports) = (vec![root.clone()], Vec::new());
         while let Some(path) = paths.pop() {
             let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
