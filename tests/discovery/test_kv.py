@@ -357,6 +357,18 @@ class Permissions(harness.SharedCase):
             api.destroy(session)
             self.assertEqual(entries().status, 404)
 
+    def test_hosts_with_different_prefixes_respect_each_others_locks(self):
+        agent = self.world.agent(self.cluster, *CONSUL, *self.world.login("shop"), "--consul-prefix", "/shop/")
+        sides = [(Api(agent, "shop"), "both"), (self.root, "shop/both")]
+        for (first, name), (second, other_name) in sides, sides[::-1]:
+            holder, rival = first.session(), second.session()
+            self.assertTrue(first.put(f"{name}?acquire={holder}"))
+            self.assertFalse(second.put(f"{other_name}?acquire={rival}"))
+            self.assertEqual(second.entry(other_name)["Session"], holder)
+            first.destroy(holder)
+            self.assertTrue(second.put(f"{other_name}?acquire={rival}"))
+            second.destroy(rival)
+
     def test_a_query_beyond_the_rights_of_the_agent_still_wakes(self):
         api = Api(self.world.agent(self.cluster, *CONSUL, *self.world.login("shop")), "root")
         self.root.put("secret/later", "1")

@@ -35,6 +35,8 @@ pub(crate) struct Holder {
     pub node: String,
     pub deletes: bool,
     pub lock_delay_ms: u64,
+    /// The `--consul-prefix` below which the session's record is. If it is absent, each host assumes its own.
+    pub prefix: Option<String>,
 }
 
 impl Side {

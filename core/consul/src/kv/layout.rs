@@ -48,6 +48,10 @@ impl Layout {
         Layout { prefix, view }
     }
 
+    pub fn prefix(&self) -> String {
+        String::from_utf8_lossy(&self.prefix).into_owned()
+    }
+
     pub fn key(&self, name: &[u8]) -> Bytes {
         [&self.prefix, name].concat().into()
     }

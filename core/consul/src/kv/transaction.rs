@@ -191,7 +191,7 @@ impl Transaction<'_> {
             if !live.contains_key(id)
                 && let Some(session) = self.kv.sessions.usable(self.caller, id).await?
             {
-                live.insert(id.clone(), session.holder());
+                live.insert(id.clone(), session.holder(self.kv.layout.prefix()));
             }
         }
         Ok(live)
@@ -202,14 +202,10 @@ impl Transaction<'_> {
         let mut has_released = false;
         for wanted in self.with_verb(Verb::Lock) {
             if let Some(entry) = snapshot.entry(wanted.name.as_bytes())
-                && entry.side.holder.is_some()
-                && entry.session() != wanted.session
+                && let Some(holder) = &entry.side.holder
+                && holder.session != wanted.session
             {
-                has_released |= self
-                    .kv
-                    .sessions
-                    .release_if_ended(&entry.name, entry.session())
-                    .await?;
+                has_released |= self.kv.sessions.release_if_ended(&entry.name, holder).await?;
             }
         }
         Ok(has_released)

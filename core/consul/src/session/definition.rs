@@ -103,12 +103,13 @@ impl Definition {
 }
 
 impl Session {
-    pub fn holder(&self) -> Holder {
+    pub fn holder(&self, prefix: String) -> Holder {
         Holder {
             session: self.id.clone(),
             node: self.definition.node.clone(),
             deletes: self.definition.deletes,
             lock_delay_ms: self.definition.lock_delay_ns / 1_000_000,
+            prefix: Some(prefix),
         }
     }
 

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::Sessions;
 use crate::kv::entry::{Holder, Side};
+use crate::kv::layout::Layout;
 use crate::kv::snapshot::{Position, Snapshot};
 use crate::response::Refusal;
 
@@ -68,8 +69,9 @@ impl Sessions {
 
     async fn release_abandoned(&self) {
         let (mut holdings, mut has_failed) = (self.follower.holdings.subscribe(), false);
+        let prefix = self.layout.prefix();
         loop {
-            let mut abandoned = holdings.borrow_and_update().abandoned();
+            let mut abandoned = holdings.borrow_and_update().abandoned(&prefix);
             if abandoned.is_empty() {
                 let _ = holdings.changed().await;
                 continue;
@@ -78,7 +80,7 @@ impl Sessions {
             abandoned.retain(|(_, holder)| holder.node == *host);
             let mut outcome = self.release_all(abandoned).await;
             sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
-            let mut rest = holdings.borrow().abandoned();
+            let mut rest = holdings.borrow().abandoned(&prefix);
             rest.retain(|(_, holder)| holder.node != *host);
             outcome = outcome.and(self.release_all(rest).await);
             if let Err(Refusal { text: error, .. }) = &outcome {
@@ -97,7 +99,7 @@ impl Sessions {
         for chunk in held.chunks(CONCURRENT_CALLS) {
             let mut releases = Vec::new();
             for (name, holder) in chunk {
-                releases.push(self.release_if_ended(name, &holder.session));
+                releases.push(self.release_if_ended(name, holder));
             }
             outcome = outcome.and(
                 join_all(releases)
@@ -110,11 +112,22 @@ impl Sessions {
     }
 
     /// Takes a key from a session, and returns true, unless the session still lives.
-    pub async fn release_if_ended(&self, name: &[u8], id: &str) -> Result<bool, Refusal> {
-        if self.find(id).await?.1.is_some() {
-            return Ok(false);
-        }
+    pub async fn release_if_ended(&self, name: &[u8], holder: &Holder) -> Result<bool, Refusal> {
+        let (id, home) = (&holder.session, holder.prefix.as_deref().map(Layout::new));
+        let key = home.as_ref().unwrap_or(&self.layout).session(id);
+        let is_foreign = key != self.layout.session(id);
         super::asked(async {
+            let record = RangeRequest {
+                key,
+                ..RangeRequest::default()
+            };
+            match self.discovery.leases().range_as_is(record).await {
+                Ok(found) if found.kvs.is_empty() => {}
+                Ok(_) => return Ok(false),
+                // Only the hosts that may read its record can tell.
+                Err(error) if error.kind == ErrorKind::Denied && is_foreign => return Ok(false),
+                Err(error) => return Err(error),
+            }
             let mut may_delete = true;
             loop {
                 match self.release(name, id, may_delete).await {

@@ -75,10 +75,11 @@ impl Holdings {
         own.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns the names whose holder has ended.
-    pub(super) fn abandoned(&self) -> Vec<(Bytes, Holder)> {
+    /// Returns the names whose holder has ended. This host does not see the sessions of other prefixes.
+    pub(super) fn abandoned(&self, prefix: &str) -> Vec<(Bytes, Holder)> {
         let ended = self.holders().filter(|(_, holder)| self.has_ended(holder));
         ended
+            .filter(|(_, holder)| holder.prefix.as_ref().is_none_or(|own| own == prefix))
             .map(|(name, holder)| (name.clone(), holder.clone()))
             .collect()
     }
@@ -98,7 +99,14 @@ mod tests {
         let held = Some(&br#"{"holder":{"session":"s"}}"#[..]);
         assert!(!apply(Meaning::Session(b"s"), Some(b"{}")) && !apply(Meaning::Side(b"a"), held));
         assert!(apply(Meaning::Session(b"s"), None) && apply(Meaning::Side(b"b"), held));
-        assert_eq!(holdings.abandoned().len(), 2);
+        apply(
+            Meaning::Side(b"c"),
+            Some(br#"{"holder":{"session":"t","prefix":"/a/"}}"#),
+        );
+        assert_eq!(
+            ["/", "/a/"].map(|prefix| holdings.abandoned(prefix).len()),
+            [2, 3]
+        );
         holdings.apply(&Meaning::Side(b"a"), Some((b"{}", 0)), "own");
         assert_eq!(holdings.held_by("s"), ["b"]);
     }

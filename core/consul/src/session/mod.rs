@@ -127,7 +127,9 @@ impl Sessions {
                 .await
             {
                 let names = self.follower.holdings.borrow().held_by(id);
-                let held = names.into_iter().map(|name| (name, session.holder()));
+                let held = names
+                    .into_iter()
+                    .map(|name| (name, session.holder(self.layout.prefix())));
                 let _ = self.release_all(held.collect()).await;
             }
             if session.lease != 0 {
