@@ -79,13 +79,13 @@ uninstall:
 
 packages:
 	@scripts/setup.sh packages
-	@scripts/build-portable.sh $(BUILD)/portable $(if $(filter no,$(LTO)),,--lto)
+	@scripts/build/build-portable.sh $(BUILD)/portable $(if $(filter no,$(LTO)),,--lto)
 	@scripts/package.py --max-glibc 2.28 $(BUILD)/portable dist
 
 demo:
 	@scripts/setup.sh demo
 	@scripts/build-console.sh --optional
-	@scripts/build-demo.py $(BUILD)/demo
+	@scripts/build/build-demo.py $(BUILD)/demo
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))/demo" examples/shop/demo.sh start
 
 # After `make demo` alone, only the demo's build has a cfgctl.
@@ -97,20 +97,20 @@ lint:
 	@scripts/lint/lint.py
 
 check: lint
-	@scripts/check.sh $(BASE)
+	@scripts/test/check.sh $(BASE)
 
 audit:
 	@scripts/setup.sh console
-	@scripts/audit.sh
+	@scripts/lint/audit.sh
 
 test:
 	@scripts/test.sh
 
 fuzz:
-	@scripts/fuzz.sh
+	@scripts/test/fuzz.sh
 
 soak: setup-test
-	@scripts/soak.sh
+	@scripts/test/soak.sh
 
 test-packages:
 	@scripts/setup.sh test-packages
@@ -121,13 +121,13 @@ test-packages:
 	@tests/packages/source_routes.sh
 
 test-php-debug: setup-test build
-	@scripts/test-php-debug.sh
+	@scripts/test/test-php-debug.sh
 
 test-php-memory: setup-test build
 	@php-ext/run-tests.sh --valgrind
 
 test-php-versions: setup-test build
-	@scripts/test-php-versions.sh
+	@scripts/test/test-php-versions.sh
 
 test-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent test:all
@@ -165,14 +165,14 @@ bench-languages: build
 	@bindings/bench/bench.py $(BUILD)
 
 bench-cluster: setup-test build
-	@scripts/bench-cluster.sh $(MODE)
+	@scripts/bench/bench-cluster.sh $(MODE)
 
 bench-monitoring: setup-test build
 	@scripts/setup.sh bench-monitoring
 	@unshare --net --mount tests/foreign/monitoring/bench.py
 
 bench-cfgctl: build
-	@scripts/bench-cfgctl.py $(BUILD)
+	@scripts/bench/bench-cfgctl.py $(BUILD)
 
 bench-discovery: build
 	@tests/foreign/consul/fetch.sh $(FOREIGN) --server
@@ -188,7 +188,7 @@ screenshot: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent screenshot
 
 bench: setup
-	@scripts/bench.sh
+	@$(CARGO) bench --locked --quiet -p cfgstore-store -p cfgstore-replica -p cfgstore-mirror --bench "*"
 
 fmt:
 	@$(CARGO) fmt --all

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- scripts/package-xml.py writes this file. -->
+<!-- scripts/generate/package-xml.py writes this file. -->
 <package version="2.0" xmlns="http://pear.php.net/dtd/package-2.0">
  <name>cfgstore</name>
  <channel>pecl.php.net</channel>
@@ -1394,9 +1394,9 @@
    <file name="php-ext/src/unit.rs" role="src"/>
    <file name="scripts/build-console.sh" role="src"/>
    <file name="scripts/build.sh" role="src"/>
-   <file name="scripts/check-tools.sh" role="src"/>
+   <file name="scripts/build/check-tools.sh" role="src"/>
+   <file name="scripts/build/npm-packages.mjs" role="src"/>
    <file name="scripts/install.sh" role="src"/>
-   <file name="scripts/npm-packages.mjs" role="src"/>
    <file name="tests/Cargo.toml" role="src"/>
    <file name="tests/src/lib.rs" role="src"/>
   </dir>

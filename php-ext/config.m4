@@ -13,7 +13,7 @@ AC_ARG_WITH([cfgstore-build],
 
 CFGSTORE_SOURCE=$(cd "$abs_srcdir/.." && pwd)
 dnl pecl and ZIP archives drop the files' modes.
-test -x "$CFGSTORE_SOURCE/scripts/build.sh" || chmod +x "$CFGSTORE_SOURCE"/scripts/*.sh
+test -x "$CFGSTORE_SOURCE/scripts/build.sh" || chmod +x "$CFGSTORE_SOURCE"/scripts/*.sh "$CFGSTORE_SOURCE"/scripts/build/*.sh
 
 CFGSTORE_PHP_CONFIG=$(realpath -s "$(command -v "$PHP_CONFIG")")
 CFGSTORE_PHP=$PHP_EXECUTABLE
@@ -57,7 +57,7 @@ AS_IF([test "${with_cfgstore_build:-no}" != no], [
   AC_MSG_RESULT([${CFGSTORE_CARGO:-no}])
   test -z "$CFGSTORE_CARGO" || CFGSTORE_CARGO=$(realpath -s "$CFGSTORE_CARGO")
   CARGO=${CFGSTORE_CARGO:-$cfgstore_wanted} PHP=$CFGSTORE_PHP PHP_CONFIG=$CFGSTORE_PHP_CONFIG \
-    "$CFGSTORE_SOURCE/scripts/check-tools.sh" $CFGSTORE_PARTS ||
+    "$CFGSTORE_SOURCE/scripts/build/check-tools.sh" $CFGSTORE_PARTS ||
     AC_MSG_ERROR([install what is listed above, then run configure again])
   CFGSTORE_BUILD=$abs_builddir/cfgstore-build
   CFGSTORE_MODULE=$CFGSTORE_BUILD/cfgstore.so

@@ -20,7 +20,7 @@ give_up() {
 }
 has_packages() { cmp -s web/package-lock.json web/node_modules/.made-from; }
 
-source=$(find web ../proto/{proto,src/rpc.rs} ../../scripts/{build-console.sh,npm-packages.mjs} \
+source=$(find web ../proto/{proto,src/rpc.rs} ../../scripts/{build-console.sh,build/npm-packages.mjs} \
     \( -name node_modules -o -path web/dist -o -path web/src/gen -o -path web/tests \) -prune -o -type f -print0 |
     LC_ALL=C sort -z | xargs -0 sha256sum | sha256sum)
 if [ -e page/index.html.gz ] && [ "$source" = "$(cat page.sha256 2>/dev/null)" ]; then
@@ -39,7 +39,7 @@ if ! has_packages; then
     cp web/package-lock.json web/node_modules/.made-from
 fi
 (cd web && npm run --silent build >&2)
-node ../../scripts/npm-packages.mjs notices >web/dist/licenses.txt
+node ../../scripts/build/npm-packages.mjs notices >web/dist/licenses.txt
 
 mkdir -p page
 # index.html is the last, because build.rs takes it as the sign of a complete page.

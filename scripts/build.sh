@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 profile=${CFGSTORE_PROFILE:-release} server=
 case ${1:-} in
     --lto) profile=${CFGSTORE_PROFILE:-server} && shift ;;
-    --pgo) profile=server; scripts/build-console.sh --optional; server=$(scripts/build-pgo.sh); shift ;;
+    --pgo) profile=server; scripts/build-console.sh --optional; server=$(scripts/build/build-pgo.sh); shift ;;
 esac
 [ $# -gt 0 ] || set -- server php c python
 
@@ -26,7 +26,7 @@ for part; do
         *) echo "build: '$part' is not a part; the parts are server, php, c and python" >&2 && exit 2 ;;
     esac
 done
-scripts/check-tools.sh "$@"
+scripts/build/check-tools.sh "$@"
 if [[ " $* " == *" php "* && -n ${PHP_CONFIG:-} && -z ${PHP:-} ]] && [ -x "$("$PHP_CONFIG" --php-binary)" ]; then
     PHP=$("$PHP_CONFIG" --php-binary)
     export PHP
@@ -59,4 +59,4 @@ for part; do
     esac
 done
 # Only a complete build has a bill of materials, so that the other parts need no Python.
-[ $# -lt 4 ] || scripts/sbom.py "${packages[@]}" >"$out/cfgstore.cdx.json"
+[ $# -lt 4 ] || scripts/build/sbom.py "${packages[@]}" >"$out/cfgstore.cdx.json"

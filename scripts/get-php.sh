@@ -13,8 +13,8 @@ name=$1 version=${1%-zts}
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/php-versions/$name
 declare -A debian_suites=([8.2]=bookworm [8.4]=trixie)
 
-# shellcheck source=scripts/debian-suite.sh
-. scripts/debian-suite.sh
+# shellcheck source=scripts/fetch/debian-suite.sh
+. scripts/fetch/debian-suite.sh
 
 # Unpacks PHP with its libraries, and writes wrappers that run it with that suite's C library.
 # shellcheck disable=SC2016 # the wrappers expand these

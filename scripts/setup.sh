@@ -12,12 +12,12 @@ parts=(server php c python)
 [ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
 if [ "${1:-}" = console ]; then parts=(server) without_rust=1; fi
 # apt cannot provide a Rust that is new enough.
-if ! problems=$(scripts/check-tools.sh "${parts[@]}" 2>&1) &&
+if ! problems=$(scripts/build/check-tools.sh "${parts[@]}" 2>&1) &&
     { [[ $problems == *"- Rust:"* && -z $without_rust ]] || ! command -v apt-get >/dev/null; }; then
     echo "$problems" >&2
     exit 1
 fi
-mapfile -t missing < <(scripts/check-tools.sh --apt "${parts[@]}")
+mapfile -t missing < <(scripts/build/check-tools.sh --apt "${parts[@]}")
 
 # Each entry is a command or file, a colon, and the package that provides it.
 needed=()

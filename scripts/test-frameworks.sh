@@ -61,7 +61,7 @@ run() (
     set -e
     part=${1%%:*} version=${php_versions[$1]:-8.2}
     framework=
-    [ -z "${usual_suites[$part]:-}" ] || framework=$(scripts/get-framework.sh "$part" "${1#*:}")
+    [ -z "${usual_suites[$part]:-}" ] || framework=$(scripts/fetch/get-framework.sh "$part" "${1#*:}")
     shift
     php_config=$(scripts/get-php.sh "$version")
     php=$("$php_config" --php-binary)

@@ -30,9 +30,9 @@ if [ ! -d "$tools/prometheus" ]; then
     )
 fi
 if [ "${1:-}" = --full ]; then
-    (cd go && "$root/scripts/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
+    (cd go && "$root/scripts/fetch/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
     # The flags only shorten the build: they omit optimisation and Prometheus' service discovery.
-    (cd collector && "$root/scripts/go.sh" build -tags remove_all_sd -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' \
+    (cd collector && "$root/scripts/fetch/go.sh" build -tags remove_all_sd -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' \
         -o "$tools/bin/" .)
 fi
 

@@ -80,7 +80,7 @@ join() {
 # build_tests: builds every test program, benchmark and example, and lists them for test-package.py
 workspace=(--release --locked --workspace)
 build_tests() {
-    nice -n 5 scripts/cargo-checked.sh build "${workspace[@]}" --all-targets --message-format=json-render-diagnostics \
+    nice -n 5 scripts/test/cargo-checked.sh build "${workspace[@]}" --all-targets --message-format=json-render-diagnostics \
         >"$CFGSTORE_TEST_PROGRAMS"
 }
 
@@ -95,10 +95,10 @@ step "format"                      cargo fmt --all --check
 step "page of the console"         scripts/build-console.sh --with-tools
 beside - "lint"                    scripts/lint/lint.py
 beside "lint" "tests of the linters" scripts/lint/test_lint.py
-beside - "dependency policy"       scripts/audit.sh --allow-offline
+beside - "dependency policy"       scripts/lint/audit.sh --allow-offline
 # The release build leaves a core idle while it compiles the server.
-beside - "build of foreign clients" nice -n 15 scripts/foreign.sh "$CFGSTORE_FOREIGN_DIR"
-step "release build with assertions" env CARGO="$PWD/scripts/cargo-checked.sh" scripts/build.sh build
+beside - "build of foreign clients" nice -n 15 scripts/fetch/foreign.sh "$CFGSTORE_FOREIGN_DIR"
+step "release build with assertions" env CARGO="$PWD/scripts/test/cargo-checked.sh" scripts/build.sh build
 join "lint"
 join "tests of the linters"
 join "dependency policy"
@@ -106,7 +106,7 @@ join "dependency policy"
 # Cargo locks its target folder, so the steps that use it run in sequence, and foreground steps do not use cargo.
 beside - "build of the tests"      build_tests
 beside "build of the tests" "documentation and its examples" \
-    nice -n 10 env RUSTDOC="$PWD/scripts/rustdoc-and-tests.sh" scripts/cargo-checked.sh test "${workspace[@]}" --doc
+    nice -n 10 env RUSTDOC="$PWD/scripts/test/rustdoc-and-tests.sh" scripts/test/cargo-checked.sh test "${workspace[@]}" --doc
 # The simulation runs in virtual time, so its priority cannot change its result.
 beside "build of the tests" "simulation" nice -n 10 scripts/test-package.py --except cfgstore-tests -- simulation::
 # These tests are about the lifetime of values and objects. `make test-php-memory` runs the others too.
@@ -123,7 +123,7 @@ step "data of earlier releases"    scripts/test-compat.sh stored
 step "checks of compatibility"     scripts/test-compat.sh checker
 step "remedies of the upgrade page" scripts/test-compat.sh remedies
 step "README and deployment guide" scripts/test-guides.py
-step "references of the programs"  scripts/references.py --check
+step "references of the programs"  scripts/generate/references.py --check
 step "packages and make install"   scripts/test-packages.py --quick build
 step "extension from source"       tests/packages/php_source.sh --quick build
 step "demo"                        scripts/test-demo.sh

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # Installs this application in an empty folder, with Debian's Laravel and the Composer package of this checkout.
 # usage: install.sh FOLDER
-#   CFGSTORE_FRAMEWORK  a folder from scripts/get-framework.sh; default: Laravel 10
+#   CFGSTORE_FRAMEWORK  a folder from scripts/fetch/get-framework.sh; default: Laravel 10
 #   CFGSTORE_PHP        the PHP to use; default: php
 set -euo pipefail
 [ $# -eq 1 ] || { echo "usage: install.sh FOLDER" >&2; exit 2; }
 [ -z "$(ls -A "$1" 2>/dev/null)" ] || { echo "install.sh: $1 is not empty" >&2; exit 2; }
 root=$(realpath "$(dirname "$0")/../..")
-framework=${CFGSTORE_FRAMEWORK:-$("$root/scripts/get-framework.sh" laravel trixie)}
+framework=${CFGSTORE_FRAMEWORK:-$("$root/scripts/fetch/get-framework.sh" laravel trixie)}
 php=${CFGSTORE_PHP:-php}
 
 mkdir -p "$1"/{bootstrap/cache,storage/{framework/views,logs}}

@@ -6,7 +6,7 @@ set -euo pipefail
 example=$(dirname "$(realpath "$0")") && repository=$(realpath "$example/../..")
 build=$(realpath "${CFGSTORE_BUILD_DIR:-$repository/build}")
 address=127.0.0.1:${1:-8080}
-wordpress=${CFGSTORE_FRAMEWORK:-$("$repository/scripts/get-framework.sh" wordpress trixie)}/usr/share/wordpress
+wordpress=${CFGSTORE_FRAMEWORK:-$("$repository/scripts/fetch/get-framework.sh" wordpress trixie)}/usr/share/wordpress
 folder=$(mktemp -d) && site=$folder/site
 export CFGSTORE_DATA_DIR=$folder/store PATH=$PATH:/usr/sbin
 unset CFGSTORE_ENDPOINTS

@@ -86,7 +86,7 @@ def c(files: list[Path]) -> Iterator[Check]:
 
 def go(files: list[Path]) -> Iterator[Check]:
     for package in sorted({file.parent for file in files}):
-        yield Check(f"go vet {package}", [REPOSITORY / "scripts/go.sh", "vet", "."], package)
+        yield Check(f"go vet {package}", [REPOSITORY / "scripts/fetch/go.sh", "vet", "."], package)
 
 
 def typescript(files: list[Path]) -> Iterator[Check]:

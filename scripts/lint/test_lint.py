@@ -18,7 +18,7 @@ FILES = [
     ("a.ts", "tsc", "export const a: number = 1;\n", 'export const a: number = "1";\n'),
     ("web/a.ts", "tsc web", "export const a: number = 1;\n", 'export const a: number = "1";\n'),
 ]
-OTHERS = {"go/go.mod": "module a\n\ngo 1.19\n", "web/tsconfig.json": "{}\n", "scripts/sbom.py": "import os\n"}
+OTHERS = {"go/go.mod": "module a\n\ngo 1.19\n", "web/tsconfig.json": "{}\n", "scripts/build/sbom.py": "import os\n"}
 
 
 def refusals(files):

@@ -27,7 +27,7 @@ def composer(workspace):
     """Runs the package of this checkout in the frameworks that scripts/test-frameworks.sh uses by default."""
     facts, extensions = [], [f"-dextension={name}" for name in ("ctype", "mbstring", "tokenizer")]
     for framework, suite, parts in ("laravel", "trixie", ["package", "laravel"]), ("symfony", "forky", ["symfony"]):
-        folder = subprocess.check_output([HERE.parents[1] / "scripts/get-framework.sh", framework, suite]).strip()
+        folder = subprocess.check_output([HERE.parents[1] / "scripts/fetch/get-framework.sh", framework, suite]).strip()
         for part in parts:
             printed = workspace.run("php", "-n", *extensions, HERE / f"composer/{part}.php", folder).stdout
             facts += printed.decode().splitlines()

@@ -6,7 +6,7 @@ usage: run.py [--full] [NAME…]
           NAME:TEXT runs only its tests whose names contain the text.
 
 The programs under test are those in $CFGSTORE_BUILD_DIR, and the clients of other projects those in
-$CFGSTORE_FOREIGN_DIR, where scripts/foreign.sh puts them.
+$CFGSTORE_FOREIGN_DIR, where scripts/fetch/foreign.sh puts them.
 """
 
 import re

@@ -11,7 +11,7 @@ cd "$repository"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # All cases build at one path, so that cargo compiles only the extension again. pecl chooses the last name.
 source=${CFGSTORE_TEST_SOURCES:-$target/php-source/sources}/cfgstore
-tools=$repository/scripts/check-tools.sh
+tools=$repository/scripts/build/check-tools.sh
 
 fail() { echo "FAILED: $*" && exit 1; }
 
@@ -75,7 +75,7 @@ use() {
 follow_advice() { eval "$(grep -o 'install -d .* /var/lib/cfgstore$' "$1")"; }
 
 case_package_xml() {
-    scripts/package-xml.py --check
+    scripts/generate/package-xml.py --check
     source=$scratch/cfgstore
     unpack
     cargo metadata --no-deps --offline --format-version 1 --manifest-path "$source/Cargo.toml" >/dev/null

@@ -238,7 +238,7 @@ pub fn build_dir() -> PathBuf {
         .expect("the build directory: run `make build` first")
 }
 
-/// Returns the path of a third-party program that `scripts/foreign.sh` has fetched.
+/// Returns the path of a third-party program that `scripts/fetch/foreign.sh` has fetched.
 ///
 /// # Panics
 /// Panics if it is missing.
@@ -250,7 +250,7 @@ pub fn foreign(name: &str) -> PathBuf {
     let path = directory.join(name);
     assert!(
         path.exists(),
-        "{} is not there: run scripts/foreign.sh",
+        "{} is not there: run scripts/fetch/foreign.sh",
         path.display()
     );
     path

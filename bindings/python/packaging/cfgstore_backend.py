@@ -24,7 +24,7 @@ def run(*command: str | Path) -> None:
 
 
 def prepare() -> None:
-    run("bash", "scripts/check-tools.sh", "server", "python")
+    run("bash", "scripts/build/check-tools.sh", "server", "python")
     SCRIPTS.mkdir(parents=True, exist_ok=True)
 
 

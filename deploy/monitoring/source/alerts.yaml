@@ -1,4 +1,4 @@
-# scripts/monitoring-files.py turns each entry into a Prometheus rule and a Datadog monitor.
+# scripts/generate/monitoring-files.py turns each entry into a Prometheus rule and a Datadog monitor.
 # "and on (job, instance) cfgstore_build_info" keeps a rule from firing for an etcd in the same Prometheus.
 PhpErrors:
   severity: critical

@@ -1,4 +1,4 @@
-# scripts/monitoring-files.py turns each entry into a dashboard for Grafana and one for Datadog.
+# scripts/generate/monitoring-files.py turns each entry into a dashboard for Grafana and one for Datadog.
 # In a query, @ stands for the filters of the dashboard's variables. The units are Grafana's.
 # Datadog shows averages, because it computes percentiles only after they are enabled for a metric.
 application:

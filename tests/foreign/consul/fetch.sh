@@ -36,8 +36,8 @@ venv() {
 conda consul 1.7.3
 [ "$mode" != --server ] || exit 0
 
-go=$PWD/../../../scripts/go.sh
-# These are the flags of scripts/foreign.sh, so both share Go's cache.
+go=$PWD/../../../scripts/fetch/go.sh
+# These are the flags of scripts/fetch/foreign.sh, so both share Go's cache.
 export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"
 venv python requirements.txt
 (cd go && "$go" build -o "$out/bin/consul-api" .)

@@ -1,4 +1,4 @@
-// Pins etcd's end-to-end suite for scripts/test-etcd-e2e.sh. The module has no code, so `go mod tidy` would empty it.
+// Pins etcd's end-to-end suite for scripts/test/test-etcd-e2e.sh. The module has no code, so `go mod tidy` would empty it.
 module example.org/cfgstore/tests/foreign/e2e
 
 go 1.26.0

@@ -40,7 +40,7 @@ def unknown_parts(node, path="$"):
 
 
 def test_generated_files_are_current(_system):
-    run(sys.executable, ROOT / "scripts/monitoring-files.py", "--check")
+    run(sys.executable, ROOT / "scripts/generate/monitoring-files.py", "--check")
 
 
 def test_each_rule_is_tested_and_documented(_system):

@@ -21,7 +21,7 @@ for name in "$@"; do
             /usr/bin/python3 "$(echo /usr/share/python-wheels/pip-*.whl)/pip" install -q --disable-pip-version-check \
                 --root-user-action=ignore --no-compile --no-deps --target "$out" -r requirements.txt ;;
         go-zookeeper)
-            (cd go && "$root/scripts/go.sh" test -c -vet=off -o "$out/zk.test" github.com/go-zookeeper/zk) ;;
+            (cd go && "$root/scripts/fetch/go.sh" test -c -vet=off -o "$out/zk.test" github.com/go-zookeeper/zk) ;;
         *)
             MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" mvn -q -B -P "$name" \
                 "-Dmaven.repo.local=$foreign/m2" dependency:copy-dependencies "-DoutputDirectory=$out" ;;

@@ -30,7 +30,7 @@ pub enum Kind {
     Baseline,
     /// The `etcd` of the search path.
     Etcd,
-    /// The newest release of etcd, which only `scripts/bench-cluster.sh` builds.
+    /// The newest release of etcd, which only `scripts/bench/bench-cluster.sh` builds.
     NewestEtcd,
 }
 

@@ -1,7 +1,7 @@
 //! Runs unmodified third-party clients against cfgstore and etcd. Each scenario prints a transcript, and the
 //! two transcripts must be identical.
 //!
-//! `scripts/foreign.sh` fetches and builds them into `target/foreign` (another directory:
+//! `scripts/fetch/foreign.sh` fetches and builds them into `target/foreign` (another directory:
 //! `CFGSTORE_FOREIGN_DIR`).
 
 mod crowd;

@@ -1,6 +1,6 @@
 <?php
 
-// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// Generated from the extension's stub by scripts/generate/php-package-files.py. Do not edit.
 // phpcs:ignoreFile
 
 namespace Cfgstore\Exception;

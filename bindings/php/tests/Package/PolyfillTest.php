@@ -14,7 +14,7 @@ final class PolyfillTest extends TestCase
 
     public function testTheGeneratedFilesAreCurrent(): void
     {
-        $this->assertSame('', (new Process([self::ROOT . '/scripts/php-package-files.py', '--check']))->succeed());
+        $this->assertSame('', (new Process([self::ROOT . '/scripts/generate/php-package-files.py', '--check']))->succeed());
     }
 
     public function testPolyfillAndStubsTogetherMatchTheExtension(): void

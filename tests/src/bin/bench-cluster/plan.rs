@@ -27,7 +27,7 @@ pub struct Plan {
     pub rest: Duration,
 }
 
-/// `scripts/build-pgo.sh` also records its profile with this size.
+/// `scripts/build/build-pgo.sh` also records its profile with this size.
 pub const SMOKE: Plan = Plan {
     note: "This run only checks the benchmark. Its figures mean nothing.",
     rounds: 1,

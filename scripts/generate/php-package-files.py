@@ -10,11 +10,11 @@ import sys
 import textwrap
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 PACKAGE = ROOT / "bindings/php"
 HEADER = """<?php
 
-// Generated from the extension's stub by scripts/php-package-files.py. Do not edit.
+// Generated from the extension's stub by scripts/generate/php-package-files.py. Do not edit.
 // phpcs:ignoreFile
 
 """
@@ -57,13 +57,13 @@ def generate() -> dict[Path, str]:
 
 def main() -> int:
     if sys.argv[1:] not in ([], ["--check"]):
-        sys.exit("usage: scripts/php-package-files.py [--check]")
+        sys.exit("usage: scripts/generate/php-package-files.py [--check]")
     wanted = generate()
     present = {path: path.read_text() for name in ("polyfill", "stubs") for path in (PACKAGE / name).rglob("*.php")}
     differing = sorted(path for path in {*wanted, *present} if wanted.get(path) != present.get(path))
     if sys.argv[1:]:
         for path in differing:
-            print(f"{path.relative_to(ROOT)} is out of date: run scripts/php-package-files.py", file=sys.stderr)
+            print(f"{path.relative_to(ROOT)} is out of date: run scripts/generate/php-package-files.py", file=sys.stderr)
         return 1 if differing else 0
     for path in differing:
         if path in wanted:

@@ -5,7 +5,7 @@
 # --allow-offline prints a line that begins with "NOT CHECKED".
 # usage: audit.sh [--allow-offline]
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 version=0.19.0
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/cargo-deny-$version
 PATH=$prefix/bin:$PATH
@@ -30,7 +30,7 @@ if [ "$(cargo-deny --version 2>/dev/null)" != "cargo-deny $version" ]; then
     from_conda || cargo install --locked --root "$prefix" "cargo-deny@$version"
 fi
 
-scripts/npm-packages.mjs check
+scripts/build/npm-packages.mjs check
 cargo-deny --locked check licenses sources bans
 if timeout 120 cargo-deny fetch db; then
     cargo-deny --locked check --disable-fetch advisories

@@ -2,7 +2,7 @@
 # The quick check for contributors: formatting, lints, and the unit tests of the crates that changed.
 # usage: check.sh [COMMIT]    compares the work tree with COMMIT (default: HEAD)
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 changed=$(git diff --no-renames --name-only "${1:-HEAD}" -- && git ls-files --others --exclude-standard)
 
 echo "check: formatting"

@@ -6,7 +6,7 @@ set -euo pipefail
 shopt -s nullglob
 mkdir -p "${1:?usage: build-portable.sh DIRECTORY [--lto]}"
 out=$(cd "$1" && pwd)
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 glibc=2.28
 CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}/portable")
 export CARGO_TARGET_DIR
@@ -18,7 +18,7 @@ scripts/build-console.sh
 # Zig has the headers and the symbols of every glibc. cargo-zigbuild translates rustc's linker flags for it.
 tools=$CARGO_TARGET_DIR/tools
 [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install --quiet --disable-pip-version-check -r scripts/portable-requirements.txt
+"$tools/bin/pip" install --quiet --disable-pip-version-check -r scripts/build/portable-requirements.txt
 export PATH=$tools/bin:$PATH CC=$tools/bin/portable-cc
 # Zig would remove all symbols where rustc asks it to remove the debug information. package.py separates them instead.
 cat >"$CC" <<END

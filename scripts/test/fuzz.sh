@@ -3,7 +3,7 @@
 # inputs stay in target/fuzz/. Turn each failing input into a test.
 # usage: fuzz.sh [SECONDS-PER-FORMAT [FORMAT…]]
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 export SECONDS_EACH=${1:-600} OUT=$PWD/target/fuzz
 formats=("${@:2}")
 [ ${#formats[@]} -gt 0 ] || formats=(php ini env yaml json properties toml)

@@ -49,7 +49,7 @@ older() {
 check_rust() {
     local cargo=${CARGO:-cargo} here=. oldest answer home
     [[ $0 != */* ]] || here=${0%/*}
-    [[ $(<"$here/../Cargo.toml") =~ rust-version\ =\ \"([0-9.]+)\" ]] && oldest=${BASH_REMATCH[1]}
+    [[ $(<"$here/../../Cargo.toml") =~ rust-version\ =\ \"([0-9.]+)\" ]] && oldest=${BASH_REMATCH[1]}
     local advice="Install Rust $oldest or newer from https://rustup.rs, and put ~/.cargo/bin first in PATH."
     if ! command -v "$cargo" >/dev/null; then
         # sudo, and programs that run without a login shell, leave rustup's folder out of PATH.

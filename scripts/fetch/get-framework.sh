@@ -5,15 +5,15 @@
 # The PHP libraries that the packages depend on are unpacked too.
 # usage: get-framework.sh laravel|symfony|wordpress bookworm|trixie|forky
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 list=$(find bindings/php/tests -ipath "*/${1:-}/packages.txt")
 [[ $# -eq 2 && -f $list && $2 == @(bookworm|trixie|forky) ]] ||
     { echo "usage: get-framework.sh laravel|symfony|wordpress bookworm|trixie|forky" >&2; exit 2; }
 suite=$2
 folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/frameworks")/$1-$suite
 wanted=$(sed 's/#.*//' "$list" | awk -v suite="$suite" 'NF == 1 || $0 " " ~ "[ \t]" suite "[ \t]" { print $1 }' | sort -u)
-# shellcheck source=scripts/debian-suite.sh
-. scripts/debian-suite.sh
+# shellcheck source=scripts/fetch/debian-suite.sh
+. scripts/fetch/debian-suite.sh
 
 unpack() {
     local packages libraries package root=$work/root

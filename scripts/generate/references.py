@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
 # The help shows neither the flags that only etcd implements nor the environment, so they are read from the source.
 FLAGS = ROOT / "core/server/src/flags"
-MARKER = "<!-- scripts/references.py writes the rest of this page. Change the help in the program's source. -->\n"
+MARKER = "<!-- scripts/generate/references.py writes the rest of this page. Change the help in the program's source. -->\n"
 ARGUMENT = re.compile(r"^ {2,6}([-<\[].*)\n((?: {10}.*\n|\n)*)", re.MULTILINE)
 NOTE = re.compile(r" ?\[(default|env|possible values|alias|aliases): (.*?)\](?= |$)")
 
@@ -142,7 +142,7 @@ def cfgctl() -> Iterator[str]:
 
 def main() -> int:
     if sys.argv[1:] not in ([], ["--check"]):
-        sys.exit("usage: scripts/references.py [--check]")
+        sys.exit("usage: scripts/generate/references.py [--check]")
     stale = []
     for name, blocks in (("docs/cfgstored.md", cfgstored()), ("docs/cfgctl-reference.md", cfgctl())):
         old = (ROOT / name).read_text("utf-8")
@@ -153,7 +153,7 @@ def main() -> int:
             sys.stdout.writelines(difflib.unified_diff(old.splitlines(True), new.splitlines(True), name, name, n=0))
             stale.append(name)
     for name in stale:
-        print(f"FAIL {name} is out of date: run `make build`, and then scripts/references.py")
+        print(f"FAIL {name} is out of date: run `make build`, and then scripts/generate/references.py")
     return 1 if stale else 0
 
 

@@ -4,10 +4,10 @@
 # and run with every version of Symfony.
 # usage: get-symfony-tests.sh
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/frameworks")/symfony-tests
-# shellcheck source=scripts/debian-suite.sh
-. scripts/debian-suite.sh
+# shellcheck source=scripts/fetch/debian-suite.sh
+. scripts/fetch/debian-suite.sh
 
 mkdir -p "${folder%/*}"
 exec 9>"$folder.lock" && flock 9

@@ -4,8 +4,8 @@
 # Many tests have deadlines of a few seconds, so use a release build and an idle machine.
 # usage: test-etcd-e2e.sh [PATTERN]    runs the tests whose PACKAGE/NAME matches, instead of the default selection
 set -euo pipefail
-cd "$(dirname "$0")/.."
-go=$PWD/scripts/go.sh
+cd "$(dirname "$0")/../.."
+go=$PWD/scripts/fetch/go.sh
 cfgstored=$(realpath -e "${CFGSTORE_BUILD_DIR:-build}/cfgstored")
 out=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}/e2e")
 suite=go.etcd.io/etcd/tests/v3

@@ -3,7 +3,7 @@
 # get-php.sh fetches them.
 # usage: test-php-versions.sh [VERSION…]    default: 8.1 8.4 8.5 (`make test` covers 8.2)
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 [ $# -gt 0 ] || set -- 8.1 8.4 8.5
 

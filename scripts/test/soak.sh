@@ -3,15 +3,15 @@
 # CFGSTORE_SOAK_ROUNDS is the number of rounds (default 20); one takes about ten minutes on 2 cores. Each round simulates
 # a cluster with new seeds for CFGSTORE_SIMULATION_HOURS of virtual time (default 10).
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 export CFGSTORE_BUILD_DIR=$PWD/build PROPTEST_CASES=${PROPTEST_CASES:-20000} CFGSTORE_LOAD_SECONDS=300 CFGSTORE_CHAOS_STEPS=${CFGSTORE_CHAOS_STEPS:-100}
 export CFGSTORE_SIMULATION_HOURS=${CFGSTORE_SIMULATION_HOURS:-10}
 scripts/build.sh build
 # Checks php-fpm for leaks of memory and descriptors over half an hour. CFGSTORE_SOAK_RATE sets the requests per second.
 CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test soak -- --nocapture
 php-ext/run-tests.sh --valgrind tests
-scripts/test-php-debug.sh
-scripts/test-etcd-e2e.sh
+scripts/test/test-php-debug.sh
+scripts/test/test-etcd-e2e.sh
 scripts/test-zookeeper.sh --full
 scripts/test-monitoring.sh --full
 for round in $(seq "${CFGSTORE_SOAK_ROUNDS:-20}"); do

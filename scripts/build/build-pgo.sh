@@ -3,7 +3,7 @@
 # An instrumented server first runs the smallest size of the cluster benchmark, which records the profile. The
 # profile is kept until the server changes. Further flags for rustc are taken only from $RUSTFLAGS.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 work=$target/pgo
 host=$(rustc -vV | sed -n 's/^host: //p')

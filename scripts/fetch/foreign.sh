@@ -3,14 +3,14 @@
 # program over etcd's Go client, jetcd, python-etcd3, Consul and its clients, ZooKeeper and Kafka. A second run reuses the downloads.
 # usage: foreign.sh FOLDER
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 root=$PWD
 mkdir -p "${1:?usage: foreign.sh FOLDER}"
 out=$(cd "$1" && pwd)
 
 tests/foreign/consul/fetch.sh "$out"
 
-go=$root/scripts/go.sh
+go=$root/scripts/fetch/go.sh
 # These programs take far longer to compile than to run, so they get neither optimisation nor debug information.
 export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"
 (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)

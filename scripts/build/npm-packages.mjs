@@ -4,7 +4,7 @@
 //        npm-packages.mjs check      compares those licences with deny.toml, and checks the source of every package
 import { readdirSync, readFileSync } from "node:fs";
 
-const web = new URL("../core/console/web/", import.meta.url);
+const web = new URL("../../core/console/web/", import.meta.url);
 const read = (path) => readFileSync(new URL(path, web), "utf8");
 const locked = Object.entries(JSON.parse(read("package-lock.json")).packages)
   .filter(([path]) => path !== "")

@@ -2,10 +2,10 @@
 # Runs the extension's tests in the PHP that php-debug.sh builds. There a test fails on a leak, a wrong reference count
 # or a write to an immutable value. Needs cfgstored and cfgctl in build/.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 scripts/setup.sh php-debug
 folder=$PWD/target/php-debug
-scripts/php-debug.sh "$folder"
+scripts/fetch/php-debug.sh "$folder"
 export PHP=$folder/bin/php PHP_CONFIG=$folder/bin/php-config
 mkdir -p "$folder/build"
 CFLAGS=-DZEND_RC_DEBUG=1 CARGO_TARGET_DIR=$folder/target cargo build --locked -p cfgstore-php

@@ -13,13 +13,13 @@ import sys
 from datetime import date
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 # What scripts/build.sh and scripts/install.sh need for the parts php and server.
 SOURCES = [
     *("Cargo.toml", "Cargo.lock", "LICENSE-*", ".cargo", "core", "patches"),
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
-    *(f"scripts/{name}.sh" for name in ("build", "build-console", "check-tools", "install")),
-    "scripts/npm-packages.mjs",
+    *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "install")),
+    "scripts/build/npm-packages.mjs",
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
@@ -30,7 +30,7 @@ WORKSPACE = [
 
 TEMPLATE = """\
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- scripts/package-xml.py writes this file. -->
+<!-- scripts/generate/package-xml.py writes this file. -->
 <package version="2.0" xmlns="http://pear.php.net/dtd/package-2.0">
  <name>cfgstore</name>
  <channel>pecl.php.net</channel>
@@ -96,7 +96,7 @@ def main() -> None:
         files="\n".join(f'   <file name="{name}" role="src"/>' for name in files()),
     )
     if sys.argv[1:] == ["--check"]:
-        sys.exit("package.xml is out of date: run scripts/package-xml.py" if new != old else 0)
+        sys.exit("package.xml is out of date: run scripts/generate/package-xml.py" if new != old else 0)
     if sys.argv[1:]:
         sys.exit(__doc__)
     path.write_text(new)

@@ -91,7 +91,7 @@ def build():
 
 
 def main(directory):
-    os.chdir(pathlib.Path(__file__).resolve().parent.parent)
+    os.chdir(pathlib.Path(__file__).resolve().parents[2])
     build()
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "demo"
     for built, name in OUTPUTS.items():
