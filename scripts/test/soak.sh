@@ -8,7 +8,7 @@ export CFGSTORE_BUILD_DIR=$PWD/build PROPTEST_CASES=${PROPTEST_CASES:-20000} CFG
 export CFGSTORE_SIMULATION_HOURS=${CFGSTORE_SIMULATION_HOURS:-10}
 scripts/build.sh build
 # Checks php-fpm for leaks of memory and descriptors over half an hour. CFGSTORE_SOAK_RATE sets the requests per second.
-CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test soak -- --nocapture
+CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --release -p cfgstore-tests --test system soak:: -- --nocapture
 php-ext/run-tests.sh --valgrind tests
 scripts/test/test-php-debug.sh
 scripts/test/test-etcd-e2e.sh

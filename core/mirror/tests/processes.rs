@@ -4,6 +4,7 @@
 
 #[path = "processes/releases.rs"]
 mod releases;
+#[path = "mirror/support/mod.rs"]
 mod support;
 
 use std::fs;
@@ -64,7 +65,7 @@ fn main() {
             another_user_reads_by_group_only,
         ),
     ];
-    // scripts/test-package.py lists the tests, and then names those that this user can run.
+    // tests/run lists the tests, and then names each one.
     let (options, filters): (Vec<String>, Vec<String>) =
         std::env::args().skip(1).partition(|arg| arg.starts_with('-'));
     let only_list = options.iter().any(|option| option == "--list");
@@ -83,7 +84,7 @@ fn main() {
         println!("test {name} ... {}", if ok { "ok" } else { "FAILED" });
         *if ok { &mut passed } else { &mut failed } += 1;
     }
-    // The test runner counts results by parsing this line, which copies libtest's format.
+    // The test runner reads this line, which copies libtest's format.
     println!(
         "\ntest result: {}. {passed} passed; {failed} failed; 0 ignored; 0 measured; {filtered_out} filtered out; finished in {:.2}s\n",
         if failed == 0 { "ok" } else { "FAILED" },

@@ -1,4 +1,4 @@
-//! The constants that PHP defines. `tests/as_php.rs` compares them with those of PHP itself.
+//! The constants that PHP defines. `tests/documents/as_php` compares them with those of PHP itself.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

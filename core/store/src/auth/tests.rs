@@ -1,4 +1,4 @@
-//! The cases that the model in `tests/properties/auth.rs` does not describe.
+//! The cases that the model in `tests/store/properties/auth.rs` does not describe.
 
 use super::*;
 use crate::*;

@@ -9,7 +9,7 @@ use Cfgstore\Exception\InvalidArgumentException;
 
 /**
  * Reads the statements of a PHP file without running it. `cfgctl apply` rejects what needs execution, so tests must
- * not pass with that either. core/documents/tests/as_php.rs compares the two.
+ * not pass with that either. core/documents/tests/documents/as_php compares the two.
  *
  * @internal
  */

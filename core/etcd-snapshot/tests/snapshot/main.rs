@@ -1,0 +1,5 @@
+//! These tests are one program, so that they are linked once.
+
+mod etcd;
+mod round_trip;
+mod support;

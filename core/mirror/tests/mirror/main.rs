@@ -1,0 +1,9 @@
+//! These tests are one program, so that they are linked once.
+
+mod crashed_publisher;
+mod damage;
+mod model;
+mod permissions;
+mod publish_and_read;
+mod read_from_c;
+mod support;

@@ -1,0 +1,4 @@
+//! These tests are one program, so that they are linked once.
+
+mod keyrings;
+mod sealing;
