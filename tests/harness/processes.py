@@ -14,12 +14,12 @@ FOREIGN = Path(os.environ.get("CFGSTORE_FOREIGN_DIR", ROOT / "target/foreign")).
 PATIENCE_SECS = int(os.environ.get("CFGSTORE_PATIENCE_SECS", 120))
 
 
-def eventually(check, what="", secs=PATIENCE_SECS):
+def eventually(check, what="", secs=PATIENCE_SECS, pause=0.02):
     """Calls `check` until it raises no AssertionError or OSError and returns None or a true value, and returns that.
 
-    So both `lambda: self.assertEqual(…)` and `lambda: a == b` work.
+    So both `lambda: self.assertEqual(…)` and `lambda: a == b` work. A costly check needs a longer `pause`.
     """
-    deadline, pause = time.monotonic() + secs, 0.02
+    deadline, longest_pause = time.monotonic() + secs, max(pause, 0.5)
     while True:
         try:
             result = check()
@@ -29,7 +29,7 @@ def eventually(check, what="", secs=PATIENCE_SECS):
             if time.monotonic() > deadline:
                 raise
         time.sleep(pause)
-        pause = min(1.5 * pause, 0.5)
+        pause = min(1.5 * pause, longest_pause)
 
 
 def environment(**more):
