@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::schemas::Violations;
+use crate::violations::Violations;
 
 /// Category of an error, shared by C, PHP and Python. The numbers are part of the C ABI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -226,12 +226,21 @@ impl From<cfgstore_paths::tree::TooManyParts> for Error {
 }
 
 fn describe_conflict(conflict: &RevisionConflict) -> String {
-    let key = crate::keyspace::printable(&conflict.key);
+    let key = cfgstore_common::quoted_key(&conflict.key);
     match (conflict.wanted, conflict.current) {
         (0, current) => format!("key {key} already exists (revision {current})"),
         (_, 0) => format!("key {key} does not exist"),
         (wanted, current) => format!("key {key} is at revision {current}, not {wanted}"),
     }
+}
+
+pub(crate) fn lock_lost(name: &str, reason: &str) -> Error {
+    Error::new(
+        ErrorKind::LockLost,
+        format!(
+            "lock {name} is no longer held: {reason}; stop the protected work and acquire the lock again"
+        ),
+    )
 }
 
 #[cfg(test)]

@@ -23,116 +23,84 @@
 //! Every failure is an [`Error`] with a [`kind`](ErrorKind) that C, PHP and Python share, and reports whether
 //! a write may have happened.
 
-mod address;
-mod apply;
-pub mod autostart;
-mod blame;
-pub mod blocking;
-pub mod browse;
-mod by_path;
-mod call;
-mod change_sets;
-mod client;
-mod cluster;
-mod comment;
-mod connection;
-mod connections;
-mod credentials;
-mod difference;
-mod endpoint;
-mod environment;
-mod error;
-mod etcd;
-mod expiring;
-mod first_read;
-pub mod fleet;
-mod follow;
+// Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;
-mod gathering;
-mod history;
-pub mod host;
-mod http;
-mod interrupt;
-mod json_call;
-mod keyspace;
-mod kv;
-mod leases;
-mod listed_members;
-mod lock;
-mod login;
-mod maintenance;
-mod metrics;
-mod notification_kind;
-mod notification_target;
-mod notifications;
-mod options;
-mod pin;
-mod protection;
-mod readable;
-mod recipes;
-mod refusal;
-mod replaced;
-mod revision;
-mod schemas;
-mod security;
-mod selection;
-pub mod services;
-mod status;
-mod sys;
-mod tls;
 pub mod trace;
-mod transfer;
-pub mod trust;
-mod txn;
-pub mod upstream;
-mod users;
-mod watch;
-pub mod zookeeper;
+mod violations;
+
+mod error;
+
+mod sys;
+
+// What a client is given, and what its calls carry.
+mod data;
+mod settings;
+
+// Starting a server, and reaching it.
+pub mod autostart;
+
+mod transport;
+
+// The handle with its retries, and its methods.
+mod client;
+
+mod calls;
+
+// Coordination.
+mod lock;
+
+mod recipes;
+
+// The front for programs without a runtime.
+pub mod blocking;
 
 pub use cfgstore_documents as documents;
 pub use cfgstore_paths as paths;
 pub use cfgstore_seal::{self as seal, LiveKeyring};
-pub use cfgstore_tls::ClientSettings as TlsOptions;
 
-pub use address::{Address, MemberAddress};
-pub use apply::{Applied, Apply};
-pub use blame::{Blame, BlamedLeaf};
-pub use by_path::PathOptions;
-pub use cfgstore_common::namespace::RESERVED_PREFIX;
-pub use change_sets::{
+pub use calls::apply::{Applied, Apply};
+pub use calls::blame::{Blame, BlamedLeaf};
+pub use calls::by_path::PathOptions;
+pub use calls::change_sets::{
     ChangeSet, ChangeSetState, ProposedChange, ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict,
     RequestCounts, Requirement, Review,
 };
+pub use calls::cluster::{Member, Members};
+pub use calls::difference::Diff;
+pub use calls::follow::ChangeFollower;
+pub use calls::history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
+pub use calls::leases::LeaseTime;
+pub use calls::maintenance::{Alarm, KvHash, MemberStatus, Snapshot};
+pub use calls::notification_kind::NotificationKind;
+pub use calls::notification_target::NotificationTarget;
+pub use calls::notifications::{DeadLetter, NotificationRule, NotificationStatus};
+pub use calls::protection::ProtectionRule;
+pub use calls::schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation};
+pub use calls::status::{AgentStatus, Status};
+pub use calls::transfer::{Transfer, Transferred, TransferredKey};
+pub use calls::users::{Access, AuthStatus, Permission};
+pub use calls::watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
+pub use calls::{browse, fleet, services, zookeeper};
+pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use client::Client;
-pub use cluster::{Member, Members};
-pub use comment::{MAX_COMMENT_BYTES, checked_comment};
-pub use credentials::{Credentials, Password, Secret};
-pub use difference::{Diff, DifferenceKind, KeyDifference};
+pub use data::comment::{MAX_COMMENT_BYTES, checked_comment};
+pub use data::key_difference::{DifferenceKind, KeyDifference};
+pub use data::keyspace::MAX_KEY_BYTES;
+pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
+pub use data::txn::{Txn, TxnOutcome, checked_ttl};
 pub use error::{Error, ErrorKind, Result, RevisionConflict};
-pub use expiring::checked_ttl;
-pub use follow::ChangeFollower;
-pub use history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
-pub use keyspace::MAX_KEY_BYTES;
-pub use kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
-pub use leases::LeaseTime;
 pub use lock::{Lock, LockOptions};
-pub use maintenance::{Alarm, KvHash, MemberStatus, Snapshot};
-pub use notification_kind::NotificationKind;
-pub use notification_target::NotificationTarget;
-pub use notifications::{DeadLetter, NotificationRule, NotificationStatus};
-pub use options::Options;
-pub use pin::{ANCESTORS_HEADER, ClusterPin};
-pub use protection::ProtectionRule;
 pub use recipes::{Assignment, DoubleBarrier, Job, LeaderLatch, Share};
-pub use replaced::StoreRevision;
-pub use schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation, Violations};
-pub use security::{PASSWORD_VARIABLE, SecuritySettings};
-pub use selection::Selection;
-pub use status::{AgentStatus, Status};
-pub use transfer::{Transfer, Transferred, TransferredKey};
-pub use txn::{Txn, TxnOutcome};
-pub use users::{Access, AuthStatus, Permission};
-pub use watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
+pub use settings::address::{Address, MemberAddress};
+pub use settings::credentials::{Credentials, Password, Secret, TlsOptions};
+pub use settings::options::Options;
+pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
+pub use settings::selection::Selection;
+pub use settings::{host, trust};
+pub use transport::pin::{ANCESTORS_HEADER, ClusterPin};
+pub use transport::replaced::StoreRevision;
+pub use transport::upstream;
+pub use violations::Violations;
 
 /// Version of the client core.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

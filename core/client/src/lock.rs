@@ -5,6 +5,7 @@ mod dependent;
 mod keeper;
 mod lease;
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,18 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result};
-use crate::keyspace::printable;
-use crate::recipes::{ReadWrite, check_outside_recipes};
+use crate::data::keyspace::printable;
+use crate::error::{Error, ErrorKind, Result, lock_lost};
 use agent::AgentHold;
-pub(crate) use dependent::WeakLock;
 use dependent::{Anchor, Dependent};
+pub(crate) use dependent::{Part, WeakLock};
 use lease::LeaseHold;
+
+/// No recipe's name may contain this, so the keys of one recipe never lie among those of another.
+pub(crate) const SEPARATOR: &[u8] = b"##";
+
+/// The recipes that no exclusive lock may name. `share` is missing, because released programs may use such a name.
+const RESERVED_KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
 
 const RELEASED: &str = "it was released";
 /// A backup can have a lock's lease, but with the keys and tokens that its holder had at that time.
@@ -58,8 +64,8 @@ pub struct Lock {
     /// Set in place of `hold` for a lock that rests on another one.
     dependent: Option<Box<Dependent>>,
     lost: Option<String>,
-    /// Set for a reader-writer lock.
-    pub(crate) read_write: Option<Box<ReadWrite>>,
+    /// The state of a reader-writer lock, which only that recipe knows.
+    pub(crate) read_write: Option<Box<dyn Any + Send + Sync>>,
 }
 
 enum Hold {
@@ -70,35 +76,38 @@ enum Hold {
 /// A hold with the lock's key and token.
 type Taken = (Hold, Bytes, i64);
 
-impl Lock {
-    pub(crate) async fn acquire(client: &Client, name: &[u8], options: &LockOptions) -> Result<Lock> {
-        let key = client.keyspace().lock(name)?;
+impl Client {
+    /// Acquires the lock `name`, waiting for at most [`LockOptions::wait`].
+    pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Lock> {
+        let key = self.keyspace().lock(name.as_ref())?;
         check_outside_recipes(&key)?;
-        let name = printable(name);
-        let taken = Lock::take(client, name.clone(), key, options).await?;
+        let name = printable(name.as_ref());
+        let taken = Lock::take(self, name.clone(), key, options).await?;
         taken.ok_or_else(|| wait_timed_out(&name, options.wait))
     }
 
-    pub(crate) async fn acquire_as_is(
-        client: &Client,
-        name: Bytes,
-        options: &LockOptions,
-    ) -> Result<Option<Lock>> {
+    /// Like [`Client::lock`], but uses `name` without any prefix, and this client renews the lease even over a
+    /// unix socket. Returns `None` if another client still holds the lock after the wait.
+    /// [`ErrorKind::Timeout`] means that the server did not respond.
+    pub async fn lock_as_is(&self, name: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
         if name.is_empty() {
             return Err(Error::invalid("the lock has no name; name at least one byte"));
         }
         // An agent would release the lock when this process exits, which `Lock::leave` must prevent.
         let label = printable(&name);
-        let taken = LeaseHold::acquire(client, &label, name, options).await?;
+        let taken = LeaseHold::acquire(self, &label, name, options).await?;
         Ok(taken.map(|taken| Lock::new(label, taken)))
     }
 
-    pub(crate) async fn resume(client: &Client, name: &[u8], token: i64, lease: i64) -> Result<Option<Lock>> {
+    /// Takes over a lock of [`Client::lock_as_is`] after [`Lock::leave`]. Returns `None` if it has ended.
+    pub async fn resume_lock(&self, name: &[u8], token: i64, lease: i64) -> Result<Option<Lock>> {
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
-        let hold = LeaseHold::resume(client, name, &key, token, lease).await?;
+        let hold = LeaseHold::resume(self, name, &key, token, lease).await?;
         Ok(hold.map(|hold| Lock::new(printable(name), (Hold::Lease(hold), key, token))))
     }
+}
 
+impl Lock {
     /// Returns `None` if another client still holds the lock after the wait.
     async fn take(client: &Client, name: String, key: Bytes, options: &LockOptions) -> Result<Option<Lock>> {
         let taken = match Lock::ask_agent(client, &name, &key, options).await {
@@ -234,7 +243,7 @@ impl Lock {
     /// Like [`Lock::lease_lost`], but returns an error of kind [`ErrorKind::LockLost`].
     pub async fn lost(&mut self) -> Error {
         let reason = self.lease_lost().await;
-        lost(&self.name, self.lost.get_or_insert(reason))
+        lock_lost(&self.name, self.lost.get_or_insert(reason))
     }
 
     /// Returns whether [`Lock::check`] succeeds.
@@ -276,7 +285,7 @@ impl Lock {
         if let Some(Hold::Agent(hold)) = self.hold().as_deref() {
             hold.give_up();
         }
-        Err(lost(&self.name, reason))
+        Err(lock_lost(&self.name, reason))
     }
 
     /// Releases the lock and waits for confirmation. Fails with [`ErrorKind::LockLost`] if the lock was
@@ -289,7 +298,7 @@ impl Lock {
         self.lost = None;
         if let Some(part) = self.dependent.take().and_then(|dependent| dependent.part) {
             held?;
-            return Box::pin(part.give_up()).await;
+            return part.give_up().await;
         }
         self.anchor = None;
         match self.hold.take().as_deref() {
@@ -308,15 +317,6 @@ impl std::fmt::Debug for Lock {
             .field("token", &self.token)
             .finish()
     }
-}
-
-pub(crate) fn lost(name: &str, reason: &str) -> Error {
-    Error::new(
-        ErrorKind::LockLost,
-        format!(
-            "lock {name} is no longer held: {reason}; stop the protected work and acquire the lock again"
-        ),
-    )
 }
 
 pub(crate) fn inherited(name: &str) -> Error {
@@ -346,4 +346,22 @@ pub(crate) fn waited(wait: Duration) -> String {
 fn millis(duration: Duration) -> u64 {
     let rounded_up = duration.as_nanos().div_ceil(1_000_000);
     rounded_up.try_into().unwrap_or(u64::MAX)
+}
+
+/// Refuses the full name of an exclusive lock whose keys would lie among those of a recipe. The recipe would
+/// take them for its own, and could delete them.
+fn check_outside_recipes(lock: &[u8]) -> Result<()> {
+    let after_separators = (0..lock.len()).filter_map(|start| lock[start..].strip_prefix(SEPARATOR));
+    for rest in after_separators {
+        let segment = rest.split(|&byte| byte == b'/').next();
+        if let Some(kind) = RESERVED_KINDS
+            .iter()
+            .find(|kind| segment == Some(kind.as_bytes()))
+        {
+            return Err(Error::invalid(format!(
+                "the lock's name or its prefix contains \"##{kind}\", which is reserved; choose another name"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::environment::variable;
 use crate::error::{Error, ErrorKind, Result};
+use crate::settings::environment::variable;
 use crate::sys;
 
 const NAME: &str = "cfgstored";

@@ -29,15 +29,15 @@ use std::time::Duration;
 use cfgstore_os::effective_user_id;
 use tokio::time::{Instant, sleep};
 
-pub use binary::find_binary;
-
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::{HostPaths, packaged_agent_advice, private_agent_advice};
-use crate::options::Options;
+use crate::settings::address::Address;
+use crate::settings::credentials::{Credentials, Password, TlsOptions};
+use crate::settings::host::{HostPaths, packaged_agent_advice};
+use crate::settings::options::Options;
+use crate::settings::trust::{self, private_agent_advice};
 use crate::sys::{self, FileLock};
-use crate::trust;
-use crate::{Address, Credentials, Password, TlsOptions};
 use backoff::Backoff;
+pub use binary::find_binary;
 use spawn::Started;
 
 /// The start of the message with which an agent exits when the members refuse its password.

@@ -15,8 +15,9 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{LOGIN_REFUSED, POLL, STARTED_BY_CLIENT, TLS_FILES, kind_of};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::HostPaths;
-use crate::{Credentials, Password, TlsOptions, sys};
+use crate::settings::credentials::{Credentials, Password, TlsOptions};
+use crate::settings::host::HostPaths;
+use crate::sys;
 
 /// Maximum length of the readiness line on stdout.
 const LINE_MAX_BYTES: usize = 4096;
@@ -167,9 +168,10 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         }
     }
     command.current_dir("/").stdout(writer).stderr(written_to);
-    command
-        .env_clear()
-        .envs(environment(crate::environment::variables(), owner.is_some()));
+    command.env_clear().envs(environment(
+        crate::settings::environment::variables(),
+        owner.is_some(),
+    ));
     command.env(STARTED_BY_CLIENT, "1");
     let mut starter = sys::Starter::spawn(&mut command, owner).map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.

@@ -10,15 +10,15 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::{Mode, refuse_inside_a_runtime};
-use crate::address::Address;
 use crate::client::Client;
+use crate::data::keyspace::Keyspace;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fork::Identity;
-use crate::interrupt;
-use crate::keyspace::Keyspace;
-use crate::options::Options;
+use crate::settings::address::Address;
+use crate::settings::options::Options;
+use crate::settings::trust;
 use crate::sys::{self, ForkLocal};
-use crate::trust;
+use crate::transport::interrupt;
 
 #[derive(Debug)]
 pub(super) struct Driver {

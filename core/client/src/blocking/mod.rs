@@ -13,25 +13,24 @@ mod share;
 mod watch;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::blocking::driver::Driver;
+use crate::calls::status::{AgentStatus, Status};
+use crate::calls::watch::WatchOptions;
+use crate::data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
+use crate::data::txn::{Txn, TxnOutcome};
+use crate::error::{Error, ErrorKind, Result};
+use crate::lock::LockOptions;
+use crate::settings::options::Options;
+use crate::transport::replaced::StoreRevision;
 pub use driver::spawn_thread;
 pub use lock::Lock;
 pub use share::Share;
 pub use watch::Watch;
 
-use crate::blocking::driver::Driver;
-use crate::error::{Error, ErrorKind, Result};
-pub use crate::interrupt::{check_interrupt, interruptible};
-use crate::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
-use crate::lock::LockOptions;
-use crate::options::Options;
-use crate::replaced::StoreRevision;
-use crate::status::{AgentStatus, Status};
-use crate::txn::{Txn, TxnOutcome};
-use crate::watch::WatchOptions;
+pub use crate::transport::interrupt::{check_interrupt, interruptible};
 
 /// Selects the thread that performs network I/O.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +76,7 @@ impl Client {
     }
 
     /// Returns the keyring that this process uses. With a background thread, a forked child has its own.
-    pub fn keyring(&self) -> Result<Option<Arc<crate::LiveKeyring>>> {
+    pub fn keyring(&self) -> Result<Option<Arc<cfgstore_seal::LiveKeyring>>> {
         if self.options().keyring.is_none() {
             return Ok(None);
         }
@@ -86,7 +85,7 @@ impl Client {
 
     /// Runs a call of the asynchronous client to completion. Use it for every call that has no method here. A lock or
     /// a watch must not leave it, because only their blocking forms are safe in a forked child.
-    pub fn run<T>(&self, call: impl AsyncFnOnce(crate::Client) -> Result<T>) -> Result<T> {
+    pub fn run<T>(&self, call: impl AsyncFnOnce(crate::client::Client) -> Result<T>) -> Result<T> {
         self.driver.run(call)
     }
 
@@ -159,9 +158,6 @@ impl Client {
         })
     }
 }
-
-/// Upper bound on timeouts, so that deadlines cannot overflow.
-pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(crate) fn refuse_inside_a_runtime() -> Result<()> {
     if tokio::runtime::Handle::try_current().is_ok() {

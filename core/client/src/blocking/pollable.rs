@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use cfgstore_os::{Epoll, Event};
 
-use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys::Timer;
+use crate::transport::connection::Connection;
 
 /// An epoll set of three descriptors: the socket (data has arrived), a flag (decoded changes are queued) and
 /// a timer (a reconnect or ping is due). All are level-triggered, so an event loop cannot miss a wake-up.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::driver::Driver;
 use super::{Mode, refuse_inside_a_runtime};
+use crate::calls::watch::{ChangeBatch, WatchOptions};
 use crate::error::Result;
 use crate::fork::Identity;
-use crate::watch::{ChangeBatch, WatchOptions};
 use background::BackgroundWatch;
 use on_call::OnCallWatch;
 

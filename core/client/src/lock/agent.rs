@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::keeper::{End, Keeper, Knowledge, NO_SUCCESSOR, Stream};
 use super::{Hold, LockOptions, Taken, millis};
-use crate::call::Call;
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result};
-use crate::refusal::Failure;
+use crate::error::{Error, ErrorKind, Result, lock_lost};
+use crate::transport::call::Call;
+use crate::transport::refusal::Failure;
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -74,13 +74,11 @@ impl AgentHold {
         match response {
             Some(Response::Acquired(held)) => {
                 let hold = AgentHold::keep(client, stream, key, &held, options.ttl);
-                hold.confirm()
-                    .await
-                    .map_err(|reason| super::lost(name, &reason))?;
+                hold.confirm().await.map_err(|reason| lock_lost(name, &reason))?;
                 Ok(Some((Hold::Agent(Box::new(hold)), held.key, held.token)))
             }
             Some(Response::TimedOut(_)) => Ok(None),
-            Some(Response::Lost(lost)) => Err(super::lost(name, &lost.reason)),
+            Some(Response::Lost(lost)) => Err(lock_lost(name, &lost.reason)),
             _ => {
                 let message = format!(
                     "lock {name}: the agent at {} sent no valid response",
@@ -209,7 +207,7 @@ impl AgentHold {
         let end = self.knowledge.borrow().end.clone();
         match end {
             Some(End::Released) => Ok(()),
-            Some(End::Lost(reason)) => Err(super::lost(name, &reason)),
+            Some(End::Lost(reason)) => Err(lock_lost(name, &reason)),
             None => {
                 // The agent has stopped and left the lease to this client.
                 self.keeper.abort();

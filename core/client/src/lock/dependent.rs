@@ -3,10 +3,11 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::{Hold, Lock, RELEASED};
-use crate::recipes::Part;
+use crate::error::Result;
 
 /// Refers to a lock without keeping it.
 #[derive(Clone)]
@@ -26,9 +27,15 @@ impl Drop for Anchor {
     }
 }
 
+/// What a dependent lock holds besides the lease, and can give up alone.
+pub(crate) trait Part: Send + Sync {
+    fn is_given_up(&self) -> bool;
+    fn give_up(&self) -> BoxFuture<'_, Result<()>>;
+}
+
 pub(super) struct Dependent {
     on: WeakLock,
-    pub part: Option<Part>,
+    pub part: Option<Box<dyn Part>>,
 }
 
 impl Lock {
@@ -62,7 +69,7 @@ impl Lock {
 
 impl WeakLock {
     /// Returns a lock that is held while this one is, and while `part` is not given up. It has no fence yet.
-    pub fn dependent(&self, name: String, part: Option<Part>) -> Lock {
+    pub fn dependent(&self, name: String, part: Option<Box<dyn Part>>) -> Lock {
         let on = self.clone();
         Lock {
             name,
@@ -112,7 +119,7 @@ impl WeakLock {
 impl Dependent {
     /// Returns `None` once the other lock has ended or the part is given up.
     pub fn hold(&self) -> Option<Arc<Hold>> {
-        if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(Part::is_given_up) {
+        if self.on.end.borrow().is_some() || self.part.as_ref().is_some_and(|part| part.is_given_up()) {
             return None;
         }
         self.on.hold.upgrade()

@@ -19,12 +19,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::blocking::LONGEST_WAIT;
-use crate::call::on;
 use crate::client::Client;
-use crate::connection::Connection;
 use crate::error::ErrorKind;
-use crate::refusal::{Effect, Failure};
+use crate::settings::options::LONGEST_WAIT;
+use crate::transport::call::on;
+use crate::transport::connection::Connection;
+use crate::transport::refusal::{Effect, Failure};
 
 /// Minimum time between two questions, or two attempts to resume.
 const PAUSE: Duration = Duration::from_millis(50);

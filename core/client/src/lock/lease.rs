@@ -4,22 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
-use cfgstore_proto::v3lockpb;
 use cfgstore_proto::v3lockpb::lock_client::LockClient;
+use cfgstore_proto::{etcdserverpb as pb, v3lockpb};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::Status;
 
 use super::{Hold, LockOptions, RESTORED, Taken};
-use crate::blocking::LONGEST_WAIT;
-use crate::call::{Call, attempt, on};
+use crate::calls::leases::renew;
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result};
-use crate::leases::renew;
-use crate::refusal::Effect;
+use crate::error::{Error, ErrorKind, Result, lock_lost};
+use crate::settings::options::LONGEST_WAIT;
+use crate::transport::call::{Call, attempt, on};
+use crate::transport::refusal::Effect;
 
 /// Maximum number of keys read when searching for a lock's queue entries. Unrelated keys can share the lock's
 /// prefix.
@@ -82,7 +81,7 @@ impl LeaseHold {
         // The create revision is the token. Reading it also proves that the key still exists.
         match create_revision(client, &key).await? {
             Some(token) if hold.lost().is_none() => Ok(Some((Hold::Lease(hold), key, token))),
-            _ => Err(super::lost(name, "its lease ended during the wait")),
+            _ => Err(lock_lost(name, "its lease ended during the wait")),
         }
     }
 
@@ -160,7 +159,7 @@ impl LeaseHold {
                 self.client.connections().abandon(&connection);
             }
             if failure.kind == ErrorKind::NotFound {
-                return Err(super::lost(name, "its lease ended during the wait"));
+                return Err(lock_lost(name, "its lease ended during the wait"));
             }
             if failure.effect == Effect::Refused || Instant::now() + backoff >= wait_deadline {
                 let mut error = call.error(&connection, &failure);

@@ -7,18 +7,16 @@ use cfgstore_proto::etcdserverpb::RangeRequest;
 use cfgstore_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 use crate::client::Client;
+use crate::data::keyspace::{end_of_prefix, printable};
 use crate::error::{Error, ErrorKind, Result};
-use crate::keyspace::{end_of_prefix, printable};
+use crate::lock::SEPARATOR;
+use crate::sys::random;
 
 /// The set of all participants.
 pub(super) const PARTICIPANTS: &str = "participants/";
 /// The set of participants that have not been admitted yet.
 pub(super) const WAITING: &str = "waiting/";
 
-/// No name may contain this, so the keys of one recipe never lie among those of another.
-const SEPARATOR: &[u8] = b"##";
-/// The kinds that no exclusive lock may name. `share` is missing, because released programs may use such a name.
-const RESERVED_KINDS: [&str; 5] = ["rwlock", "semaphore", "latch", "barrier", "queue"];
 /// Each request repeats the name several times.
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -98,33 +96,7 @@ impl Keys {
     }
 }
 
-/// Refuses the full name of an exclusive lock whose keys would lie among those of a recipe. The recipe would
-/// take them for its own, and could delete them.
-pub(crate) fn check_outside_recipes(lock: &[u8]) -> Result<()> {
-    let after_separators = (0..lock.len()).filter_map(|start| lock[start..].strip_prefix(SEPARATOR));
-    for rest in after_separators {
-        let segment = rest.split(|&byte| byte == b'/').next();
-        if let Some(kind) = RESERVED_KINDS
-            .iter()
-            .find(|kind| segment == Some(kind.as_bytes()))
-        {
-            return Err(Error::invalid(format!(
-                "the lock's name or its prefix contains \"##{kind}\", which is reserved; choose another name"
-            )));
-        }
-    }
-    Ok(())
-}
-
 /// Returns 16 random hexadecimal digits.
 pub(super) fn random_name() -> Result<String> {
     Ok(format!("{:016x}", random()?))
-}
-
-/// Returns a number from the kernel, so forked processes get different ones.
-pub(crate) fn random() -> Result<u64> {
-    getrandom::u64().map_err(|error| {
-        let message = format!("cannot get a random number from the system: {error}");
-        Error::new(ErrorKind::Internal, message)
-    })
 }

@@ -20,9 +20,6 @@ mod share;
 mod waiter;
 
 pub use barrier::DoubleBarrier;
-pub(crate) use keys::{check_outside_recipes, random};
 pub use latch::LeaderLatch;
 pub use queue::Job;
-pub(crate) use read_write::ReadWrite;
-pub(crate) use share::Part;
 pub use share::{Assignment, Share};

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use super::keys::{Keys, PARTICIPANTS, random_name};
 use super::requests::{Found, Step, put, single, written_at};
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::fork::Identity;
 use crate::lock::{self, Lock};
 
@@ -99,7 +99,7 @@ impl Participant {
             match step.clone().send(client, &self.keys).await {
                 // The renewal of the lease may notice this only later.
                 Ok(found) if ![0, found.cluster_id].contains(&self.cluster_id) => {
-                    break lock::lost(&self.keys.label(), lock::RESTORED);
+                    break lock_lost(&self.keys.label(), lock::RESTORED);
                 }
                 Ok(mut found) => match found.ranges.pop() {
                     Some(own) if !own.kvs.is_empty() => return Ok(found),
@@ -127,7 +127,7 @@ impl Participant {
     }
 
     pub fn gone(&self) -> Error {
-        lock::lost(&self.keys.label(), GONE)
+        lock_lost(&self.keys.label(), GONE)
     }
 
     /// Returns the error for a wait that ended because of `obstacle`.

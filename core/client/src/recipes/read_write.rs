@@ -101,12 +101,13 @@ impl Lock {
         );
         self.read_write
             .as_deref_mut()
+            .and_then(|state| state.downcast_mut())
             .ok_or_else(|| Error::invalid(message))
     }
 }
 
 /// The holder of a reader-writer lock.
-pub(crate) struct ReadWrite {
+struct ReadWrite {
     client: Client,
     me: Participant,
     is_writer: bool,

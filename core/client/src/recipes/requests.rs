@@ -11,9 +11,10 @@ use cfgstore_proto::etcdserverpb::{
 use cfgstore_proto::mvccpb::KeyValue;
 
 use super::keys::Keys;
-use crate::call::{Call, attempt};
-use crate::client::{Client, revision};
+use crate::client::Client;
+use crate::data::kv::revision;
 use crate::error::{Error, ErrorKind, Result};
+use crate::transport::call::{Call, attempt};
 
 /// A transaction that writes if its conditions hold, and then reads in either case.
 #[derive(Clone, Default)]

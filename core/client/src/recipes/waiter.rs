@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::participant::Participant;
 use super::requests::{Step, single};
-use crate::blocking::LONGEST_WAIT;
+use crate::calls::watch::Watch;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::watch::Watch;
+use crate::settings::options::LONGEST_WAIT;
 
 /// Without an event, a waiter reads again after a third of its time to live, within these bounds. It then
 /// notices if it was removed, or if it can proceed although a stalled participant has not woken it.

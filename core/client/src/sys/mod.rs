@@ -19,6 +19,7 @@ use std::path::Path;
 
 use rustix::process::{Gid, getegid, getgroups};
 
+use crate::error::{Error, ErrorKind, Result};
 use crate::fork::Identity;
 
 /// Returns the effective group id, followed by the supplementary ones.
@@ -80,4 +81,12 @@ fn check(result: libc::c_int) -> io::Result<libc::c_int> {
     } else {
         Ok(result)
     }
+}
+
+/// Returns a number from the kernel, so forked processes get different ones.
+pub(crate) fn random() -> Result<u64> {
+    getrandom::u64().map_err(|error| {
+        let message = format!("cannot get a random number from the system: {error}");
+        Error::new(ErrorKind::Internal, message)
+    })
 }

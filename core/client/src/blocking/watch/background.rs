@@ -11,10 +11,10 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-use crate::blocking::LONGEST_WAIT;
+use crate::calls::watch::{Backlog, ChangeBatch, Watch};
+use crate::data::keyspace::Keyspace;
 use crate::error::{Error, ErrorKind, Result};
-use crate::keyspace::Keyspace;
-use crate::watch::{Backlog, ChangeBatch, Watch};
+use crate::settings::options::LONGEST_WAIT;
 
 pub(super) struct BackgroundWatch {
     shared: Arc<Shared>,
@@ -190,7 +190,7 @@ async fn run(mut watch: Watch, shared: Arc<Shared>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watch::WatchOptions;
+    use crate::calls::watch::WatchOptions;
     use crate::{Address, Client, Options};
 
     /// A forked child can inherit the queue in the locked state.

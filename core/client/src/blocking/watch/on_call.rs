@@ -7,11 +7,11 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, timeout_at};
 
-use crate::blocking::LONGEST_WAIT;
 use crate::blocking::driver::{new_runtime, run_woken, settle};
 use crate::blocking::pollable::Pollable;
+use crate::calls::watch::{ChangeBatch, Watch};
 use crate::error::Result;
-use crate::watch::{ChangeBatch, Watch};
+use crate::settings::options::LONGEST_WAIT;
 
 /// Each watch has its own runtime. With a shared one, another call could drain the watch's socket, and an
 /// event loop waiting on that socket would miss the data.

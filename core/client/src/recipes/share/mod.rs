@@ -14,21 +14,24 @@ mod tests;
 mod worker;
 
 use std::mem::take;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
-use super::keys::{Keys, random};
+use super::keys::Keys;
 use super::participant::{GONE, Participant, admitted};
 use super::requests::{Step, created_at, delete, single};
 use super::waiter::Waiter;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lock::{Lock, WeakLock};
-use crate::replaced::StoreRevision;
+use crate::lock::{self, Lock, WeakLock};
+use crate::sys::random;
+use crate::transport::replaced::StoreRevision;
 use board::{STATE, Shape, WORKERS};
 use worker::{Next, Owned, Worker};
 
@@ -215,7 +218,7 @@ impl Share {
             owned: owned.clone(),
         };
         let name = format!("{}, part {},", self.0.me.keys.label(), owned.part);
-        let mut lock = self.0.lock.dependent(name, Some(part));
+        let mut lock = self.0.lock.dependent(name, Some(Box::new(part)));
         lock.set_fence(owned.key.clone(), owned.token);
         (owned.part as i64, lock)
     }
@@ -237,19 +240,19 @@ impl Drop for Turn<'_> {
 }
 
 /// What the lock of a part has besides its worker's lease.
-pub(crate) struct Part {
+struct Part {
     client: Client,
     share: Share,
     owned: Owned,
 }
 
-impl Part {
-    pub fn is_given_up(&self) -> bool {
+impl lock::Part for Part {
+    fn is_given_up(&self) -> bool {
         self.owned.is_given_up()
     }
 
     /// If the request fails, the next call of [`Client::rebalance`] removes the key.
-    pub async fn give_up(&self) -> Result<()> {
+    fn give_up(&self) -> BoxFuture<'_, Result<()>> {
         let Owned { key, token, .. } = &self.owned;
         self.owned.give_up();
         let step = Step {
@@ -257,7 +260,9 @@ impl Part {
             writes: vec![delete(single(key.clone()))],
             reads: Vec::new(),
         };
-        let sent = self.share.0.me.send(&self.client, step).await;
-        sent.map(drop).map_err(|error| self.share.end_if_gone(error))
+        Box::pin(async move {
+            let sent = self.share.0.me.send(&self.client, step).await;
+            sent.map(drop).map_err(|error| self.share.end_if_gone(error))
+        })
     }
 }

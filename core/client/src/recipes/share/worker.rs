@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +14,8 @@ use tokio::time::Instant;
 
 use super::board::{self, Board, Entry, MAX_WORKERS, Request, STATE, Shape, WORKERS};
 use super::rule::{Move, position};
+use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind, Result};
-use crate::keyspace::printable;
 use crate::recipes::keys::Keys;
 use crate::recipes::requests::{Step, delete, none_written_after, put, single};
 

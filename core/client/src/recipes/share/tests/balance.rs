@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::{Server, Shape, Step, TTL, Worker, spread};
-use crate::ErrorKind;
+use crate::error::ErrorKind;
 use crate::recipes::requests::put;
 use crate::recipes::share::board::{MAX_WORKERS, Request, new_key};
 use crate::recipes::share::worker::{Next, Roles};
@@ -33,7 +33,7 @@ impl Group {
         }
     }
 
-    fn join(&mut self, shape: Shape) -> crate::Result<i64> {
+    fn join(&mut self, shape: Shape) -> crate::error::Result<i64> {
         let (lease, worker) = self.server.worker(shape);
         let (kvs, revision) = self.server.read();
         self.server.write(worker.admission(&kvs, revision)?.unwrap());

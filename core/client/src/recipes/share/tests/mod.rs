@@ -13,9 +13,10 @@ use cfgstore_store::{self as store, Caller, Command, CommandError, Store, TxnOp}
 use super::KIND;
 use super::board::{self, STATE, Shape};
 use super::worker::{Owned, Worker};
+use crate::client::Client;
 use crate::recipes::keys::Keys;
 use crate::recipes::requests::Step;
-use crate::{Client, Options};
+use crate::settings::options::Options;
 
 const TTL: Duration = Duration::from_secs(4);
 

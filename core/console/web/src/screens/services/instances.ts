@@ -1,4 +1,4 @@
-// Reads the instances of services from their keys, by the rules of core/client/src/services/instance.rs.
+// Reads the instances of services from their keys, by the rules of core/client/src/calls/services/instance.rs.
 import { call } from "../../api";
 import { type Bytes, hex, type Range, toBytes, toText } from "../../lib/bytes";
 import { rangesBelow } from "../../lib/ranges";

@@ -1,0 +1,123 @@
+//! Builds one page of the keys that contain a text.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::{KeyMatch, MAX_PAGE_BYTES, Scope, SearchKeysRequest, SearchKeysResponse, excerpt, page_items};
+use crate::error::{Error, Result};
+
+/// Maximum length of the text to find.
+pub const MAX_TEXT_BYTES: usize = 256;
+
+/// A page ends when this many bytes have been searched.
+const MAX_SEARCHED_BYTES: usize = 32 << 20;
+
+/// The cost of visiting a key, expressed as searched bytes.
+const KEY_COST_BYTES: usize = 128;
+
+/// A page that is being filled from keys in their order.
+#[derive(Debug)]
+pub struct Search {
+    in_names: Option<Regex>,
+    in_values: Option<Regex>,
+    max_matches: usize,
+    searched_bytes: usize,
+    found_bytes: usize,
+    /// The result so far, without a header and a revision.
+    pub page: SearchKeysResponse,
+}
+
+impl Search {
+    /// Starts an empty page.
+    ///
+    /// # Errors
+    /// Fails if the text is empty or too long, or if the scope is unknown.
+    pub fn new(request: &SearchKeysRequest) -> Result<Search> {
+        let text = &request.text;
+        if text.is_empty() || text.len() > MAX_TEXT_BYTES {
+            return Err(Error::invalid(format!(
+                "the text to find has {} bytes; give 1 to {MAX_TEXT_BYTES}",
+                text.len()
+            )));
+        }
+        let scope = Scope::try_from(request.scope)
+            .map_err(|_| Error::invalid(format!("the scope {} is unknown", request.scope)))?;
+        let ignores_case = !request.case_sensitive;
+        let compile = |pattern: String| {
+            let regex = RegexBuilder::new(&pattern).case_insensitive(ignores_case).build();
+            regex.map_err(|error| Error::invalid(format!("cannot search for this text: {error}")))
+        };
+        let in_names = || compile(regex::escape(text));
+        let in_values = || compile(text.chars().map(|it| spellings(it, ignores_case)).collect());
+        Ok(Search {
+            in_names: (scope != Scope::Values).then(in_names).transpose()?,
+            in_values: (scope != Scope::Names).then(in_values).transpose()?,
+            max_matches: page_items(request.limit),
+            searched_bytes: 0,
+            found_bytes: 0,
+            page: SearchKeysResponse::default(),
+        })
+    }
+
+    /// Searches one key. Breaks without doing so if the page is complete.
+    pub fn visit(&mut self, key: &[u8], value: &[u8], mod_revision: i64) -> ControlFlow<()> {
+        if self.page.matches.len() >= self.max_matches
+            || self.searched_bytes >= MAX_SEARCHED_BYTES
+            || self.found_bytes >= MAX_PAGE_BYTES
+        {
+            self.page.cursor = Bytes::copy_from_slice(key);
+            return ControlFlow::Break(());
+        }
+        self.searched_bytes += KEY_COST_BYTES + key.len();
+        let in_name = self.in_names.as_ref().is_some_and(|text| text.is_match(key));
+        let mut in_value = None;
+        if let Some(text) = &self.in_values
+            && !cfgstore_seal::is_envelope(value)
+        {
+            self.searched_bytes += value.len();
+            in_value = text.find(value).map(|found| excerpt::of(value, found.range()));
+        }
+        if in_name || in_value.is_some() {
+            self.found_bytes += key.len() + in_value.as_ref().map_or(0, prost::Message::encoded_len);
+            self.page.matches.push(KeyMatch {
+                key: Bytes::copy_from_slice(key),
+                mod_revision,
+                in_name,
+                in_value,
+            });
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Returns a pattern for a character and its JSON escapes. No usual encoder escapes ASCII letters and digits, and
+/// the search is much faster without alternatives for them.
+fn spellings(character: char, ignores_case: bool) -> String {
+    if character.is_ascii_alphanumeric() {
+        return character.to_string();
+    }
+    let mut patterns = Vec::new();
+    let short = "\"\\/\x08\x0c\n\r\t".chars().zip("\"\\/bfnrt".chars());
+    for (_, letter) in short.filter(|&(escaped, _)| escaped == character) {
+        patterns.push(regex::escape(&format!("\\{letter}")));
+    }
+    let mut cases = BTreeSet::from([character]);
+    if ignores_case {
+        let upper = only(character.to_uppercase()).unwrap_or(character);
+        cases.extend([upper].into_iter().chain(only(upper.to_lowercase())));
+        cases.extend(only(character.to_lowercase()));
+    }
+    for case in cases {
+        let escape = |unit: &u16| format!(r"\\u(?i:{unit:04x})");
+        patterns.push(case.encode_utf16(&mut [0; 2]).iter().map(escape).collect());
+    }
+    patterns.push(regex::escape(&character.to_string()));
+    format!("(?:{})", patterns.join("|"))
+}
+
+fn only(mut characters: impl Iterator<Item = char>) -> Option<char> {
+    characters.next().filter(|_| characters.next().is_none())
+}

@@ -1,0 +1,100 @@
+//! The parts of the key space that a listing or a search visits.
+
+use bytes::Bytes;
+use cfgstore_common::namespace::RESERVED_PREFIX;
+
+use crate::data::keyspace::{after_reserved, end_of_prefix};
+
+/// The smallest key. As the end of a range, it means the end of the key space.
+const ZERO: Bytes = Bytes::from_static(b"\0");
+
+/// A range of keys that is not empty, in etcd's format.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// The first key.
+    pub start: Bytes,
+    /// The exclusive end, or `\0` if there is none.
+    pub end: Bytes,
+}
+
+impl Span {
+    fn ends_after(&self, key: &[u8]) -> bool {
+        self.end == ZERO || key < &self.end[..]
+    }
+
+    /// Returns the keys that are at or after `start` and before `end`, if there are any.
+    fn within(&self, start: &Bytes, end: &Bytes) -> Option<Span> {
+        let is_cut = *end != ZERO && self.ends_after(end);
+        let part = Span {
+            start: start.max(&self.start).clone(),
+            end: if is_cut { end } else { &self.end }.clone(),
+        };
+        part.ends_after(&part.start).then_some(part)
+    }
+
+    /// Returns the keys from `start` on, if there are any.
+    pub fn starting_at(&self, start: &Bytes) -> Option<Span> {
+        self.within(start, &ZERO)
+    }
+
+    /// Returns the keys after `key`, if there are any.
+    pub(super) fn after(&self, key: &[u8]) -> Option<Span> {
+        self.starting_at(&[key, b"\0"].concat().into())
+    }
+
+    /// Returns the keys in a folder that has a key of this span, and the keys after that folder.
+    pub(super) fn split_at_folder(&self, folder: &Bytes) -> (Span, Option<Span>) {
+        let end = end_of_prefix(folder);
+        let inside = self.within(folder, &end);
+        (
+            inside.expect("the folder has a key of the span"),
+            self.starting_at(&end),
+        )
+    }
+}
+
+/// Sorted spans that do not overlap.
+#[derive(Debug)]
+pub struct Spans(Vec<Span>);
+
+impl Spans {
+    /// Selects the keys with `prefix`, from `cursor` on, that are in one of the `readable` ranges. Those are etcd's
+    /// `(key, range_end)` pairs in any order. Reserved keys are omitted unless the prefix names them.
+    pub fn new(mut readable: Vec<(Bytes, Bytes)>, prefix: &Bytes, cursor: &Bytes) -> Spans {
+        readable.sort();
+        let (mut start, end) = (prefix.max(cursor).clone().max(ZERO), end_of_prefix(prefix));
+        let mut spans = Vec::new();
+        for (key, range_end) in readable {
+            let range = Span {
+                end: match range_end.is_empty() {
+                    true => [&key[..], b"\0"].concat().into(),
+                    false => range_end,
+                },
+                start: key,
+            };
+            let Some(span) = range.within(&start, &end) else {
+                continue;
+            };
+            start = span.end.clone();
+            if prefix.starts_with(RESERVED_PREFIX) {
+                spans.push(span);
+            } else {
+                spans.extend(span.within(&ZERO, &Bytes::from_static(RESERVED_PREFIX)));
+                spans.extend(span.starting_at(&after_reserved()));
+            }
+            if start == ZERO {
+                break;
+            }
+        }
+        Spans(spans)
+    }
+}
+
+impl IntoIterator for Spans {
+    type Item = Span;
+    type IntoIter = std::vec::IntoIter<Span>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}

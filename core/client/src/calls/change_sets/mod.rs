@@ -1,0 +1,160 @@
+//! Change sets: proposals that are reviewed and then published as one revision. These calls are cfgstore
+//! extensions, and fail with [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
+
+mod releases;
+mod types;
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::change_sets_client::ChangeSetsClient;
+use cfgstore_proto::cfgstore::v1::review_change_set_request::Verdict;
+
+use crate::client::Client;
+use crate::data::comment::checked_comment;
+use crate::data::kv::Range;
+use crate::data::txn::Txn;
+use crate::error::{Error, Result};
+use crate::transport::call::{Call, attempt};
+pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
+pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
+
+impl Client {
+    /// Proposes the writes of a transaction, with values sealed as for a put. Its conditions are checked now. The
+    /// publication checks only that the keys which it writes are still as they are now.
+    ///
+    /// Fails with [`InvalidArgument`](crate::ErrorKind::InvalidArgument) if nothing would change, or if the transaction has a lease, a
+    /// time to live, or a condition that names no revision.
+    pub async fn propose(&self, txn: &Txn, description: &str) -> Result<ChangeSet> {
+        self.send_proposal(txn.to_proposal(self.keyspace())?, description)
+            .await
+    }
+
+    /// Proposes what [`Client::rollback`] would write.
+    pub async fn propose_rollback(
+        &self,
+        range: &Range,
+        revision: i64,
+        description: &str,
+    ) -> Result<ChangeSet> {
+        let span = range.span(self.keyspace())?;
+        let request = pb::ProposeChangeSetRequest {
+            rollback: Some(pb::RollbackRequest {
+                key: span.key,
+                range_end: span.range_end,
+                revision,
+                dry_run: false,
+                if_unchanged_since: 0,
+            }),
+            ..Default::default()
+        };
+        self.send_proposal(request, description).await
+    }
+
+    async fn send_proposal(
+        &self,
+        mut request: pb::ProposeChangeSetRequest,
+        description: &str,
+    ) -> Result<ChangeSet> {
+        description.trim().clone_into(&mut request.description);
+        let call = Call::write("proposal", b"");
+        self.change_set_of(
+            self.call(call, attempt!(ChangeSetsClient, propose, request))
+                .await,
+        )
+    }
+
+    /// Returns a change set. Fails with [`NotFound`](crate::ErrorKind::NotFound) unless the caller may read all its keys.
+    pub async fn change_set(&self, id: i64) -> Result<ChangeSet> {
+        let request = pb::GetChangeSetRequest { id };
+        let call = Call::read("reading the change set", b"");
+        self.change_set_of(self.call(call, attempt!(ChangeSetsClient, get, request)).await)
+    }
+
+    /// Lists the change sets of the whole store, newest first, without their differences and violations. Empty
+    /// `states` selects all states, and a `limit` of 0 means no limit.
+    pub async fn change_sets(&self, states: &[ChangeSetState], limit: usize) -> Result<Vec<ChangeSet>> {
+        let mut found: Vec<ChangeSet> = Vec::new();
+        loop {
+            let request = pb::ListChangeSetsRequest {
+                states: states.iter().map(|&state| state.into()).collect(),
+                before_id: found.last().map_or(0, |last| last.id),
+                limit: 0,
+            };
+            let call = Call::read("listing the change sets", b"");
+            let page = self.call(call, attempt!(ChangeSetsClient, list, request)).await?;
+            let is_last = !page.more || page.change_sets.is_empty();
+            for wire in page.change_sets {
+                found.push(ChangeSet::from_wire(self.keyspace(), wire)?);
+                if found.len() == limit {
+                    return Ok(found);
+                }
+            }
+            if is_last {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// Approves the change set of another user.
+    pub async fn approve(&self, id: i64, comment: &str) -> Result<ChangeSet> {
+        self.review("approval", id, Verdict::Approve, comment).await
+    }
+
+    /// Rejects a change set, which closes it.
+    pub async fn reject(&self, id: i64, comment: &str) -> Result<ChangeSet> {
+        self.review("rejection", id, Verdict::Reject, comment).await
+    }
+
+    async fn review(&self, name: &str, id: i64, verdict: Verdict, comment: &str) -> Result<ChangeSet> {
+        let request = pb::ReviewChangeSetRequest {
+            id,
+            verdict: verdict.into(),
+            comment: checked_comment(comment.as_bytes())?.to_owned(),
+        };
+        let call = Call::write(name, b"");
+        self.change_set_of(self.call(call, attempt!(ChangeSetsClient, review, request)).await)
+    }
+
+    /// Closes a change set without publishing it. Only its author and root may do so.
+    pub async fn discard(&self, id: i64, comment: &str) -> Result<ChangeSet> {
+        let comment = checked_comment(comment.as_bytes())?.to_owned();
+        let request = pb::DiscardChangeSetRequest { id, comment };
+        let call = Call::write("discarding the change set", b"");
+        self.change_set_of(
+            self.call(call, attempt!(ChangeSetsClient, discard, request))
+                .await,
+        )
+    }
+
+    /// Writes all changes in one revision. With the reason for an `emergency`, root needs no approvals.
+    ///
+    /// Fails with [`Protected`](crate::ErrorKind::Protected) if approvals are missing, and with [`Conflict`](crate::ErrorKind::Conflict) if a key has
+    /// changed since the proposal. [`Client::change_set`] then has the three values.
+    pub async fn publish(&self, id: i64, emergency: Option<&str>) -> Result<ChangeSet> {
+        let emergency_reason = checked_comment(emergency.unwrap_or_default().as_bytes())?.to_owned();
+        if emergency.is_some() && emergency_reason.is_empty() {
+            return Err(Error::invalid(
+                "the reason for the emergency is empty; say why the approvals cannot wait",
+            ));
+        }
+        let request = pb::PublishChangeSetRequest { id, emergency_reason };
+        let call = Call::write("publication", b"");
+        self.change_set_of(
+            self.call(call, attempt!(ChangeSetsClient, publish, request))
+                .await,
+        )
+    }
+
+    /// Deletes the values of a closed change set, which the other calls then no longer find. Only root may do so.
+    pub async fn erase_change_set(&self, id: i64) -> Result<()> {
+        let request = pb::EraseChangeSetRequest { id };
+        let call = Call::write("erasing the change set", b"");
+        let response = self.call(call, attempt!(ChangeSetsClient, erase, request)).await;
+        response.map(drop)
+    }
+
+    fn change_set_of(&self, response: Result<pb::ChangeSetResponse>) -> Result<ChangeSet> {
+        let response = response?;
+        self.record_cluster_id(response.header.as_ref());
+        ChangeSet::from_wire(self.keyspace(), response.change_set.unwrap_or_default())
+    }
+}

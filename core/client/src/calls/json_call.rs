@@ -1,0 +1,154 @@
+//! One call for every method of the JSON gateway, so that the bindings need no code for each.
+
+use bytes::Bytes;
+use cfgstore_paths::json;
+use cfgstore_proto::rpc::{NATIVE_HEADER, RPCS};
+use http_body_util::Full;
+use serde_json::Value;
+use tonic::body::Body;
+use tonic::codegen::http::{Request, header};
+use tonic::{Response, Status};
+
+use crate::client::Client;
+use crate::data::keyspace::printable;
+use crate::error::{Error, ErrorKind, Result};
+use crate::transport::call::Call;
+use crate::transport::connection::Connection;
+use crate::transport::http::{MAX_BODY_BYTES, fetch, json_status};
+
+const MAX_NAME_BYTES: usize = 128;
+
+/// The streams that only the caller ends.
+const ENDLESS: [&str; 5] = [
+    "watch",
+    "election/observe",
+    "access/watch",
+    "agent/hold",
+    "hosts/report",
+];
+
+impl Client {
+    /// Calls the gateway's path `/v3/<method>` with a JSON object, for which empty text also stands. Returns an
+    /// object, or for a stream the list of its messages. Neither the prefix nor the keyring applies.
+    ///
+    /// A method that this version does not know is sent too, and counts as a write.
+    pub async fn call_json(&self, method: &[u8], request: Bytes) -> Result<Bytes> {
+        let name = checked_name(method)?;
+        let request = if request.is_empty() { "{}".into() } else { request };
+        check_request(&name, &request)?;
+        let path = format!("/v3/{name}");
+        let known = RPCS.iter().find(|rpc| rpc.json_paths().contains(&path));
+        // A snapshot only reads, although an agent does not repeat its stream.
+        let writes = name != "maintenance/snapshot" && known.is_none_or(|rpc| !rpc.retryable);
+        let missing = match known {
+            Some(_) => "it lacks this JSON path, as do older members and agents, and etcd without TLS",
+            None => "there is no such method; check its name",
+        };
+        let attempt = |connection: Connection| {
+            let mut post = Request::post(format!("{}v3/{name}", connection.origin()))
+                .header(header::CONTENT_TYPE, "application/json")
+                .header(NATIVE_HEADER, "true");
+            // The gateways of etcd and of older members ignore the header that gRPC uses.
+            if let Some(token) = connection.token() {
+                post = post.header(header::AUTHORIZATION, token);
+            }
+            let body = Body::new(Full::new(request.clone()));
+            async move {
+                let response = fetch(connection, post, body, missing).await?;
+                response.map(as_one_value).transpose().map(Response::new)
+            }
+        };
+        let call = Call {
+            name: "call",
+            about: name.as_bytes(),
+            writes,
+        };
+        self.call(call, attempt).await?.ok_or_else(|| {
+            let message = format!("the response of {name} is larger than {MAX_BODY_BYTES} bytes");
+            match writes {
+                true => Error::new(ErrorKind::Internal, message + "; its writes have happened")
+                    .with_unknown_effect(),
+                false => Error::new(ErrorKind::TooLarge, message + "; ask for less at once"),
+            }
+        })
+    }
+}
+
+/// Returns the name in lower case. It becomes a part of a URL, and must not lead to another page.
+fn checked_name(method: &[u8]) -> Result<String> {
+    let is_part = |part: &[u8]| {
+        !part.is_empty()
+            && part
+                .iter()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
+    };
+    if method.len() > MAX_NAME_BYTES || !method.split(|byte| *byte == b'/').all(is_part) {
+        return Err(Error::invalid(format!(
+            "{} is not the name of a method; use the path below /v3/, such as \"history/listretention\"",
+            printable(method)
+        )));
+    }
+    Ok(String::from_utf8_lossy(method).to_ascii_lowercase())
+}
+
+/// The server would ignore text after the first object, or take it for a second request.
+fn check_request(name: &str, request: &[u8]) -> Result<()> {
+    let problem = match serde_json::from_slice::<Value>(request) {
+        Err(error) => format!("the request is not JSON: {error}"),
+        Ok(value) if !value.is_object() => "the request is not a JSON object".to_owned(),
+        Ok(value) if ENDLESS.contains(&name) || (name == "history/changes" && value["follow"] == true) => {
+            "its stream never ends; use a watch to follow changes".to_owned()
+        }
+        Ok(_) => return Ok(()),
+    };
+    Err(Error::invalid(format!("cannot call {name}: {problem}")))
+}
+
+/// Only a stream has lines: one for each message, and a last one if it fails.
+fn as_one_value(body: Bytes) -> std::result::Result<Bytes, Status> {
+    let invalid = || Status::unknown("the response is not the JSON of a gateway");
+    if body.last().is_some_and(|last| *last != b'\n') {
+        let is_object = json::parse(&body).is_some_and(|text| text.starts_with('{'));
+        return if is_object { Ok(body) } else { Err(invalid()) };
+    }
+    let lines = body.split_inclusive(|byte| *byte == b'\n');
+    let messages = lines
+        .map(|line| json::find(line, b"result").ok_or_else(|| json_status(line).unwrap_or_else(invalid)));
+    let list = messages.collect::<std::result::Result<Vec<_>, _>>()?.join(&b',');
+    Ok([b"[", &list[..], b"]"].concat().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn a_stream_becomes_a_list_unless_it_fails() {
+        let of = |body: &'static str| as_one_value(body.into()).map_err(|status| status.code());
+        assert_eq!(of(r#"{"result":1}"#).unwrap(), r#"{"result":1}"#);
+        assert_eq!(of("").unwrap(), "[]");
+        assert_eq!(
+            of("{\"result\":{}}\n{\"result\":{\"a\":1.50}}\n").unwrap(),
+            r#"[{},{"a":1.50}]"#
+        );
+        let failed = "{\"result\":{}}\n{\"error\":{\"grpc_code\":11,\"message\":\"pruned\"}}\n";
+        assert_eq!(of(failed), Err(Code::OutOfRange));
+        for foreign in ["<html>", "<html>\n", "1", "{\"result\":{}}\n{\"res"] {
+            assert_eq!(of(foreign), Err(Code::Unknown), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn the_endless_streams_exist() {
+        for name in ENDLESS {
+            let path = format!("/v3/{name}");
+            assert!(
+                RPCS.iter()
+                    .any(|rpc| rpc.long_running && rpc.json_paths().contains(&path)),
+                "{name}"
+            );
+        }
+    }
+}

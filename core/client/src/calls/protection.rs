@@ -1,0 +1,65 @@
+//! Protected prefixes, whose keys change only through change sets.
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::protection_client::ProtectionClient;
+
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::transport::call::{Call, attempt};
+
+pub use cfgstore_proto::cfgstore::v1::ProtectionRule;
+
+impl Client {
+    /// Protects a prefix below the client's prefix, or replaces its rule.
+    ///
+    /// A rule that requires a release fails with [`Unsupported`](ErrorKind::Unsupported) if the server has no releases.
+    pub async fn protect(&self, rule: &ProtectionRule) -> Result<()> {
+        let prefix = self.keyspace().joined(&rule.prefix)?;
+        // An older server would ignore the field. No release has the id 0, so any other error means nothing.
+        if rule.require_release
+            && let Err(error) = self.release_status(0).await
+            && error.kind == ErrorKind::Unsupported
+        {
+            return Err(Error::new(
+                ErrorKind::Unsupported,
+                "the rule was not set, because the server has no releases; upgrade all members and this host's agent",
+            ));
+        }
+        let request = pb::SetProtectionRequest {
+            rule: Some(ProtectionRule {
+                prefix: prefix.clone(),
+                ..rule.clone()
+            }),
+        };
+        let call = Call::write("protection", &rule.prefix);
+        self.call(call, attempt!(ProtectionClient, set, request)).await?;
+        // During an upgrade, the two calls can reach members of different versions.
+        let is_weakened = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
+        if rule.require_release && self.protection().await?.iter().any(is_weakened) {
+            return Err(Error::new(
+                ErrorKind::Unsupported,
+                "an older member has stored the rule without its demand for a release; upgrade all members, and set it again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Removes the rule of a prefix. Fails with [`NotFound`](crate::ErrorKind::NotFound) if it has none.
+    pub async fn unprotect(&self, prefix: &[u8]) -> Result<()> {
+        let request = pb::RemoveProtectionRequest {
+            prefix: self.keyspace().joined(prefix)?,
+        };
+        let call = Call::write("removing the protection", prefix);
+        let response = self.call(call, attempt!(ProtectionClient, remove, request)).await;
+        response.map(drop)
+    }
+
+    /// Lists the rules that cover a key which the caller may read or write, with their full prefixes and sorted by
+    /// them.
+    pub async fn protection(&self) -> Result<Vec<ProtectionRule>> {
+        let request = pb::ListProtectionRequest {};
+        let call = Call::read("listing the protected prefixes", b"");
+        let response = self.call(call, attempt!(ProtectionClient, list, request)).await;
+        Ok(response?.rules)
+    }
+}

@@ -1,0 +1,386 @@
+//! Copies and moves keys in one revision.
+//!
+//! The client reads both sides and sends one transaction, so schemas, permissions and history see ordinary writes,
+//! a sealed value is opened only here, and etcd works too.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use cfgstore_common::namespace::RESERVED_PREFIX;
+use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use cfgstore_proto::etcdserverpb::kv_client::KvClient;
+use cfgstore_proto::etcdserverpb::request_op::Request;
+use cfgstore_proto::etcdserverpb::response_op::Response;
+use cfgstore_proto::{etcdserverpb as pb, mvccpb};
+use cfgstore_seal::is_envelope;
+
+use crate::calls::apply::Apply;
+use crate::client::Client;
+use crate::data::comment::Comment;
+use crate::data::keyspace::{Span, printable};
+use crate::data::kv::{Range, revision};
+use crate::data::txn::Txn;
+use crate::error::{Error, ErrorKind, Result};
+use crate::transport::call::{Call, attempt};
+
+/// The default of `--max-txn-ops`. It limits the sum of the longest lists from a transaction to its innermost one.
+const MAX_TXN_OPS: usize = 128;
+/// Three levels of this length stay within that limit.
+const GROUP: usize = 40;
+const MAX_KEYS: usize = GROUP.pow(3);
+/// Every release accepts an apply with this many entries.
+const MAX_APPLIED: usize = 10_000;
+
+/// A request for [`Client::transfer`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Transfer {
+    /// The key to read.
+    pub source: Vec<u8>,
+    /// The key to write.
+    pub target: Vec<u8>,
+    /// Whether both are prefixes.
+    pub is_prefix: bool,
+    /// Whether the source is deleted.
+    pub moves: bool,
+    /// Whether existing keys may be replaced.
+    pub replaces: bool,
+    /// If true, the call only reports what it would change, or why it would fail.
+    pub dry_run: bool,
+    /// See [`PutOptions::comment`](crate::PutOptions::comment).
+    pub comment: String,
+}
+
+/// A key that was copied or moved.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TransferredKey {
+    /// The old name, without the client's prefix.
+    pub source: Bytes,
+    /// The new name, without the client's prefix.
+    pub target: Bytes,
+    /// Whether the target existed.
+    pub replaced: bool,
+    /// The source's lease, which the target has too, or 0 for none.
+    pub lease: i64,
+}
+
+/// Result of [`Client::transfer`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Transferred {
+    /// The new revision, or the current one if nothing was written.
+    pub revision: i64,
+    /// The keys, in order. There are none if the source does not exist.
+    pub keys: Vec<TransferredKey>,
+}
+
+/// What a transfer has read, and what it would write. The three lists correspond to each other.
+#[derive(Default)]
+struct Plan {
+    read_at: i64,
+    sources: Vec<mvccpb::KeyValue>,
+    keys: Vec<TransferredKey>,
+    puts: Vec<pb::PutRequest>,
+    /// The revisions of the targets that exist.
+    existing: HashMap<Bytes, i64>,
+}
+
+impl Client {
+    /// Copies or moves a key, or up to 64,000 keys with a prefix, in one request and one revision.
+    ///
+    /// Fails with [`ErrorKind::Conflict`] if a target exists and may not be replaced, or if another client changes
+    /// either side meanwhile. Beyond 126 keys, a source key that is deleted meanwhile is left out instead.
+    pub async fn transfer(&self, transfer: &Transfer) -> Result<Transferred> {
+        let (from, to) = self.spans(transfer)?;
+        let comment = Comment::new(&transfer.comment)?;
+        let Plan {
+            read_at,
+            sources,
+            mut keys,
+            puts,
+            ..
+        } = self.plan_transfer(transfer, &from, &to).await?;
+        if keys.is_empty() {
+            let revision = read_at;
+            return Ok(Transferred { revision, keys });
+        }
+
+        // No key has a negative revision. The server checks size and permissions even if a condition is false.
+        let newest = if transfer.dry_run { -1 } else { read_at };
+        let mut request = transaction(&sources, &puts, [&from, &to].map(|span| not_after(span, newest)));
+        if transfer.moves {
+            let delete = Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                key: from.key,
+                range_end: from.range_end,
+                prev_kv: false,
+            });
+            request.success.push(operation(delete));
+        }
+        let call = Call {
+            name: if transfer.moves { "move" } else { "copy" },
+            about: &transfer.source,
+            writes: !transfer.dry_run,
+        };
+        let attempt = attempt!(KvClient, txn, request, comment);
+        let response = self.call(call, attempt).await;
+        let response = response.map_err(|error| with_limits(error, &puts))?;
+        self.record_cluster_id(response.header.as_ref());
+        if transfer.dry_run {
+            self.check_schemas(&keys, &puts).await?;
+        } else if response.succeeded {
+            let mut written = Vec::new();
+            collect_written(&response, &mut written);
+            let mut written = written.into_iter();
+            keys.retain(|_| written.next() != Some(false));
+        } else {
+            let message =
+                "nothing is written: another client has just changed the source or the target; try again";
+            return Err(Error::new(ErrorKind::Conflict, message));
+        }
+        let revision = revision(response.header);
+        Ok(Transferred { revision, keys })
+    }
+
+    /// Returns the writes of [`Client::transfer`] for [`Client::propose`]. There are none if the source does not exist.
+    pub async fn transfer_txn(&self, transfer: &Transfer) -> Result<Txn> {
+        let (from, to) = self.spans(transfer)?;
+        let plan = self.plan_transfer(transfer, &from, &to).await?;
+        let mut txn = Txn::new();
+        for ((key, source), put) in plan.keys.iter().zip(plan.sources).zip(plan.puts) {
+            txn = txn
+                .if_revision(&key.source, source.mod_revision)
+                .if_revision(&key.target, plan.existing.get(&put.key).copied().unwrap_or(0))
+                .put_with_lease(&key.target, put.value, put.lease);
+            if transfer.moves {
+                txn = txn.delete(&key.source);
+            }
+        }
+        Ok(txn)
+    }
+
+    async fn plan_transfer(&self, transfer: &Transfer, from: &Span, to: &Span) -> Result<Plan> {
+        let mut sources = reading(from);
+        sources.limit = MAX_KEYS as i64;
+        let sources = self.range_as_is(sources).await?;
+        if sources.more {
+            return Err(Error::new(
+                ErrorKind::TooLarge,
+                format!(
+                    "nothing is written: the prefix has {} keys, and one revision takes {MAX_KEYS}; use several \
+                     longer prefixes",
+                    sources.count
+                ),
+            ));
+        }
+        let (read_at, sources) = (revision(sources.header), sources.kvs);
+        if sources.is_empty() {
+            return Ok(Plan {
+                read_at,
+                ..Plan::default()
+            });
+        }
+        let mut targets = reading(to);
+        (targets.revision, targets.keys_only) = (read_at, true);
+        let targets = self.range_as_is(targets).await?.kvs;
+        let existing: HashMap<Bytes, i64> = targets.into_iter().map(|kv| (kv.key, kv.mod_revision)).collect();
+        let (mut keys, mut puts) = (Vec::new(), Vec::new());
+        for kv in &sources {
+            let target = Bytes::from([&transfer.target, &kv.key[from.key.len()..]].concat());
+            let key = self.keyspace().key(&target)?;
+            keys.push(TransferredKey {
+                source: self.keyspace().strip(kv.key.clone()),
+                target,
+                replaced: existing.contains_key(&key),
+                lease: kv.lease,
+            });
+            puts.push(pb::PutRequest {
+                value: self.value_for(kv, &key)?,
+                key,
+                lease: kv.lease,
+                ..Default::default()
+            });
+        }
+        if !transfer.replaces {
+            check_absent(&keys)?;
+        }
+        Ok(Plan {
+            read_at,
+            sources,
+            keys,
+            puts,
+            existing,
+        })
+    }
+
+    fn spans(&self, transfer: &Transfer) -> Result<(Span, Span)> {
+        let span = |name: &[u8]| {
+            let range = if transfer.is_prefix {
+                Range::prefix(name)
+            } else {
+                Range::key(name)
+            };
+            let span = range.span(self.keyspace())?;
+            if span.hides_reserved || span.key.starts_with(RESERVED_PREFIX) {
+                return Err(Error::invalid(format!(
+                    "{} includes cfgstore's own keys under {}, which cannot be copied, moved or replaced",
+                    printable(name),
+                    printable(RESERVED_PREFIX)
+                )));
+            }
+            Ok(span)
+        };
+        let (source, target) = (&transfer.source, &transfer.target);
+        let spans = (span(source)?, span(target)?);
+        if source == target {
+            return Err(Error::invalid(format!(
+                "{} is both source and target",
+                printable(source)
+            )));
+        }
+        if transfer.is_prefix && (source.starts_with(target) || target.starts_with(source)) {
+            return Err(Error::invalid(format!(
+                "the prefixes {} and {} overlap; go through a third prefix beside them, in two steps",
+                printable(source),
+                printable(target)
+            )));
+        }
+        Ok(spans)
+    }
+
+    /// A seal is bound to the name of its key, so a sealed value is opened and sealed again.
+    fn value_for(&self, source: &mvccpb::KeyValue, target: &[u8]) -> Result<Bytes> {
+        let (plain, unopened) = self.keyspace().open(&source.key, source.value.clone());
+        if let Some(error) = unopened {
+            return Err(*error);
+        }
+        let value = self.keyspace().seal(target, plain)?;
+        if is_envelope(&source.value) && (self.options().keyring.is_none() || !is_envelope(&value)) {
+            let message = format!(
+                "nothing is written: key {} is sealed for its name; use a keyring that opens it and whose patterns \
+                 cover {}",
+                printable(&source.key),
+                printable(target)
+            );
+            return Err(Error::new(ErrorKind::Sealed, message));
+        }
+        Ok(value)
+    }
+
+    /// A transaction reports the violations only of the puts that it executes, so a dry run asks separately.
+    async fn check_schemas(&self, keys: &[TransferredKey], puts: &[pb::PutRequest]) -> Result<()> {
+        for (keys, puts) in keys.chunks(MAX_APPLIED).zip(puts.chunks(MAX_APPLIED)) {
+            let entries = keys.iter().zip(puts);
+            let apply = Apply {
+                entries: entries
+                    .map(|(key, put)| (key.target.to_vec(), put.value.clone()))
+                    .collect(),
+                dry_run: true,
+                ..Apply::default()
+            };
+            match self.apply(&apply).await {
+                Err(error) if error.kind != ErrorKind::Unsupported => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn reading(span: &Span) -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: span.key.clone(),
+        range_end: span.range_end.clone(),
+        ..Default::default()
+    }
+}
+
+fn check_absent(keys: &[TransferredKey]) -> Result<()> {
+    let mut existing = keys.iter().filter(|key| key.replaced);
+    let Some(first) = existing.next().map(|key| printable(&key.target)) else {
+        return Ok(());
+    };
+    let message = match existing.count() {
+        0 => format!("nothing is written: key {first} exists; --force replaces it"),
+        more => format!("nothing is written: key {first} and {more} more exist; --force replaces them"),
+    };
+    Err(Error::new(ErrorKind::Conflict, message))
+}
+
+fn with_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
+    if error.kind != ErrorKind::TooLarge {
+        return error;
+    }
+    let bytes: usize = puts.iter().map(|put| put.key.len() + put.value.len()).sum();
+    let message = format!(
+        "nothing is written: {} keys of {bytes} bytes do not fit in one request; use several longer prefixes, or \
+         raise the members' --max-request-bytes (default 1.5 MiB) or --max-txn-ops (default {MAX_TXN_OPS}): {error}",
+        puts.len()
+    );
+    Error { message, ..error }
+}
+
+/// Returns the transaction that writes `puts`. `unchanged` cannot notice a deletion, so each source needs a
+/// condition too. If one list cannot hold these, each guards its own put, and no deleted key comes back.
+fn transaction(
+    sources: &[mvccpb::KeyValue],
+    puts: &[pb::PutRequest],
+    unchanged: [pb::Compare; 2],
+) -> pb::TxnRequest {
+    let exists = sources
+        .iter()
+        .map(|kv| compare(&kv.key, CompareResult::Equal, kv.mod_revision));
+    let puts = puts.iter().map(|put| operation(Request::RequestPut(put.clone())));
+    let txn = |compare, success| pb::TxnRequest {
+        compare,
+        success,
+        failure: Vec::new(),
+    };
+    if unchanged.len() + sources.len() <= MAX_TXN_OPS {
+        return txn(unchanged.into_iter().chain(exists).collect(), puts.collect());
+    }
+    let nested = |compare, success| operation(Request::RequestTxn(txn(compare, success)));
+    let mut level: Vec<_> = exists
+        .zip(puts)
+        .map(|(exists, put)| nested(vec![exists], vec![put]))
+        .collect();
+    while level.len() > GROUP {
+        level = level
+            .chunks(GROUP)
+            .map(|group| nested(Vec::new(), group.to_vec()))
+            .collect();
+    }
+    txn(unchanged.into(), level)
+}
+
+/// Adds for each put of a [`transaction`] whether it was executed.
+fn collect_written(response: &pb::TxnResponse, written: &mut Vec<bool>) {
+    for operation in &response.responses {
+        match &operation.response {
+            Some(Response::ResponsePut(_)) => written.push(true),
+            Some(Response::ResponseTxn(nested)) if nested.succeeded => collect_written(nested, written),
+            Some(Response::ResponseTxn(_)) => written.push(false),
+            _ => {}
+        }
+    }
+}
+
+fn operation(request: Request) -> pb::RequestOp {
+    pb::RequestOp {
+        request: Some(request),
+    }
+}
+
+fn not_after(span: &Span, revision: i64) -> pb::Compare {
+    pb::Compare {
+        range_end: span.range_end.clone(),
+        ..compare(&span.key, CompareResult::Less, revision + 1)
+    }
+}
+
+fn compare(key: &Bytes, result: CompareResult, revision: i64) -> pb::Compare {
+    pb::Compare {
+        result: result.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,648 @@
+//! Watches: every change in order, across reconnects, without a gap or a duplicate.
+
+mod events;
+mod merge;
+mod types;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_paths::Layers;
+use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_proto::etcdserverpb::watch_client::WatchClient;
+use cfgstore_proto::etcdserverpb::watch_request::RequestUnion;
+use futures_util::{Stream as _, StreamExt as _};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, Sleep, timeout_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Status};
+
+use crate::client::Client;
+use crate::data::keyspace::{Keyspace, Span, printable};
+use crate::data::txn::checked_revision;
+use crate::error::{Error, ErrorKind, Result};
+use crate::trace::{self, TraceContext};
+use crate::transport::call::{Call, on};
+use crate::transport::connection::{Connection, jittered};
+use crate::transport::refusal::{Effect, Failure};
+use crate::transport::replaced::{self, StoreRevision};
+pub(crate) use events::{Backlog, Received};
+pub(crate) use merge::Ranges;
+pub use types::{Change, ChangeBatch, ChangeKind, WatchOptions};
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+const BACKOFF_LAST: Duration = Duration::from_secs(1);
+
+/// A stream of changes. It reconnects automatically, to another member if there is one, and resumes where it
+/// stopped.
+///
+/// It buffers up to 1,024 revisions or about 8 MiB, and then applies backpressure to the server.
+pub struct Watch {
+    client: Client,
+    keyspace: Keyspace,
+    span: Span,
+    /// If set, these ranges are watched instead of `span`.
+    ranges: Option<Ranges>,
+    with_previous: bool,
+    /// See [`Watch::verify_continuity`].
+    verifies_continuity: bool,
+    what: String,
+    /// The trace in which the watch was created. Only the first opening belongs to it.
+    trace: Option<TraceContext>,
+    /// First revision not received yet, or 0 if unknown before the first response.
+    next_revision: i64,
+    /// Id of the watched cluster, or 0 if unknown before the first response.
+    cluster_id: u64,
+    /// The highest revision that this store is known to have reached. A watch may begin beyond it.
+    reached: i64,
+    state: State,
+    backoff: Duration,
+    /// Deadline for the first connection. Later reconnects are retried indefinitely.
+    connect_deadline: Option<Instant>,
+    times_opened: u64,
+    /// Latest connection error. Cleared when the watch opens.
+    last_error: Option<String>,
+    queue: Backlog,
+    failed: Option<Error>,
+    /// The error was returned once. Later calls return it again, but it no longer wakes event loops.
+    failure_reported: bool,
+}
+
+enum State {
+    Idle,
+    Waiting(Pin<Box<Sleep>>),
+    Connecting(Pin<Box<dyn Future<Output = Result<Connection>> + Send>>),
+    Requesting(Connection, Opening),
+    /// The server reported an older revision than was already seen. A linearizable read is checking whether
+    /// the member lags or the store was replaced.
+    Comparing(Box<OpenStream>, Comparing),
+    Open(Box<OpenStream>),
+}
+
+type Opening = Pin<Box<dyn Future<Output = std::result::Result<OpenStream, Status>> + Send>>;
+type Comparing = Pin<Box<dyn Future<Output = std::result::Result<StoreRevision, Status>> + Send>>;
+
+struct OpenStream {
+    connection: Connection,
+    responses: merge::Responses,
+    /// Dropping it would end the stream.
+    _requests: mpsc::Sender<pb::WatchRequest>,
+}
+
+impl Watch {
+    pub(crate) fn new(client: Client, options: WatchOptions) -> Result<Watch> {
+        checked_revision(options.from_revision)?;
+        let span_in = |keyspace: &Keyspace| -> Result<Span> {
+            if options.single {
+                return Ok(Span {
+                    key: keyspace.key(&options.start)?,
+                    range_end: Bytes::new(),
+                    hides_reserved: false,
+                });
+            }
+            let mut span = keyspace.below(&options.start)?;
+            span.hides_reserved &= !options.with_reserved;
+            Ok(span)
+        };
+        let keyspace = match &options.layers {
+            Some(layers) => client.keyspace().of_layers(layers.prefixes()),
+            None => client.keyspace().clone(),
+        };
+        let (mut span, mut ranges) = (span_in(&keyspace)?, None);
+        if let Some(prefixes @ [_, _, ..]) = options.layers.as_ref().map(Layers::prefixes) {
+            let mut pairs = Vec::new();
+            for prefix in prefixes.chunks(1) {
+                let layer = span_in(&keyspace.of_layers(prefix))?;
+                span.hides_reserved |= layer.hides_reserved;
+                pairs.push((layer.key, layer.range_end));
+            }
+            ranges = Some(Ranges {
+                pairs,
+                catch_up: None,
+            });
+        }
+        Ok(Watch {
+            client,
+            keyspace,
+            span,
+            ranges,
+            with_previous: options.with_previous,
+            verifies_continuity: false,
+            what: format!("watch of {}", printable(&options.start)),
+            trace: trace::current(),
+            next_revision: options.from_revision,
+            cluster_id: options.cluster_id,
+            // A caller that passes a cluster id has read that cluster up to the start revision.
+            reached: match options.cluster_id {
+                0 => 0,
+                _ => options.from_revision - 1,
+            },
+            state: State::Idle,
+            backoff: Duration::ZERO,
+            connect_deadline: None,
+            times_opened: 0,
+            last_error: None,
+            queue: Backlog::default(),
+            failed: None,
+            failure_reported: false,
+        })
+    }
+
+    /// Watches the keys of `range`, without applying the client's prefix.
+    pub(crate) fn as_is(client: Client, range: &pb::RangeRequest, from_revision: i64) -> Result<Watch> {
+        let mut watch = Watch::new(
+            client,
+            WatchOptions::prefix("")
+                .with_reserved()
+                .from_revision(from_revision),
+        )?;
+        (watch.span.key, watch.span.range_end) = (range.key.clone(), range.range_end.clone());
+        Ok(watch)
+    }
+
+    pub(crate) fn of_ranges(client: Client, ranges: Ranges) -> Result<Watch> {
+        let (first_key, _) = ranges
+            .pairs
+            .first()
+            .ok_or_else(|| Error::invalid("the watch has no range"))?;
+        let mut watch = Watch::new(client, WatchOptions::prefix("").with_reserved())?;
+        // The check for a replaced store reads this key.
+        watch.span.key = first_key.clone();
+        watch.ranges = Some(ranges);
+        Ok(watch)
+    }
+
+    /// Makes the watch fail with [`ErrorKind::Compacted`] where etcd may lose changes without an error.
+    ///
+    /// That is so after a reconnect, because a restored etcd keeps its cluster id and may have passed the
+    /// watch's revision again. Releases before 3.4.34 and 3.5.16 also drop a deletion at the compacted
+    /// revision, which a watch of all keys sees as a revision without events.
+    pub fn verify_continuity(&mut self) {
+        self.verifies_continuity = true;
+    }
+
+    /// Returns the changes of the next revision. This method is cancel-safe.
+    ///
+    /// # Errors
+    /// Returns [`ErrorKind::Compacted`] if undelivered changes were compacted or the store was replaced. This
+    /// error and rejections by the server are permanent. Returns [`ErrorKind::Unavailable`] if no server was
+    /// ever reached, in which case the next call tries again.
+    pub async fn next(&mut self) -> Result<ChangeBatch> {
+        std::future::poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// Waits until a server has confirmed the watch, after which no change can be missed. This method is
+    /// cancel-safe.
+    ///
+    /// # Errors
+    /// See [`Watch::next`].
+    pub async fn opened(&mut self) -> Result<()> {
+        std::future::poll_fn(|cx| {
+            while self.times_opened == 0 {
+                // Before the watch opens, the only possible result is an error.
+                if let Some(failed) = self.take_received() {
+                    return Poll::Ready(failed.map(drop));
+                }
+                ready!(self.poll_progress(cx));
+            }
+            Poll::Ready(Ok(()))
+        })
+        .await
+    }
+
+    /// Polling version of [`Watch::next`].
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<ChangeBatch>> {
+        let received = ready!(self.poll_received(cx));
+        Poll::Ready(received.map(|received| received.open(self.keyspace())))
+    }
+
+    /// Like [`Watch::poll_next`], but does not decrypt sealed values, which could block the thread.
+    pub(crate) fn poll_received(&mut self, cx: &mut Context<'_>) -> Poll<Result<Received>> {
+        loop {
+            if let Some(taken) = self.take_received() {
+                return Poll::Ready(taken);
+            }
+            ready!(self.poll_progress(cx));
+        }
+    }
+
+    /// Returns the revision at which a new watch must start to receive all undelivered changes, or 0 if it is
+    /// not known yet.
+    pub fn position(&self) -> i64 {
+        self.queue.first_revision().unwrap_or(self.next_revision)
+    }
+
+    /// Returns the cluster id that [`Watch::position`] refers to, or 0 if the position is a future revision.
+    pub(crate) fn position_cluster_id(&self) -> u64 {
+        if self.position() <= self.reached + 1 {
+            self.cluster_id
+        } else {
+            0
+        }
+    }
+
+    pub(crate) fn keyspace(&self) -> &Keyspace {
+        &self.keyspace
+    }
+
+    /// Returns the id of the watched cluster, or 0 if it is not known yet.
+    pub fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    /// Returns whether the watch is connected and confirmed by the server.
+    pub fn is_open(&self) -> bool {
+        matches!(self.state, State::Open(_)) && self.times_opened > 0
+    }
+
+    /// Returns the latest connection error while the watch is not open.
+    pub fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
+    }
+
+    /// Returns how often a server has accepted the watch, which it does again after each reconnect.
+    pub fn times_opened(&self) -> u64 {
+        self.times_opened
+    }
+
+    /// Returns a buffered batch or error without waiting.
+    pub(crate) fn take(&mut self) -> Option<Result<ChangeBatch>> {
+        let received = self.take_received()?;
+        Some(received.map(|received| received.open(self.keyspace())))
+    }
+
+    fn take_received(&mut self) -> Option<Result<Received>> {
+        if let Some(received) = self.queue.pop() {
+            return Some(Ok(received));
+        }
+        let error = self.failed.clone()?;
+        self.failure_reported = self.has_fatal_error();
+        if !self.failure_reported {
+            self.failed = None;
+        }
+        Some(Err(error))
+    }
+
+    fn has_fatal_error(&self) -> bool {
+        self.failed
+            .as_ref()
+            .is_some_and(|error| error.kind != ErrorKind::Unavailable)
+    }
+
+    pub(crate) fn has_result(&self) -> bool {
+        !self.queue.is_empty() || self.failed.is_some()
+    }
+
+    /// Returns whether an event loop should be woken.
+    pub(crate) fn needs_wakeup(&self) -> bool {
+        !self.queue.is_empty() || (self.failed.is_some() && !self.failure_reported)
+    }
+
+    /// Returns whether receiving is paused until the caller takes a result.
+    pub(crate) fn is_full(&self) -> bool {
+        self.failed.is_some() || self.queue.is_full()
+    }
+
+    /// Buffers available responses without waiting, until the watch is full. Returns whether it made
+    /// progress.
+    pub(crate) fn fill(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut progressed = false;
+        while !self.is_full() && self.poll_progress(cx).is_ready() {
+            progressed = true;
+        }
+        progressed
+    }
+
+    /// Returns the current connection, if any.
+    pub(crate) fn connection(&self) -> Option<&Connection> {
+        match &self.state {
+            State::Requesting(connection, _) => Some(connection),
+            State::Comparing(stream, _) | State::Open(stream) => Some(&stream.connection),
+            State::Idle | State::Waiting(_) | State::Connecting(_) => None,
+        }
+    }
+
+    /// Returns the delay after which the watch must be polled even if no data arrives.
+    pub(crate) fn next_poll_after(&self) -> Option<Duration> {
+        match &self.state {
+            _ if self.failed.is_some() => None,
+            State::Idle => Some(Duration::ZERO),
+            State::Waiting(sleep) => Some(sleep.deadline().saturating_duration_since(Instant::now())),
+            State::Connecting(_) => Some(Duration::from_millis(10)),
+            State::Requesting(..) | State::Comparing(..) => Some(Duration::from_millis(100)),
+            // The server may ignore the request that releases the events of several ranges.
+            State::Open(_) if self.ranges.is_some() => Some(merge::MAX_INTERVAL),
+            // Polling sends the pings that detect a dead peer.
+            State::Open(stream) => {
+                (!stream.connection.endpoint().is_unix()).then_some(Duration::from_secs(5))
+            }
+        }
+    }
+
+    /// Advances the state machine by one step. `Ready` does not imply that a result is available.
+    fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.failed.is_some() {
+            return Poll::Ready(());
+        }
+        match &mut self.state {
+            State::Idle => self.start_connecting(),
+            State::Waiting(sleep) => {
+                ready!(sleep.as_mut().poll(cx));
+                self.state = State::Idle;
+            }
+            State::Connecting(connecting) => match ready!(connecting.as_mut().poll(cx)) {
+                Ok(connection) => {
+                    self.state = State::Requesting(connection.clone(), self.request(connection));
+                }
+                Err(error) => self.connect_failed(error),
+            },
+            State::Requesting(connection, opening) => match ready!(opening.as_mut().poll(cx)) {
+                Ok(stream) => self.state = State::Open(Box::new(stream)),
+                Err(status) => {
+                    let connection = connection.clone();
+                    self.handle_failure(&connection, &connection.failure(&status));
+                }
+            },
+            State::Comparing(stream, comparing) => {
+                let compared = ready!(comparing.as_mut().poll(cx));
+                let connection = stream.connection.clone();
+                self.compared(&connection, compared);
+            }
+            State::Open(stream) => {
+                let event = ready!(Pin::new(&mut stream.responses).poll_next(cx));
+                let connection = stream.connection.clone();
+                match event {
+                    Some(Ok(response)) => self.handle_response(&connection, response),
+                    Some(Err(status)) => self.handle_failure(&connection, &connection.failure(&status)),
+                    None => self.handle_failure(
+                        &connection,
+                        &Failure::of(&Status::unavailable("the stream ended")),
+                    ),
+                }
+            }
+        }
+        Poll::Ready(())
+    }
+
+    fn start_connecting(&mut self) {
+        let bound = if self.times_opened > 0 {
+            self.client.deadline()
+        } else {
+            *self
+                .connect_deadline
+                .get_or_insert_with(|| self.client.deadline())
+        };
+        let client = self.client.clone();
+        self.state = State::Connecting(Box::pin(async move { client.dedicated_connection(bound).await }));
+    }
+
+    fn connect_failed(&mut self, mut error: Error) {
+        self.last_error = Some(error.message.clone());
+        // This happens when the store starts slowly. The next call may succeed, and `Timeout` would be
+        // mistaken for the caller's own timeout.
+        if error.kind == ErrorKind::Timeout {
+            error.kind = ErrorKind::Unavailable;
+        }
+        if self.times_opened > 0 && error.retryable() {
+            self.wait();
+        } else {
+            self.state = State::Idle;
+            self.connect_deadline = None;
+            self.failed = Some(error);
+        }
+    }
+
+    fn request(&self, connection: Connection) -> Opening {
+        let create = pb::WatchCreateRequest {
+            key: self.span.key.clone(),
+            range_end: self.span.range_end.clone(),
+            start_revision: self.next_revision,
+            progress_notify: true,
+            prev_kv: self.with_previous,
+            ..Default::default()
+        };
+        let (ranges, start) = (self.ranges.clone(), self.next_revision);
+        let creates = match &ranges {
+            Some(ranges) => ranges.requests(&create),
+            None => vec![create],
+        };
+        let deadline = self.client.deadline();
+        let context = self.trace.clone().filter(|_| self.times_opened == 0);
+        Box::pin(async move {
+            let (requests, outgoing) = mpsc::channel(creates.len());
+            for create in creates {
+                // The channel has room for all of them, so this cannot fail.
+                let _ = requests.try_send(pb::WatchRequest {
+                    request_union: Some(RequestUnion::CreateRequest(create)),
+                });
+            }
+            let mut request = Request::new(ReceiverStream::new(outgoing));
+            // With this header, a member that has no leader cancels the watch instead of stalling it.
+            request
+                .metadata_mut()
+                .insert("hasleader", MetadataValue::from_static("true"));
+            let mut service = on!(WatchClient, connection.clone());
+            match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
+                Ok(response) => Ok(OpenStream {
+                    connection,
+                    responses: match (ranges, response?.into_inner().boxed()) {
+                        (Some(ranges), responses) => ranges.merge(start, requests.clone(), responses),
+                        (None, responses) => responses,
+                    },
+                    _requests: requests,
+                }),
+                Err(_) => Err(Status::unavailable("no response to the request for a watch")),
+            }
+        })
+    }
+
+    fn handle_response(&mut self, connection: &Connection, response: pb::WatchResponse) {
+        if response.canceled {
+            return self.canceled(connection, &response);
+        }
+        let header = response.header.unwrap_or_default();
+        let current = header.revision;
+        if self.verifies_continuity && self.may_have_missed_changes(&response) {
+            let message = format!(
+                "{} may have missed changes at revision {} of etcd; the current state must be read again",
+                self.what, self.next_revision
+            );
+            return self.fail(Error::new(ErrorKind::Compacted, message));
+        }
+        if response.created {
+            let now = StoreRevision {
+                cluster_id: header.cluster_id,
+                revision: current,
+            };
+            if self.cluster_id != 0 && self.cluster_id != now.cluster_id {
+                return self.replaced(connection, now);
+            }
+            if self.cluster_id != 0 && current < self.reached {
+                self.compare(connection);
+            }
+            self.cluster_id = now.cluster_id;
+            self.times_opened += 1;
+            self.last_error = None;
+            self.backoff = Duration::ZERO;
+            if self.next_revision == 0 {
+                self.next_revision = current + 1;
+            }
+        } else if response.events.is_empty() {
+            // A progress report: everything up to its revision has been delivered.
+            let reports_progress = self
+                .ranges
+                .as_ref()
+                .is_some_and(|ranges| ranges.catch_up.is_some());
+            if reports_progress && current >= self.next_revision {
+                self.queue.add_empty(current);
+            }
+            self.next_revision = self.next_revision.max(current + 1);
+        } else {
+            self.handle_events(response.events);
+        }
+        self.reached = self.reached.max(current);
+    }
+
+    fn may_have_missed_changes(&self, response: &pb::WatchResponse) -> bool {
+        if response.created {
+            return self.times_opened > 0;
+        }
+        let is_of_all_keys = self.ranges.is_none() && self.span.key == "\0" && self.span.range_end == "\0";
+        is_of_all_keys && events::skips_a_revision(self.next_revision, response)
+    }
+
+    fn handle_events(&mut self, events: Vec<cfgstore_proto::mvccpb::Event>) {
+        // Servers never split a revision across responses, so events before `next_revision` are duplicates.
+        let expected = self.next_revision;
+        for event in events {
+            let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision >= expected) else {
+                continue;
+            };
+            let revision = kv.mod_revision;
+            self.next_revision = self.next_revision.max(revision + 1);
+            if self.span.wants(&kv.key) {
+                self.queue.add(revision, event);
+            }
+        }
+    }
+
+    /// Starts checking whether the whole store, and not only this member, is behind the revisions seen.
+    fn compare(&mut self, connection: &Connection) {
+        if let State::Open(stream) = std::mem::replace(&mut self.state, State::Idle) {
+            let now = StoreRevision::read(connection.clone(), self.span.key.clone(), self.client.deadline());
+            self.state = State::Comparing(stream, Box::pin(now));
+        }
+    }
+
+    fn compared(&mut self, connection: &Connection, now: std::result::Result<StoreRevision, Status>) {
+        match now {
+            Err(status) => self.handle_failure(connection, &connection.failure(&status)),
+            Ok(now) if now.cluster_id != self.cluster_id || now.revision < self.reached => {
+                self.replaced(connection, now);
+            }
+            Ok(_) => {
+                if let State::Comparing(stream, _) = std::mem::replace(&mut self.state, State::Idle) {
+                    self.state = State::Open(stream);
+                }
+            }
+        }
+    }
+
+    fn replaced(&mut self, connection: &Connection, now: StoreRevision) {
+        self.fail(replaced::error(
+            &self.what,
+            self.next_revision,
+            self.cluster_id,
+            connection,
+            now,
+        ));
+    }
+
+    fn canceled(&mut self, connection: &Connection, response: &pb::WatchResponse) {
+        if response.compact_revision != 0 {
+            let message = format!(
+                "{} cannot continue from revision {}: history before {} is gone (compacted); read the current \
+                 state and watch from there",
+                self.what, self.next_revision, response.compact_revision
+            );
+            return self.fail(Error::new(ErrorKind::Compacted, message));
+        }
+        let reason = &response.cancel_reason;
+        if reason.is_empty() {
+            return self.fail(Error::invalid(format!(
+                "{} was refused by {}",
+                self.what,
+                connection.endpoint()
+            )));
+        }
+        self.handle_failure(
+            connection,
+            &connection.check_token(Failure::of_watch_reason(reason)),
+        );
+    }
+
+    fn handle_failure(&mut self, connection: &Connection, failure: &Failure) {
+        if !failure.needs_login() {
+            self.client.connections().abandon(connection);
+        }
+        self.last_error = Some(format!("{}: {}", connection.endpoint(), failure.text));
+        if failure.effect == Effect::Refused {
+            let call = Call::read(&self.what, b"");
+            let error = call.error(connection, failure);
+            return self.fail(error);
+        }
+        if self.times_opened == 0 && self.connect_deadline.is_some_and(|at| Instant::now() >= at) {
+            let call = Call::read(&self.what, b"");
+            let mut error = call.error(connection, failure);
+            error.kind = ErrorKind::Unavailable;
+            return self.connect_failed(error);
+        }
+        self.wait();
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.state = State::Idle;
+        self.failed = Some(error);
+    }
+
+    fn wait(&mut self) {
+        if self.backoff.is_zero() {
+            // The first reconnect has no delay.
+            self.backoff = BACKOFF_FIRST;
+            self.state = State::Idle;
+            return;
+        }
+        self.state = State::Waiting(Box::pin(tokio::time::sleep(jittered(self.backoff))));
+        self.backoff = (self.backoff * 2).min(BACKOFF_LAST);
+    }
+}
+
+impl std::fmt::Debug for Watch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Watch")
+            .field("what", &self.what)
+            .field("next_revision", &self.next_revision)
+            .finish()
+    }
+}
+
+impl Client {
+    /// Watches keys. Connects at the first [`Watch::next`].
+    pub fn watch(&self, options: WatchOptions) -> Result<Watch> {
+        Watch::new(self.clone(), options)
+    }
+
+    /// Watches several disjoint ranges, given in etcd's notation and without the client's prefix. It delivers
+    /// whole revisions in order, at the cost of one more round trip for each change.
+    ///
+    /// Revisions that changed only other keys arrive as empty batches: twice a second, and without delay
+    /// after `catch_up` is notified.
+    pub fn watch_ranges(&self, pairs: Vec<(Bytes, Bytes)>, catch_up: Arc<Notify>) -> Result<Watch> {
+        let catch_up = Some(catch_up);
+        Watch::of_ranges(self.clone(), Ranges { pairs, catch_up })
+    }
+}

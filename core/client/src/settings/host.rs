@@ -1,0 +1,274 @@
+//! Paths of cfgstore's files on a host.
+
+mod denial;
+mod process;
+
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_os::effective_user_id;
+
+use crate::settings::address::MemberAddress;
+pub use denial::explain_denial;
+pub use process::{Process, Subject};
+
+const RULE_LINK_PREFIX: &str = "mirror-for-";
+
+/// Returns the default data directory.
+///
+/// In this order: `$CFGSTORE_DATA_DIR`; `/var/lib/cfgstore` if it exists or the user is root;
+/// `$XDG_DATA_HOME/cfgstore`; `$HOME/.local/share/cfgstore`; `/var/lib/cfgstore`. Empty variables and
+/// relative paths in the XDG variables count as unset.
+pub fn default_data_dir() -> PathBuf {
+    resolve_data_dir(
+        path_variable,
+        Path::new(SYSTEM_DATA_DIR).exists() || effective_user_id() == 0,
+    )
+}
+
+/// Like [`default_data_dir`], but skips a `/var/lib/cfgstore` whose owner could replace a private agent.
+pub(crate) fn default_private_data_dir() -> PathBuf {
+    match crate::settings::trust::check_private(Path::new(SYSTEM_DATA_DIR)) {
+        Ok(()) => default_data_dir(),
+        Err(_) => resolve_data_dir(path_variable, false),
+    }
+}
+
+/// Returns the directory below which this user starts agents, if a package has provided a place for them. The
+/// package's `/var/lib/cfgstore` belongs to its service, so clients cannot use that.
+pub(crate) fn packaged_agents_dir() -> Option<PathBuf> {
+    if data_dir_variable().is_some() || !Path::new(AGENTS_DIR).is_dir() {
+        return None;
+    }
+    let user = effective_user_id();
+    let own = Path::new(AGENTS_DIR).join(user.to_string());
+    Some(if user == 0 || own.is_dir() {
+        own
+    } else {
+        default_private_data_dir()
+    })
+}
+
+/// Lists the directories below which clients of the store in `store` may have started agents.
+pub fn agent_roots(store: &Path) -> Vec<PathBuf> {
+    let mut roots = vec![store.to_owned()];
+    if store == Path::new(SYSTEM_DATA_DIR) {
+        let of_users = Path::new(AGENTS_DIR).read_dir().into_iter().flatten().flatten();
+        roots.extend(of_users.map(|entry| entry.path()).chain(packaged_agents_dir()));
+    }
+    roots.sort_unstable();
+    roots.dedup();
+    roots
+}
+
+/// Returns the data directory that the environment names.
+pub(crate) fn data_dir_variable() -> Option<PathBuf> {
+    path_variable(DATA_DIR_VARIABLE)
+}
+
+pub(crate) fn path_variable(name: &str) -> Option<PathBuf> {
+    crate::settings::environment::variable(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
+}
+
+const DATA_DIR_VARIABLE: &str = "CFGSTORE_DATA_DIR";
+const SYSTEM_DATA_DIR: &str = "/var/lib/cfgstore";
+const AGENTS_DIR: &str = "/var/lib/cfgstore-agents";
+/// The runtime directory of `cfgstored.service`, which systemd keeps while the service restarts or is stopped.
+const SERVICE_DIR: &str = "/run/cfgstored";
+
+fn resolve_data_dir(variable: impl Fn(&str) -> Option<PathBuf>, use_system: bool) -> PathBuf {
+    if let Some(dir) = variable(DATA_DIR_VARIABLE) {
+        return dir;
+    }
+    if use_system {
+        return SYSTEM_DATA_DIR.into();
+    }
+    let absolute = |name| variable(name).filter(|path| path.is_absolute());
+    if let Some(dir) = absolute("XDG_DATA_HOME") {
+        return dir.join("cfgstore");
+    }
+    if let Some(home) = absolute("HOME") {
+        return home.join(".local/share/cfgstore");
+    }
+    SYSTEM_DATA_DIR.into()
+}
+
+/// Returns the data directory of the agent for `members`: `data_dir/agents/` followed by 16 hexadecimal
+/// digits. The digits are a hash of the sorted addresses, so programs that use the same members share one
+/// agent.
+pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
+    let mut names: Vec<String> = members
+        .iter()
+        .map(|member| {
+            if member.tls {
+                member.url()
+            } else {
+                member.authority()
+            }
+            .to_ascii_lowercase()
+        })
+        .collect();
+    names.sort_unstable();
+    names.dedup();
+    // The name must be the same in every version and language.
+    let hash = cfgstore_common::fnv1a(names.join(",").as_bytes());
+    data_dir.join("agents").join(format!("{hash:016x}"))
+}
+
+/// Names the command that gives `user` a place for agents, on a host with a package.
+pub(crate) fn packaged_agent_advice(user: u32) -> Option<String> {
+    Path::new(AGENTS_DIR).is_dir().then(|| {
+        format!("run `install -d -m 700 -o {user} {AGENTS_DIR}/{user}` as root, and set no data directory")
+    })
+}
+
+/// Paths within a data directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostPaths {
+    data_dir: PathBuf,
+}
+
+impl HostPaths {
+    /// Creates the paths for `data_dir`.
+    pub fn new(data_dir: impl Into<PathBuf>) -> HostPaths {
+        HostPaths {
+            data_dir: data_dir.into(),
+        }
+    }
+
+    /// The data directory.
+    pub fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
+    /// Returns whether systemd runs the server of this directory. A client must then wait for it: a server that
+    /// the client started during a restart would keep the service from starting.
+    pub fn belongs_to_service(&self) -> bool {
+        self.data_dir == Path::new(SYSTEM_DATA_DIR) && Path::new(SERVICE_DIR).is_dir()
+    }
+
+    /// Unix socket on which `cfgstored` serves this host.
+    pub fn socket(&self) -> PathBuf {
+        self.data_dir.join("cfgstore.sock")
+    }
+
+    /// File that `cfgstored` keeps locked while it runs.
+    pub fn lock(&self) -> PathBuf {
+        self.data_dir.join("lock")
+    }
+
+    /// File that a client locks while it starts `cfgstored`.
+    pub fn autostart_lock(&self) -> PathBuf {
+        self.data_dir.join("autostart.lock")
+    }
+
+    /// Symbolic link to the directory of the shared-memory mirror.
+    pub fn mirror_link(&self) -> PathBuf {
+        self.data_dir.join("mirror")
+    }
+
+    /// Symbolic link to the mirror of the access rule for `subject`.
+    pub fn rule_link(&self, subject: &Subject) -> PathBuf {
+        self.data_dir.join(match subject {
+            Subject::Pool { name, uid } => format!("{RULE_LINK_PREFIX}pool-{name}-{uid}"),
+            Subject::User(uid) => format!("{RULE_LINK_PREFIX}user-{uid}"),
+            Subject::Group(gid) => format!("{RULE_LINK_PREFIX}group-{gid}"),
+        })
+    }
+
+    /// Lists the links of all access rules, if this process may list the directory.
+    pub fn rule_links(&self) -> Vec<PathBuf> {
+        let entries = self.data_dir.read_dir().into_iter().flatten().flatten();
+        entries
+            .filter(|entry| {
+                entry
+                    .file_name()
+                    .as_bytes()
+                    .starts_with(RULE_LINK_PREFIX.as_bytes())
+            })
+            .map(|entry| entry.path())
+            .filter(|link| link.is_symlink())
+            .collect()
+    }
+
+    /// Searches for the link of the access rule that applies to this process.
+    pub fn own_rule_link(&self) -> Option<PathBuf> {
+        let server_uid = self.lock().metadata().ok()?.uid();
+        let subjects = Process::current().subjects(server_uid);
+        subjects
+            .iter()
+            .map(|subject| self.rule_link(subject))
+            .find(|link| link.is_symlink())
+    }
+
+    /// Optional file with access rules, one on each line.
+    pub fn rules(&self) -> PathBuf {
+        self.data_dir.join("local-access")
+    }
+
+    /// The permissions that an agent last received from the members.
+    pub fn last_rights(&self) -> PathBuf {
+        self.data_dir.join("last.rights")
+    }
+
+    /// The addresses of the members that an agent last received.
+    pub fn last_members(&self) -> PathBuf {
+        self.data_dir.join("last.members")
+    }
+
+    /// Log file that receives the stderr of an autostarted `cfgstored`.
+    pub fn log(&self) -> PathBuf {
+        self.data_dir.join("cfgstored.log")
+    }
+
+    /// The last copy of the mirror saved to disk.
+    pub fn last_copy(&self) -> PathBuf {
+        self.data_dir.join("last.snap")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_agent_directory_does_not_depend_on_member_order() {
+        let directory = |text: &str| match crate::settings::address::Address::parse(text).unwrap() {
+            crate::settings::address::Address::Agent(members) => agent_dir(Path::new("/d"), &members),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(directory("agent:a:1"), Path::new("/d/agents/e661e41904a09e69"));
+        assert_eq!(directory("agent:http://a:1,b"), directory("agent:B:2379, A:1/,b"));
+        assert_ne!(directory("agent:a:1"), directory("agent:a:1,b"));
+    }
+
+    fn resolve(variables: &[(&str, &str)], use_system: bool) -> PathBuf {
+        let lookup = |name: &str| {
+            variables
+                .iter()
+                .find(|(key, _)| *key == name)
+                .map(|(_, value)| PathBuf::from(value))
+        };
+        resolve_data_dir(lookup, use_system)
+    }
+
+    #[test]
+    fn the_data_directory_is_found_in_the_documented_order() {
+        let all = [
+            ("CFGSTORE_DATA_DIR", "/d"),
+            ("XDG_DATA_HOME", "/x"),
+            ("HOME", "/h"),
+        ];
+        assert_eq!(resolve(&all, true), Path::new("/d"));
+        assert_eq!(resolve(&all[1..], true), Path::new("/var/lib/cfgstore"));
+        assert_eq!(resolve(&all[1..], false), Path::new("/x/cfgstore"));
+        assert_eq!(resolve(&all[2..], false), Path::new("/h/.local/share/cfgstore"));
+        assert_eq!(
+            resolve(&[("XDG_DATA_HOME", "relative")], false),
+            Path::new("/var/lib/cfgstore")
+        );
+    }
+}

@@ -1,0 +1,13 @@
+//! Which store a client uses, as whom, and where its files are.
+
+pub(crate) mod credentials;
+pub(crate) mod environment;
+pub mod trust;
+
+pub(crate) mod address;
+pub(crate) mod security;
+
+pub mod host;
+
+pub(crate) mod options;
+pub(crate) mod selection;

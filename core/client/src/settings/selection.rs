@@ -1,0 +1,257 @@
+//! The choice of a store, and the settings file that makes it for all programs of a host.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_common::text::{self, Encoding};
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::settings::address::Address;
+use crate::settings::host;
+use crate::settings::security::SecuritySettings;
+
+const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
+const FILE_VARIABLE: &str = "CFGSTORE_CONFIG";
+const MAX_FILE_BYTES: u64 = 64 << 10;
+const NAMES: &str = "endpoints, data_dir, user, password_file, ca_file, cert_file, key_file and server_name";
+
+/// The store that a client uses, and its identity there.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// The address, in the syntax of [`Address::parse`].
+    pub endpoints: String,
+    /// The data directory. If `None`, the default applies.
+    pub data_dir: Option<PathBuf>,
+    /// The settings for TLS and the login.
+    pub security: SecuritySettings,
+}
+
+impl Selection {
+    /// Reads the host's settings file: `$CFGSTORE_CONFIG`, or else `/etc/cfgstore/client.conf` if that exists.
+    /// Members are returned as an `agent:` address, so that reads come from shared memory in every language.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or invalid, because the default would be another store.
+    pub fn of_host() -> Result<Selection> {
+        match host::path_variable(FILE_VARIABLE) {
+            Some(file) => read(&file),
+            // A closed /etc/cfgstore also counts as absent, because it may hold only the keys of a member.
+            None if Path::new(DEFAULT_FILE).symlink_metadata().is_ok() => read(Path::new(DEFAULT_FILE)),
+            None => Ok(Selection::default()),
+        }
+    }
+
+    /// Completes a program's own settings with those of the host, unless the program has chosen a store by its
+    /// endpoints or a data directory. The host's credentials therefore never reach another store.
+    pub fn or_else(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
+        if !self.endpoints.trim().is_empty() || self.data_dir.is_some() || host::data_dir_variable().is_some()
+        {
+            return Ok(self);
+        }
+        let host = of_host()?;
+        Ok(Selection {
+            security: self.security.or(host.security),
+            ..host
+        })
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), String> {
+        let text = (!value.is_empty()).then(|| value.to_owned());
+        let path = || match text.clone().map(PathBuf::from) {
+            Some(path) if path.is_relative() => Err(format!("{name} must be an absolute path")),
+            path => Ok(path),
+        };
+        match name {
+            "endpoints" => {
+                self.endpoints = match Address::parse(value).map_err(|error| error.message)? {
+                    Address::Members(_) => format!("agent:{value}"),
+                    _ => value.to_owned(),
+                };
+            }
+            "data_dir" => self.data_dir = path()?,
+            "user" => self.security.user = text,
+            "password_file" => self.security.password_file = path()?,
+            "ca_file" => self.security.ca_file = path()?,
+            "cert_file" => self.security.cert_file = path()?,
+            "key_file" => self.security.key_file = path()?,
+            "server_name" => self.security.server_name = text,
+            "password" => {
+                return Err("every user reads this file, so name a password_file instead".to_owned());
+            }
+            _ => return Err(format!("{name:?} is not a setting; the settings are {NAMES}")),
+        }
+        Ok(())
+    }
+}
+
+fn read(file: &Path) -> Result<Selection> {
+    let mut bytes = Vec::new();
+    // A named pipe must not block the program.
+    let opened = File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(file);
+    opened
+        .and_then(|opened| opened.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        .map_err(|error| {
+            let (kind, advice) = match error.kind() {
+                io::ErrorKind::PermissionDenied => (ErrorKind::Denied, "give it mode 644"),
+                _ => (ErrorKind::InvalidArgument, "correct the path, or create the file"),
+            };
+            let message = format!(
+                "cannot read the settings file {}: {error}; {advice}",
+                file.display()
+            );
+            Error::new(kind, message)
+        })?;
+    parse(&bytes).map_err(|reason| Error::invalid(format!("settings file {}: {reason}", file.display())))
+}
+
+fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(format!(
+            "it is larger than {MAX_FILE_BYTES} bytes; is it the right file?"
+        ));
+    }
+    // A comment may be in any encoding. `setting` refuses the replaced characters elsewhere.
+    let lossy = String::from_utf8_lossy(bytes);
+    let is_wide = Encoding::of(bytes).unit_bytes() > 1;
+    let text =
+        text::decode(if is_wide { bytes } else { lossy.as_bytes() }).map_err(|error| error.to_string())?;
+    let mut selection = Selection::default();
+    let mut seen: Vec<(&str, usize)> = Vec::new();
+    for (line, number) in text.lines().zip(1..) {
+        let at = |reason: String| format!("line {number}: {reason}");
+        let Some((name, value)) = setting(line).map_err(|reason| at(reason.to_owned()))? else {
+            continue;
+        };
+        if let Some((_, first)) = seen.iter().find(|(known, _)| *known == name) {
+            return Err(at(format!("{name} is also set in line {first}; remove one")));
+        }
+        selection.set(name, value).map_err(at)?;
+        seen.push((name, number));
+    }
+    Ok(selection)
+}
+
+/// Returns the name and the value in a line, or `None` for a comment. Errors quote nothing, because the line may
+/// be a password in the wrong file.
+fn setting(line: &str) -> std::result::Result<Option<(&str, &str)>, &'static str> {
+    let is_comment = |text: &str| text.is_empty() || text.starts_with(['#', ';']);
+    if is_comment(line.trim()) {
+        return Ok(None);
+    }
+    let (name, rest) = line.split_once('=').ok_or("expected `name = value`")?;
+    let rest = rest.trim();
+    let value = match rest.chars().next() {
+        Some(quote @ ('"' | '\'')) => match rest[1..].split_once(quote) {
+            Some((value, after)) if is_comment(after.trim()) => value,
+            Some(_) => return Err("text follows the closing quote"),
+            None => return Err("the closing quote is missing"),
+        },
+        _ => {
+            let starts_comment = |&at: &usize| at == 0 || rest[..at].ends_with(char::is_whitespace);
+            let comment = rest
+                .match_indices(['#', ';'])
+                .map(|(at, _)| at)
+                .find(starts_comment);
+            rest[..comment.unwrap_or(rest.len())].trim_end()
+        }
+    };
+    if value.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER) {
+        return Err("the value has a control character or is not UTF-8; save the file as UTF-8");
+    }
+    Ok(Some((name.trim(), value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLEAN: &str = "# a cluster\nendpoints = a:1,b:1\nuser = shop\npassword_file = /etc/a b#1\n";
+
+    fn of_cluster() -> Result<Selection> {
+        Ok(parse(CLEAN.as_bytes()).unwrap())
+    }
+
+    #[test]
+    fn a_file_reads_the_same_however_it_was_saved() {
+        let clean = of_cluster().unwrap();
+        assert_eq!(clean.endpoints, "agent:a:1,b:1");
+        assert_eq!(clean.security.user.as_deref(), Some("shop"));
+        assert_eq!(clean.security.password_file, Some("/etc/a b#1".into()));
+        let quoted = "endpoints='a:1,b:1' ; two\n\n\tuser\t=\tshop # us\ndata_dir = # none\npassword_file=\"/etc/a b#1\"";
+        for saved in [
+            CLEAN.replace('\n', "\r\n").into_bytes(),
+            CLEAN.replace('\n', "\r").into_bytes(),
+            format!("\u{feff}{CLEAN}").into_bytes(),
+            [b"; caf\xe9\n", CLEAN.as_bytes()].concat(),
+            CLEAN.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            quoted.into(),
+        ] {
+            assert_eq!(parse(&saved).as_ref(), Ok(&clean), "{saved:?}");
+        }
+    }
+
+    #[test]
+    fn the_template_selects_nothing_and_its_examples_are_valid() {
+        let template = include_str!("../../../../deploy/client.conf");
+        assert_eq!(parse(template.as_bytes()), Ok(Selection::default()));
+        let examples = template
+            .lines()
+            .filter(|line| !line.starts_with("# ") && line.contains('='));
+        let examples: Vec<&str> = examples.map(|line| &line[1..]).collect();
+        assert_eq!(examples.len(), 8);
+        parse(examples.join("\n").as_bytes()).unwrap();
+    }
+
+    #[test]
+    fn a_bad_file_is_refused_with_the_line_and_the_cause() {
+        for (bytes, expected) in [
+            (&b"\r\nendpoint = a"[..], "line 2: \"endpoint\" is not a setting"),
+            (b"hunter2", "line 1: expected `name = value`"),
+            (b"password = hunter2", "name a password_file"),
+            (b"endpoints = http://u:hunter2@a", "cannot contain a user"),
+            (b"endpoints = embedded:/dir", "line 1: address"),
+            (b"user = a\nuser = b", "line 2: user is also set in line 1"),
+            (b"data_dir = store", "absolute path"),
+            (b"user = \"a", "closing quote is missing"),
+            (b"user = \"a\"b", "text follows"),
+            (b"data_dir = /caf\xe9", "not UTF-8"),
+            (b"user = a\n\0", "line 2: a zero byte"),
+            (&[b'#'; MAX_FILE_BYTES as usize + 1], "larger than"),
+        ] {
+            let reason = parse(bytes).unwrap_err();
+            assert!(
+                reason.contains(expected) && !reason.contains("hunter2"),
+                "{reason}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_program_that_chooses_a_store_takes_nothing_from_the_host() {
+        let by_address = Selection {
+            endpoints: "c:1".to_owned(),
+            ..Selection::default()
+        };
+        let by_directory = Selection {
+            data_dir: Some("/d".into()),
+            ..Selection::default()
+        };
+        for own in [by_address, by_directory] {
+            assert_eq!(own.clone().or_else(of_cluster).unwrap(), own);
+        }
+    }
+
+    #[test]
+    fn a_program_keeps_its_own_user_at_the_store_of_the_host() {
+        let mut own = Selection::default();
+        own.security.user = Some("blog".to_owned());
+        let selected = own.clone().or_else(of_cluster).unwrap();
+        assert_eq!(selected.endpoints, "agent:a:1,b:1");
+        assert_eq!(selected.security, own.security);
+    }
+}

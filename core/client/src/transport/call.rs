@@ -1,0 +1,139 @@
+//! Describes a single call, builds its attempts and words its errors.
+
+use std::time::Duration;
+
+use crate::data::keyspace::printable;
+use crate::error::{Error, ErrorKind};
+use crate::transport::connection::Connection;
+use crate::transport::refusal::{Effect, Failure, NO_SPACE, NO_SPACE_ADVICE, advice};
+
+/// Maximum size of a response message.
+pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
+
+/// Number of rejected tokens after which a call fails. Even a new token can be rejected, because each change
+/// to a user or a role invalidates all JWTs.
+pub(crate) const MAX_REJECTED_TOKENS: usize = 5;
+
+/// Describes a call, for error messages and retry decisions.
+#[derive(Clone, Copy)]
+pub(crate) struct Call<'a> {
+    pub name: &'a str,
+    /// The key, prefix or name that the call refers to. May be empty.
+    pub about: &'a [u8],
+    pub writes: bool,
+}
+
+impl Call<'_> {
+    pub fn read<'a>(name: &'a str, about: &'a [u8]) -> Call<'a> {
+        Call {
+            name,
+            about,
+            writes: false,
+        }
+    }
+
+    pub fn write<'a>(name: &'a str, about: &'a [u8]) -> Call<'a> {
+        Call {
+            name,
+            about,
+            writes: true,
+        }
+    }
+
+    fn describe(&self) -> String {
+        if self.about.is_empty() {
+            self.name.to_owned()
+        } else {
+            format!("{} of {}", self.name, printable(self.about))
+        }
+    }
+
+    /// Converts a failed attempt into an error for the caller.
+    pub fn error(&self, connection: &Connection, failure: &Failure) -> Error {
+        let maybe_committed = self.writes && failure.effect == Effect::Unknown;
+        // A rejected token says nothing about the password: the next login may succeed.
+        let kind = if failure.needs_login() {
+            ErrorKind::Unavailable
+        } else {
+            failure.kind
+        };
+        let next = if maybe_committed {
+            "; it may have happened: read before you write again"
+        } else if failure.has_own_advice() {
+            ""
+        } else if failure.text.contains(NO_SPACE) {
+            NO_SPACE_ADVICE
+        } else {
+            advice(kind)
+        };
+        // An agent passes on the message of its own client, which has the advice already.
+        let next = if failure.text.contains(next) { "" } else { next };
+        let message = format!(
+            "{} failed at {}: {}{next}",
+            self.describe(),
+            connection.endpoint(),
+            failure.text
+        );
+        let error = Error::new(kind, message);
+        if maybe_committed {
+            error.with_unknown_effect()
+        } else {
+            error
+        }
+    }
+
+    pub fn timed_out(&self, at: &str, bound: Duration) -> Error {
+        let next = if self.writes {
+            "; it may have happened: read before you write again"
+        } else {
+            "; the server is overloaded, stuck, or has no leader"
+        };
+        let message = format!(
+            "{} got no response from {at} within {:.1} s{next}",
+            self.describe(),
+            bound.as_secs_f64()
+        );
+        let error = Error::new(ErrorKind::Timeout, message);
+        if self.writes {
+            error.with_unknown_effect()
+        } else {
+            error
+        }
+    }
+}
+
+/// Creates a generated gRPC client on a connection.
+macro_rules! on {
+    ($client:ident, $connection:expr) => {{
+        let origin = $connection.origin();
+        $client::with_origin($connection, origin)
+            .max_decoding_message_size($crate::transport::call::MAX_RESPONSE_BYTES)
+    }};
+}
+pub(crate) use on;
+
+/// Builds the closure for `Client::call`, which sends a clone of the request on each attempt.
+macro_rules! attempt {
+    ($client:ident, $method:ident, $request:expr) => {{
+        let request = $request;
+        move |connection: $crate::transport::connection::Connection| {
+            let request = request.clone();
+            async move {
+                $crate::transport::call::on!($client, connection)
+                    .$method(request)
+                    .await
+            }
+        }
+    }};
+    ($client:ident, $method:ident, $request:ident, $comment:ident) => {
+        |connection: $crate::transport::connection::Connection| {
+            let request = $comment.on($request.clone());
+            async move {
+                $crate::transport::call::on!($client, connection)
+                    .$method(request)
+                    .await
+            }
+        }
+    };
+}
+pub(crate) use attempt;

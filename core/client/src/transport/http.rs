@@ -1,0 +1,67 @@
+//! Plain HTTP requests, which a server accepts on the same connections as gRPC.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde_json::Value;
+use tonic::body::Body;
+use tonic::codegen::http::{StatusCode, request};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
+use tower::Service;
+
+use crate::transport::connection::Connection;
+
+/// Maximum size of a response.
+pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
+
+/// Without TLS, etcd passes all of HTTP/2 to its gRPC server, which resets other requests unread.
+const ONLY_GRPC: &str = "stream error received: unspecific protocol error detected";
+
+/// Returns the body of a successful response, or `None` if it is too large. A failure has the status of the same
+/// failure in gRPC. `missing` is the message for a server without the path.
+pub(crate) async fn fetch(
+    mut connection: Connection,
+    request: request::Builder,
+    body: Body,
+    missing: &str,
+) -> Result<Option<Bytes>, Status> {
+    let request = request
+        .body(body)
+        .map_err(|error| Status::from_error(error.into()))?;
+    let (head, body) = match connection.call(request).await {
+        Ok(response) => response.into_parts(),
+        Err(error) if error.cause == ONLY_GRPC => return Err(Status::unimplemented(missing)),
+        Err(error) => return Err(Status::from_error(error.into())),
+    };
+    let body = match Limited::new(body, MAX_BODY_BYTES).collect().await {
+        Err(error) if error.is::<LengthLimitError>() => return Ok(None),
+        body => body.map_err(Status::from_error)?.to_bytes(),
+    };
+    if head.status == StatusCode::OK && !head.headers.contains_key(Status::GRPC_STATUS) {
+        return Ok(Some(body));
+    }
+    if let Some(mut status) = json_status(&body) {
+        *status.metadata_mut() = MetadataMap::from_headers(head.headers);
+        return Err(status);
+    }
+    let code = match head.status {
+        StatusCode::FORBIDDEN | StatusCode::MISDIRECTED_REQUEST => Code::PermissionDenied,
+        StatusCode::TOO_MANY_REQUESTS => Code::ResourceExhausted,
+        // The text explains why this gateway does not accept a client certificate.
+        StatusCode::BAD_REQUEST => Code::Unimplemented,
+        status if status.is_server_error() => Code::Unavailable,
+        _ => return Err(Status::unimplemented(missing)),
+    };
+    Err(Status::new(code, String::from_utf8_lossy(&body).trim_end()))
+}
+
+/// Parses an error of the JSON gateway. That of a stream is nested in the member `error`.
+pub(crate) fn json_status(json: &[u8]) -> Option<Status> {
+    let outer: Value = serde_json::from_slice(json).ok()?;
+    let error = outer
+        .get("error")
+        .filter(|inner| inner.is_object())
+        .unwrap_or(&outer);
+    let code = error.get("code").or(error.get("grpc_code"))?.as_i64()?;
+    Some(Status::new(Code::from(code as i32), error["message"].as_str()?))
+}

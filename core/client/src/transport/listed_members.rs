@@ -1,0 +1,73 @@
+//! Chooses the addresses in a cluster's member list that an agent may use besides those in its settings.
+
+use std::net::IpAddr;
+
+use cfgstore_proto::etcdserverpb as pb;
+
+use crate::settings::address::{Address, MemberAddress};
+
+/// Limit of the addresses that are taken from a list. An agent may have to try all of them in turn.
+const MAX_ADDRESSES: usize = 16;
+
+/// Returns an address of each voter in `members`, which is the list of the server at `reached`.
+///
+/// Returns `None` if the list does not name `reached`. The agent is then behind a proxy or a tunnel, and the
+/// listed addresses could lead its password to other machines.
+pub(crate) fn usable(reached: &MemberAddress, members: &[pb::Member]) -> Option<Vec<MemberAddress>> {
+    let is_listed = |member| addresses(member).any(|address| address == *reached);
+    if !members.iter().any(is_listed) {
+        return None;
+    }
+    let is_usable =
+        |address: &MemberAddress| address.tls == reached.tls && (!is_local(address) || is_local(reached));
+    let voters = members.iter().filter(|member| !member.is_learner);
+    Some(
+        voters
+            .filter_map(|member| addresses(member).find(is_usable))
+            .take(MAX_ADDRESSES)
+            .collect(),
+    )
+}
+
+fn addresses(member: &pb::Member) -> impl Iterator<Item = MemberAddress> {
+    member
+        .client_ur_ls
+        .iter()
+        .flat_map(|url| match Address::parse(url) {
+            Ok(Address::Members(addresses)) => addresses,
+            _ => Vec::new(),
+        })
+}
+
+/// Returns whether the address leads to the machine that uses it.
+fn is_local(address: &MemberAddress) -> bool {
+    let ip = address.host.parse::<IpAddr>();
+    address.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_like_the_one_in_use_are_taken() {
+        let member = |urls: &str, is_learner| pb::Member {
+            client_ur_ls: urls.split_whitespace().map(str::to_owned).collect(),
+            is_learner,
+            ..Default::default()
+        };
+        let members = [
+            member("https://a:1", false),
+            member("unix:///b http://b:1 https://localhost:1 https://b:2", false),
+            member("https://0.0.0.0:1", false),
+            member("", false),
+            member("https://learner:1", true),
+        ];
+        let from = |url| {
+            let reached = addresses(&member(url, false)).next().unwrap();
+            usable(&reached, &members).map(|usable| Address::Members(usable).urls().join(" "))
+        };
+        assert_eq!(from("https://a:1").unwrap(), "https://a:1 https://b:2");
+        assert_eq!(from("https://proxy:1"), None);
+    }
+}

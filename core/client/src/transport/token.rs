@@ -1,0 +1,32 @@
+//! The token that identifies a user's calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tonic::codegen::http::{HeaderMap, HeaderValue};
+
+pub(crate) const TOKEN_HEADER: &str = "token";
+
+/// Returns whether request headers contain a token, under either of its names.
+pub(crate) fn has_token(headers: &HeaderMap) -> bool {
+    headers.contains_key(TOKEN_HEADER) || headers.contains_key("authorization")
+}
+
+/// The result of one login.
+pub(crate) struct Token {
+    /// `None` for etcd 3.4 while authentication is off, because it then rejects every token.
+    pub header: Option<HeaderValue>,
+    pub rejected: AtomicBool,
+}
+
+impl Token {
+    pub fn new(header: Option<HeaderValue>) -> Arc<Token> {
+        let rejected = AtomicBool::new(false);
+        Arc::new(Token { header, rejected })
+    }
+
+    /// Makes the next call log in again, unless the token has been replaced already.
+    pub fn reject(&self) {
+        self.rejected.store(true, Ordering::Relaxed);
+    }
+}
