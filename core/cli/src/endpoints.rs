@@ -3,7 +3,7 @@
 use cfgstore_client::Client;
 
 use crate::arguments::Connection;
-use crate::connect_running;
+use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -56,7 +56,7 @@ impl Failures {
 
     pub fn add(&mut self, failure: Failure, output: &Output) {
         if let Some(earlier) = self.0.replace(failure) {
-            earlier.report(output);
+            earlier.report(output.is_json());
         }
     }
 

@@ -9,7 +9,7 @@ use cfgstore_common::printable_lines;
 use cfgstore_etcd_snapshot::SnapshotError;
 use serde::Serialize;
 
-use crate::output::Output;
+use crate::stderr;
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ impl Failure {
     }
 
     /// Prints the failure to stderr and returns its exit code.
-    pub fn report(&self, output: &Output) -> ExitCode {
+    pub fn report(&self, as_json: bool) -> ExitCode {
         if self.silent {
             return ExitCode::SUCCESS;
         }
@@ -172,11 +172,11 @@ impl Failure {
             maybe_committed: self.maybe_committed,
         };
         match serde_json::to_string(&report) {
-            Ok(report) if output.is_json() => eprintln!("{}", printable_lines(&report)),
+            Ok(report) if as_json => eprintln!("{}", printable_lines(&report)),
             _ => eprintln!("cfgctl: {}", printable_lines(&self.message)),
         }
-        if let Some(hint) = self.hint.as_ref().filter(|_| !output.is_json()) {
-            crate::hints::hint(hint);
+        if let Some(hint) = self.hint.as_ref().filter(|_| !as_json) {
+            stderr::hint(hint);
         }
         ExitCode::from(self.code)
     }
@@ -196,7 +196,7 @@ impl From<Error> for Failure {
             _ => OTHER,
         };
         let hint = (error.kind == ErrorKind::Protected)
-            .then(|| crate::releases::hint(&error.message).unwrap_or_else(|| HOW_TO_PROPOSE.to_owned()));
+            .then(|| release_hint(&error.message).unwrap_or_else(|| HOW_TO_PROPOSE.to_owned()));
         Failure {
             code,
             kind: error.kind.name(),
@@ -241,4 +241,20 @@ impl From<io::Error> for Failure {
             ..Failure::new(&format!("cannot write the output: {error}"))
         }
     }
+}
+
+/// Returns what to do if a write was refused because of a release, or for the lack of one.
+pub fn release_hint(refusal: &str) -> Option<String> {
+    // A key can contain any text, so only the end of the message counts.
+    if refusal.ends_with("start one instead of publishing") {
+        return Some("run `cfgctl release start ID`".to_owned());
+    }
+    let (_, rest) = refusal.rsplit_once(" is frozen while release ")?;
+    let id: i64 = rest
+        .strip_suffix(" runs; wait for its end, or withdraw it")?
+        .parse()
+        .ok()?;
+    Some(format!(
+        "`cfgctl release status {id} --follow` waits for its end, and `cfgctl release withdraw {id}` frees its keys"
+    ))
 }

@@ -12,7 +12,6 @@ use cfgstore_documents::{Format, Value};
 use serde_json::value::RawValue;
 
 use crate::arguments::ValueFormat;
-use crate::documents::single_document;
 use crate::failure::Failure;
 
 /// This is far above any server's limit. It keeps `put k @/dev/zero` from exhausting memory.
@@ -175,4 +174,19 @@ pub fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
         )));
     }
     Ok(bytes)
+}
+
+/// Returns the key and the format of a file with this name.
+pub fn document(name: &str) -> Option<(&str, Format)> {
+    let (stem, extension) = name.rsplit_once('.')?;
+    let format = Format::of_extension(extension)?;
+    match stem {
+        "" => (format == Format::Env).then_some(("env", format)),
+        _ => Some((stem, format)),
+    }
+}
+
+/// Like [`document`], for a file that the user has named. `.env.production` then stands for `.env`.
+pub fn single_document(name: &str) -> Option<(&str, Format)> {
+    document(if name.starts_with(".env.") { ".env" } else { name })
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::failure::Failure;
-use crate::progress;
+use crate::stderr;
 use crate::value::{to_json, to_line, to_text};
 
 /// A longer cell shifts the rest of its own row only.
@@ -240,7 +240,7 @@ impl Output {
     /// Prints a non-fatal error to stderr.
     pub fn warn(&mut self, message: &str) {
         let _ = self.out.flush();
-        progress::above(|| eprintln!("cfgctl: {}", printable_lines(message)));
+        stderr::above_bars(|| eprintln!("cfgctl: {}", printable_lines(message)));
     }
 
     fn warn_if_error(&mut self, error: Option<&Error>) {

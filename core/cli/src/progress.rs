@@ -1,16 +1,13 @@
 //! Progress bars for long work.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
-use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use crate::output::Output;
+use crate::stderr::BARS;
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-
-/// All bars of the process. It draws on standard error, unless that is no terminal or a dumb one.
-static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// One line that shows a step of work. It is erased when the value is dropped, and never shown with --json.
 pub struct Progress(ProgressBar);
@@ -64,9 +61,4 @@ impl Progress {
     pub fn advance(&self, count: u64) {
         self.0.inc(count);
     }
-}
-
-/// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.
-pub fn above<T>(print: impl FnOnce() -> T) -> T {
-    BARS.suspend(print)
 }

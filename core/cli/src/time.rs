@@ -1,5 +1,7 @@
 //! Parses and formats times: RFC 3339 timestamps, dates and ages.
 
+use std::time::Duration;
+
 use cfgstore_common::duration;
 use chrono::{DateTime, SecondsFormat, Utc};
 
@@ -110,6 +112,11 @@ pub fn utc(unix_ms: i64) -> String {
         Some(time) => time.to_rfc3339_opts(SecondsFormat::Secs, true),
         None => unix_ms.to_string(),
     }
+}
+
+/// The argument parser has already rejected negative and non-finite values.
+pub fn seconds(seconds: f64) -> Duration {
+    Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ fn health(text: &str) -> Result<Health, String> {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    super::seconds(text).map_or_else(|_| duration::parse(text), |secs| Ok(crate::seconds(secs)))
+    super::seconds(text).map_or_else(|_| duration::parse(text), |secs| Ok(crate::time::seconds(secs)))
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {

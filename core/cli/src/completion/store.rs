@@ -23,13 +23,17 @@ pub fn ask<T: Send + 'static>(
 }
 
 fn run<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
-    let connection = crate::with_host_settings(connection(words)?).ok()?;
+    let connection = crate::clients::with_host_settings(connection(words)?).ok()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .ok()?;
     // The scripts redirect standard input, so no password is requested.
-    runtime.block_on(async { call(&crate::connect_running(&connection).ok()?).await.ok() })
+    runtime.block_on(async {
+        call(&crate::clients::connect_running(&connection).ok()?)
+            .await
+            .ok()
+    })
 }
 
 /// Parses the connection options of a command line whose other parts may be incomplete.

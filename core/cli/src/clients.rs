@@ -1,0 +1,103 @@
+//! Creates the client that the arguments describe.
+
+use std::sync::Arc;
+
+use cfgstore_client::seal::Source;
+use cfgstore_client::{Address, Client, LiveKeyring, Options, Selection};
+
+use crate::arguments::Connection;
+use crate::failure::Failure;
+use crate::security;
+use crate::time::seconds;
+
+/// Applies the host's settings file, unless the arguments choose a store.
+pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Failure> {
+    let own = Selection {
+        endpoints: connection.endpoints.clone(),
+        data_dir: connection.data_dir,
+        ..Selection::default()
+    };
+    let selected = own.or_else(Selection::of_host)?;
+    if connection.endpoints.trim().is_empty() {
+        // A command reads once, so it needs no agent, and some commands must reach each member.
+        connection.endpoints = selected.endpoints.trim_start_matches("agent:").to_owned();
+    }
+    connection.data_dir = selected.data_dir;
+    connection.security.of_host = selected.security;
+    Ok(connection)
+}
+
+/// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
+pub fn connect(connection: &Connection) -> Result<Client, Failure> {
+    Ok(Client::new(options(connection, !connection.no_start)?)?)
+}
+
+/// Like `connect`, with the keyring for sealing and decrypting values.
+pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
+    let options = options(connection, !connection.no_start)?;
+    Ok(Client::new(Options {
+        keyring: live_keyring(connection)?,
+        ..options
+    })?)
+}
+
+/// Like `connect`, but never starts a server.
+pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
+    let options = options(connection, false)?;
+    if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
+        return Err(Failure::unreachable(format!(
+            "no server has run in {} yet, and this command does not start one; start cfgstored, read or write \
+             a key, or name another store with --data-dir or --endpoints",
+            options.host_paths().data_dir().display()
+        )));
+    }
+    Ok(Client::new(options)?)
+}
+
+/// A server leaves its lock file behind, so the client still waits for one that is restarting.
+pub fn has_never_run(options: &Options) -> bool {
+    let paths = options.host_paths();
+    [paths.lock(), paths.socket()]
+        .iter()
+        .all(|path| matches!(path.try_exists(), Ok(false)))
+}
+
+pub fn options(connection: &Connection, autostart: bool) -> Result<Options, Failure> {
+    let security = security::of_endpoints(&connection.security)?;
+    options_for(connection, &connection.endpoints, security, autostart)
+}
+
+pub fn options_for(
+    connection: &Connection,
+    address: &str,
+    (tls, credentials): security::Resolved,
+    autostart: bool,
+) -> Result<Options, Failure> {
+    Ok(Options {
+        address: Address::parse_with(address, &tls)?,
+        tls,
+        credentials,
+        data_dir: connection.data_dir.clone(),
+        autostart,
+        call_timeout: seconds(connection.timeout),
+        client_name: "cfgctl".to_owned(),
+        ..Options::default()
+    })
+}
+
+/// Returns the keyring given by --keyring. It is loaded immediately, so that errors appear before any
+/// request.
+pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>, Failure> {
+    let Some(source) = keyring_source(connection)? else {
+        return Ok(None);
+    };
+    let keyring = LiveKeyring::new(source);
+    keyring.current()?;
+    Ok(Some(Arc::new(keyring)))
+}
+
+/// Parses --keyring. An empty value, for example from the environment, counts as unset.
+pub fn keyring_source(connection: &Connection) -> Result<Option<Source>, Failure> {
+    let source = connection.keyring.as_ref().filter(|source| !source.is_empty());
+    Ok(source.map(|source| Source::parse(source)).transpose()?)
+}

@@ -1,0 +1,61 @@
+//! The commands that find keys.
+
+mod list;
+mod search;
+mod tree;
+
+use std::os::unix::ffi::OsStrExt;
+use std::process::ExitCode;
+
+use cfgstore_common::printable;
+use serde_json::{Value, json};
+
+use crate::arguments::{BrowseCommand, Connection};
+use crate::clients::connect;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::{completion, value};
+
+pub async fn run(
+    connection: &Connection,
+    command: BrowseCommand,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    match command {
+        BrowseCommand::Ls { prefix, long } => {
+            let with_sizes = long || output.is_json();
+            let found = list::read(&connect(connection)?, prefix.as_bytes(), 1, with_sizes).await?;
+            found.print(output, |found| list::lines(&found.entries, long))?;
+        }
+        BrowseCommand::Tree { prefix, depth } => {
+            let found = list::read(&connect(connection)?, prefix.as_bytes(), depth, output.is_json()).await?;
+            found.print(output, tree::lines)?;
+        }
+        BrowseCommand::Search(search) => return search::run(&connect(connection)?, search, output).await,
+        BrowseCommand::Completion { shell } => output.line(completion::script(shell).trim_end())?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Formats a key, or a part of one, for a terminal. Bytes that are not text are escaped one by one, so that the
+/// folders of a binary key stay visible.
+fn shown(name: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in name.utf8_chunks() {
+        text += &printable(chunk.valid());
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text
+}
+
+/// Starts the JSON object for a key or a folder, with the members that `get --json` uses.
+fn json_of_key(name: &[u8]) -> Value {
+    match value::to_text(name) {
+        (key, "text") => json!({ "key": key }),
+        (key, encoding) => json!({ "key": key, "key_encoding": encoding }),
+    }
+}
+
+fn count_of_keys(count: u64) -> String {
+    format!("{count} {}", if count == 1 { "key" } else { "keys" })
+}

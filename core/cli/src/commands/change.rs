@@ -1,0 +1,41 @@
+//! The commands that edit, copy and use keys.
+
+mod copy;
+mod draft;
+mod edit;
+mod editor;
+mod exec;
+mod merge;
+mod text;
+mod variables;
+
+use std::process::ExitCode;
+
+use crate::arguments::{ChangeCommand, Connection};
+use crate::clients::connect_with_keyring;
+use crate::failure::Failure;
+use crate::output::Output;
+
+pub async fn run(
+    connection: &Connection,
+    command: ChangeCommand,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let client = || connect_with_keyring(connection);
+    match command {
+        ChangeCommand::Edit(arguments) => edit::run(connection, &arguments, output).await,
+        ChangeCommand::Cp(arguments) => copy::run(&client()?, arguments, false, output).await,
+        ChangeCommand::Mv(arguments) => copy::run(&client()?, arguments, true, output).await,
+        ChangeCommand::Exec(arguments) => exec::run(&client()?, &arguments, output).await,
+    }
+}
+
+/// Ends a prefix after its last word, so that `/shop/prod` does not include `/shop/production`.
+fn closed(prefix: &str) -> String {
+    let slash = if crate::prefixes::is_open_ended(prefix) {
+        "/"
+    } else {
+        ""
+    };
+    format!("{prefix}{slash}")
+}

@@ -1,0 +1,91 @@
+//! `cfgctl cp` and `cfgctl mv`.
+
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, Transfer, TransferredKey};
+use serde_json::json;
+
+use super::closed;
+use crate::arguments::SourceAndTarget;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::value::to_line;
+use crate::views::{hints, paths, proposal};
+
+pub async fn run(
+    client: &Client,
+    arguments: SourceAndTarget,
+    moves: bool,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let (mut source, mut target) = (arguments.source, arguments.target);
+    if arguments.prefix {
+        (source, target) = (closed(&source), closed(&target));
+    } else if target.ends_with('/') {
+        target.extend(source.rsplit('/').next());
+    }
+    let folder = format!("{target}/");
+    let transfer = Transfer {
+        source: source.clone().into(),
+        target: target.into(),
+        is_prefix: arguments.prefix,
+        moves,
+        replaces: arguments.force,
+        dry_run: arguments.dry_run,
+        comment: arguments.comment,
+    };
+    if arguments.propose.is_set {
+        let txn = client.transfer_txn(&transfer).await?;
+        if txn.is_empty() {
+            return report_missing(client, &source, arguments.prefix, output).await;
+        }
+        return proposal::propose(client, &txn, &transfer.comment, output).await;
+    }
+    let done = client.transfer(&transfer).await?;
+    if done.keys.is_empty() {
+        return report_missing(client, &source, arguments.prefix, output).await;
+    }
+    if output.is_json() {
+        let entry = |key: &TransferredKey| {
+            let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));
+            json!({ "source": source, "target": target, "replaced": key.replaced, "lease": key.lease })
+        };
+        let keys: Vec<_> = done.keys.iter().map(entry).collect();
+        output.json(&json!({ "revision": done.revision, "dry_run": transfer.dry_run, "keys": keys }))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if !arguments.prefix && !done.keys[0].replaced {
+        hints::about_folder(client, &folder).await;
+    }
+    for key in &done.keys {
+        paths::warn_if_shadowing(client, &key.target).await;
+        let replaced = if key.replaced { " (replaced)" } else { "" };
+        let expires = if key.lease == 0 {
+            ""
+        } else {
+            " (expires with the source's lease)"
+        };
+        let (source, target) = (to_line(&key.source), to_line(&key.target));
+        output.line(&format!("{source} → {target}{replaced}{expires}"))?;
+    }
+    let count = format!("{} {}", done.keys.len(), if moves { "moved" } else { "copied" });
+    output.line(&match transfer.dry_run {
+        true => format!("dry run, nothing is written: {count}"),
+        false => format!("revision {}: {count}", done.revision),
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn report_missing(
+    client: &Client,
+    source: &str,
+    is_prefix: bool,
+    output: &Output,
+) -> Result<ExitCode, Failure> {
+    if is_prefix {
+        return Ok(hints::report_empty(client, source, output).await);
+    }
+    paths::refuse_path(client, source).await?;
+    let missing = Failure::not_found(source);
+    Ok(hints::report(client, missing, source, "add --prefix to take them all", output).await)
+}

@@ -1,0 +1,401 @@
+//! `cfgctl edit`.
+//!
+//! A concurrent change is recognised by the value and not by the revision. So a kept edit can be continued after
+//! a compaction or a restore, and a write that only renews a key's time to live is no conflict.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{
+    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, LiveKeyring, PutOptions,
+    RESERVED_PREFIX, Txn, checked_comment,
+};
+use cfgstore_common::printable;
+
+use super::draft::{Draft, resuming_command};
+use super::editor::{Answer, Editor, ask, is_interactive};
+use super::merge::{Lines, merge};
+use crate::arguments::{Connection, Edit, EditFormat};
+use crate::clients::{connect, live_keyring};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::signals::Signals;
+use crate::stderr::say;
+use crate::value::to_line;
+use crate::views::difference::JsonDifference;
+use crate::views::show::Style;
+use crate::views::{hints, paths, proposal};
+
+/// How a round of editing ends, unless it fails.
+enum Outcome {
+    Written(i64),
+    Proposed(Box<ChangeSet>),
+    /// Nothing is written, for this reason, and nothing is to be kept.
+    Dropped(&'static str),
+    EditAgain,
+    Interrupted(libc::c_int),
+}
+
+struct Key<'a> {
+    name: &'a str,
+    comment: &'a str,
+    proposes: bool,
+    /// It has no keyring, so that it shows whether a value is sealed.
+    client: Client,
+    keyring: Option<Arc<LiveKeyring>>,
+}
+
+pub async fn run(
+    connection: &Connection,
+    arguments: &Edit,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    if arguments.key.as_bytes().starts_with(RESERVED_PREFIX) {
+        let message = format!(
+            "key {:?} is one of cfgstore's own, and cannot be edited",
+            arguments.key
+        );
+        return Err(Failure::invalid(message));
+    }
+    let editor = Editor::of_environment()?;
+    let key = Key {
+        name: &arguments.key,
+        comment: checked_comment(arguments.comment.as_bytes())?,
+        proposes: arguments.propose.is_set,
+        client: connect(connection)?,
+        keyring: live_keyring(connection)?,
+    };
+    let stored = key.read().await?.map(|kv| kv.value);
+    if stored.is_none() && arguments.resume.is_none() {
+        paths::refuse_path(&key.client, key.name).await?;
+        if !output.is_json() {
+            say(&format!("key {:?} is new", key.name));
+            hints::about_key(&key.client, key.name, "`edit` takes one of them").await;
+        }
+    }
+    let mut signals = Signals::new()?;
+    let mut draft = match &arguments.resume {
+        Some(file) => Draft::resume(key.name, file)?,
+        None => {
+            let format = arguments
+                .format
+                .unwrap_or(EditFormat::of_value(stored.as_deref()));
+            Draft::create(key.name, stored, format, key.is_sealed())?
+        }
+    };
+    // A key that is new, or was deleted meanwhile, has no stored seal that would show this.
+    if draft.is_sealed && !key.is_sealed() {
+        return Err(key.needs_keyring().into());
+    }
+    for file in draft.others(key.name).iter().filter(|_| !output.is_json()) {
+        say(&format!(
+            "another edit of this key is unfinished: {}",
+            resuming_command(file)
+        ));
+    }
+    let code = loop {
+        let outcome = match editor.run(&draft.file, &mut signals).await {
+            Ok(None) => tokio::select! {
+                biased;
+                number = signals.next() => Ok(Outcome::Interrupted(number)),
+                outcome = review(&key, &mut draft, output) => outcome,
+            },
+            Ok(Some(number)) => Ok(Outcome::Interrupted(number)),
+            Err(failure) => Err(failure),
+        };
+        match outcome {
+            Ok(Outcome::EditAgain) => {}
+            Ok(Outcome::Written(revision)) => {
+                let removed = draft.remove();
+                paths::warn_if_shadowing(&key.client, key.name).await;
+                output.written(revision)?;
+                return removed.map(|()| ExitCode::SUCCESS);
+            }
+            Ok(Outcome::Proposed(set)) => {
+                let removed = draft.remove();
+                return removed.and(proposal::report_proposed(&key.client, &set, output).await);
+            }
+            Ok(Outcome::Dropped(why)) => {
+                draft.remove()?;
+                output.print(
+                    format!("nothing is written: {why}"),
+                    serde_json::json!({ "revision": null }),
+                )?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            Ok(Outcome::Interrupted(number)) => break Ok(ExitCode::from(128u8.saturating_add(number as u8))),
+            Err(failure) => break Err(failure),
+        }
+    };
+    // This comes before any message, because the terminal may have hung up.
+    if draft.is_unchanged() && !draft.has_files_of_editor() {
+        draft.remove()?;
+        return code;
+    }
+    let code = code.unwrap_or_else(|failure| failure.report(output.is_json()));
+    say(&format!("your edit is kept in {}", draft.file.display()));
+    if key.is_sealed() {
+        say(&format!(
+            "the sealed value is there in plaintext, also in hidden files; to discard the edit, remove all of {}",
+            draft.directory.display()
+        ));
+    }
+    say(&format!("continue with: {}", resuming_command(&draft.file)));
+    Ok(code)
+}
+
+/// Checks the text that the editor has left, and writes it.
+async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result<Outcome, Failure> {
+    loop {
+        let file = draft.read()?;
+        if draft.is_unchanged() {
+            return Ok(Outcome::Dropped("the value is unchanged"));
+        }
+        if draft.format.is_emptied(&file) {
+            return Ok(Outcome::Dropped("the file is empty; `cfgctl del` deletes a key"));
+        }
+        let value = match draft.format.parse(&file, draft.base.as_deref()) {
+            Ok(value) => value,
+            Err(failure) => return offer_editor(failure, output).await,
+        };
+        let format = draft.format;
+        let is_stored = |stored: Option<&[u8]>| {
+            stored == Some(&value)
+                || format
+                    .document(stored)
+                    .is_some_and(|document| document.to_json() == value)
+        };
+        if is_stored(draft.base.as_deref()) {
+            return Ok(Outcome::Dropped("the value is unchanged"));
+        }
+        let current = key.read().await?;
+        let stored = current.as_ref().map(|kv| kv.value.clone());
+        if is_stored(stored.as_deref()) {
+            return Ok(Outcome::Dropped("the key has this value already"));
+        }
+        if stored != draft.base {
+            let verb = if stored.is_some() { "changed" } else { "deleted" };
+            if !output.is_json() {
+                say(&format!(
+                    "key {:?} was {verb} while you were editing it:",
+                    key.name
+                ));
+                show(key, format, draft.base.clone(), stored.clone(), output)?;
+            }
+            let is_merged = rebase(draft, &value, stored)?;
+            if is_merged && is_interactive() {
+                say("the changes do not overlap, so your edit now includes that one");
+                continue;
+            }
+            let state = match is_merged {
+                true => "the file now has both changes",
+                false => "the changes overlap, so the file now has both versions",
+            };
+            let message = format!("not written: key {:?} was {verb} meanwhile; {state}", key.name);
+            return offer_editor(Error::new(ErrorKind::Conflict, message).into(), output).await;
+        }
+        let sealed = key.sealed(&value)?;
+        match key.check(sealed.clone()).await {
+            Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
+            checked => checked?,
+        }
+        show(key, format, stored, Some(value), output)?;
+        if is_interactive() {
+            let answers = [
+                ("yes", Answer::Write),
+                ("edit", Answer::Edit),
+                ("no", Answer::Keep),
+                ("discard", Answer::Discard),
+            ];
+            let verb = if key.proposes { "Propose" } else { "Write" };
+            let question = format!("{verb} this? [y]es, [e]dit again, [n]ot now, [d]iscard:");
+            match ask(&question, &answers).await {
+                Answer::Write => {}
+                answer => {
+                    return outcome_of(
+                        answer,
+                        Error::new(ErrorKind::Canceled, "nothing is written").into(),
+                    );
+                }
+            }
+        }
+        match key.write(sealed, current.as_ref()).await {
+            Err(error) if error.kind == ErrorKind::Conflict => {}
+            Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
+            written => return Ok(written?),
+        }
+    }
+}
+
+fn is_about_value(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::SchemaViolation | ErrorKind::TooLarge)
+}
+
+async fn offer_editor(failure: Failure, output: &Output) -> Result<Outcome, Failure> {
+    if !is_interactive() {
+        return Err(failure);
+    }
+    failure.report(output.is_json());
+    let answers = [
+        ("", Answer::Edit),
+        ("yes", Answer::Edit),
+        ("edit", Answer::Edit),
+        ("no", Answer::Keep),
+        ("discard", Answer::Discard),
+    ];
+    let answer = ask("Edit again? [Y]es, [n]ot now, [d]iscard:", &answers).await;
+    outcome_of(answer, failure)
+}
+
+fn outcome_of(answer: Answer, failure: Failure) -> Result<Outcome, Failure> {
+    match answer {
+        Answer::Edit => Ok(Outcome::EditAgain),
+        Answer::Discard => Ok(Outcome::Dropped("the edit is discarded")),
+        Answer::HungUp => Ok(Outcome::Interrupted(libc::SIGHUP)),
+        Answer::Write | Answer::Keep => Err(failure),
+    }
+}
+
+/// Brings the stored value into the draft. Returns false if the user has to choose between two versions.
+fn rebase(draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
+    let format = draft.format;
+    let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
+    let [mine, theirs] = match sides.map(|side| format.document(side)) {
+        [base, mine @ Some(_), theirs @ Some(_)] => [true, false].map(|prefers_mine| {
+            let merged = merge(base.as_ref(), mine.as_ref(), theirs.as_ref(), prefers_mine);
+            format.print(
+                merged
+                    .map(|merged| merged.to_json())
+                    .as_deref()
+                    .map(str::as_bytes),
+            )
+        }),
+        _ => [Some(mine), stored.as_deref()].map(|side| format.print(side)),
+    };
+    let is_merged = mine == theirs;
+    let text = if is_merged {
+        mine
+    } else {
+        Lines::of([&mine, &theirs]).with_markers()
+    };
+    draft.replace(&text, stored)?;
+    Ok(is_merged)
+}
+
+fn show(
+    key: &Key<'_>,
+    format: EditFormat,
+    before: Option<Bytes>,
+    after: Option<Bytes>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    // Without a user, the output may go to a log.
+    if !is_interactive() && (output.is_json() || key.is_sealed()) {
+        return Ok(());
+    }
+    let difference = KeyDifference {
+        key: key.name.to_owned().into(),
+        before,
+        after,
+        unopened: None,
+    };
+    if output.is_json() {
+        say(&serde_json::to_string(&JsonDifference::of(&difference)).unwrap_or_default());
+    } else if let (EditFormat::Text, Some(before), Some(after)) =
+        (format, &difference.before, &difference.after)
+    {
+        output.line(&format!("~ {}", to_line(&difference.key)))?;
+        let [before, after] = [before, after].map(|text| String::from_utf8_lossy(text));
+        for (mark, lines) in ['-', '+'].into_iter().zip(Lines::of([&before, &after]).different) {
+            for line in lines {
+                output.line(&format!("    {mark} {}", printable(line)))?;
+            }
+        }
+    } else {
+        Style::of_stdout().change(output, &difference)?;
+    }
+    Ok(())
+}
+
+impl Key<'_> {
+    fn is_sealed(&self) -> bool {
+        let keyring = self.keyring.as_ref().and_then(|keyring| keyring.for_reading());
+        keyring.is_some_and(|keyring| keyring.covers(self.name.as_bytes()))
+    }
+
+    fn needs_keyring(&self) -> Error {
+        let name = self.name;
+        let message = format!("key {name:?} is sealed; edit it with a --keyring whose patterns cover it");
+        Error::new(ErrorKind::Sealed, message)
+    }
+
+    /// Returns the key with its plaintext. A value that could not be written back as it is stored is refused.
+    async fn read(&self) -> Result<Option<KeyValue>, Error> {
+        let name = self.name;
+        let Some(mut kv) = self.client.get(name).await? else {
+            return Ok(None);
+        };
+        if is_envelope(&kv.value) && !self.is_sealed() {
+            return Err(self.needs_keyring());
+        }
+        if let Some(keyring) = &self.keyring
+            && let Some(plain) = keyring.open(name.as_bytes(), &kv.value)?
+        {
+            kv.value = plain.into();
+        }
+        if kv.value.contains(&0) || str::from_utf8(&kv.value).is_err() {
+            let message = format!("key {name:?} holds binary data; replace it with `cfgctl put KEY @FILE`");
+            return Err(Error::new(ErrorKind::InvalidArgument, message));
+        }
+        Ok(Some(kv))
+    }
+
+    fn sealed(&self, value: &Bytes) -> Result<Bytes, Error> {
+        let sealed = self
+            .keyring
+            .as_ref()
+            .map(|keyring| keyring.seal(self.name.as_bytes(), value));
+        Ok(sealed
+            .transpose()?
+            .flatten()
+            .map_or_else(|| value.clone(), Bytes::from))
+    }
+
+    /// Asks the store whether it would take the value. etcd cannot tell, and has no schemas.
+    async fn check(&self, value: Bytes) -> Result<(), Error> {
+        let apply = Apply {
+            entries: vec![(self.name.into(), value)],
+            dry_run: true,
+            ..Apply::default()
+        };
+        match self.client.apply(&apply).await {
+            Err(error) if error.kind != ErrorKind::Unsupported => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces `current`, or proposes that. The key keeps its lease, and so the time at which it expires.
+    async fn write(&self, value: Bytes, current: Option<&KeyValue>) -> Result<Outcome, Error> {
+        let (revision, lease) = current.map_or((0, 0), |kv| (kv.mod_revision, kv.lease));
+        if self.proposes {
+            let txn = Txn::new()
+                .if_revision(self.name, revision)
+                .put_with_lease(self.name, value, lease);
+            return Ok(Outcome::Proposed(
+                self.client.propose(&txn, self.comment).await?.into(),
+            ));
+        }
+        let options = PutOptions {
+            if_revision: Some(revision),
+            lease,
+            comment: self.comment.to_owned(),
+            ..PutOptions::default()
+        };
+        self.client
+            .put(self.name, value, &options)
+            .await
+            .map(Outcome::Written)
+    }
+}

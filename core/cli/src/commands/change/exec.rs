@@ -1,0 +1,130 @@
+//! `cfgctl exec`.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+use cfgstore_client::paths::Layers;
+use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
+use cfgstore_common::printable;
+use serde_json::json;
+
+use super::closed;
+use super::variables::{DOTENV_KEY, Variable, Variables};
+use crate::arguments::Exec;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::value::to_line;
+use crate::views::hints;
+
+pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Result<ExitCode, Failure> {
+    let prefixes: Vec<String> = arguments.prefix.iter().map(|prefix| closed(prefix)).collect();
+    let layers = prefixes.iter().map(|prefix| prefix.clone().into_bytes());
+    let layers = Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?;
+    let (revision, keys) = read(client, &layers).await?;
+    // This is more likely a wrong prefix than a program without settings.
+    if keys.is_empty() {
+        return Ok(hints::report_empty(client, &prefixes[0], output).await);
+    }
+    let mut variables = Variables::default();
+    for (name, found) in &keys {
+        found.iter().try_for_each(|(_, kv)| check_opened(kv))?;
+        if name == DOTENV_KEY && !layers.merges() {
+            for (layer, kv) in found {
+                variables.add(*layer, &kv.key, name, &kv.value)?;
+            }
+        } else if let Some(value) = layers.combine(found.iter().map(|(_, kv)| &kv.value[..])) {
+            let (layer, kv) = &found[0];
+            variables.add(*layer, &kv.key, name, &value)?;
+        }
+    }
+    let variables = variables.checked(&arguments.allow)?;
+    match arguments.command.split_first() {
+        Some((program, rest)) if !arguments.dry_run => {
+            let values = variables
+                .iter()
+                .map(|(name, variable)| (name, OsStr::from_bytes(&variable.value)));
+            let error = Command::new(program).args(rest).envs(values).exec();
+            if error.kind() == io::ErrorKind::ArgumentListTooLong {
+                return Err(too_large(&variables));
+            }
+            Failure::invalid(format!("cannot run {}: {error}", to_line(program.as_bytes())))
+                .report(output.is_json());
+            Ok(ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
+                127
+            } else {
+                126
+            }))
+        }
+        _ => {
+            if output.is_json() {
+                let entry =
+                    |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
+                let variables: Vec<_> = variables.iter().map(entry).collect();
+                output.json(&json!({ "revision": revision, "variables": variables }))?;
+            } else {
+                variables
+                    .keys()
+                    .try_for_each(|name| output.line(&printable(name)))?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// For each name below the prefixes, the keys that count, with the positions of their layers.
+type Keys = BTreeMap<Vec<u8>, Vec<(usize, KeyValue)>>;
+
+/// Reads all layers at one revision.
+async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Failure> {
+    let (mut revision, mut keys) = (0, Keys::new());
+    for (layer, prefix) in layers.prefixes().iter().enumerate() {
+        let read = client.range(&Range::prefix(prefix).revision(revision)).await?;
+        if revision == 0 {
+            revision = read.revision;
+        }
+        for kv in read.kvs {
+            let name = &kv.key[prefix.len()..];
+            let found = keys.entry(name.to_vec()).or_default();
+            // As with several .env files, one hides only the variables that it sets.
+            if found.is_empty() || layers.merges() || name == DOTENV_KEY {
+                found.push((layer, kv));
+            }
+        }
+    }
+    Ok((revision, keys))
+}
+
+fn check_opened(kv: &KeyValue) -> Result<(), Error> {
+    match &kv.unopened {
+        Some(error) => Err(Error::clone(error)),
+        None if is_envelope(&kv.value) => {
+            let message = format!(
+                "key {} is sealed; name its keyring with --keyring",
+                to_line(&kv.key)
+            );
+            Err(Error::new(ErrorKind::Sealed, message))
+        }
+        None => Ok(()),
+    }
+}
+
+fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {
+    let mut by_size: Vec<&Variable> = variables.values().collect();
+    by_size.sort_by_key(|variable| std::cmp::Reverse(variable.value.len()));
+    let largest: Vec<&str> = by_size
+        .iter()
+        .take(3)
+        .map(|variable| variable.origin.as_str())
+        .collect();
+    Failure::invalid(format!(
+        "the arguments and {} variables exceed the kernel's limit (`getconf ARG_MAX`); use a longer prefix; the \
+         largest values are {}",
+        variables.len(),
+        largest.join(", ")
+    ))
+}

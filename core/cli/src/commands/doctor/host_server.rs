@@ -1,0 +1,314 @@
+//! The server that a program uses on this host: its socket, its process, its mirror and its space.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use cfgstore_client::host::{HostPaths, explain_denial};
+use cfgstore_client::{Address, AgentStatus, Client, Options, trust};
+use cfgstore_mirror::{ReadError, Reader};
+use tokio::net::UnixStream;
+
+use super::finding::{Check, Level, Report};
+use super::program::Program;
+use super::{service, start};
+use crate::output::human_bytes;
+use crate::server_process::{Process, is_server, outdated_warning};
+use crate::value::quoted;
+
+/// The default of `cfgstore.stale_after`.
+const STALE_AFTER: Duration = Duration::from_secs(30);
+const SHARED_MEMORY: &str = "/dev/shm";
+/// Less free space than this is a problem even for an empty store.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+/// A warning needs less than this many times the space that would be a problem.
+const RESERVE_FACTOR: u64 = 4;
+/// The log and a snapshot need about this much room to grow.
+const DISK_RESERVE_BYTES: u64 = 16 << 20;
+
+/// Returns the paths of the server on this host that the options lead to.
+pub fn paths(options: &Options) -> HostPaths {
+    match &options.address {
+        Address::Unix(socket) => HostPaths::new(socket.parent().unwrap_or(socket)),
+        _ => options.host_paths(),
+    }
+}
+
+/// Returns whether the server answers.
+pub async fn examine(program: &Program, options: &Options, report: &mut Report) -> bool {
+    let (name, mut paths) = (&program.name, paths(options));
+    let socket = match &options.address {
+        Address::Members(_) => return false,
+        Address::Unix(socket) => socket.clone(),
+        _ => paths.socket(),
+    };
+    if let Err(untrusted) = trust::check(&socket) {
+        report.problem(
+            Check::Permissions,
+            format!("{name}: {untrusted}"),
+            "move the data directory",
+        );
+        return false;
+    }
+    match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
+        Err(ErrorKind::PermissionDenied) => {
+            let message = format!("{name} may not use {}", socket.display());
+            report.problem(Check::Permissions, message, &explain_denial(&socket));
+            return false;
+        }
+        Err(ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::NotADirectory) => {
+            start::examine(program, options, &paths, report);
+            // The directory of another socket, such as /run, is no data directory.
+            if socket == paths.socket() {
+                examine_space(&paths, options.mirror_dir.as_deref(), 0, report);
+            }
+            return false;
+        }
+        _ => {}
+    }
+    let status = async {
+        let address = Address::Unix(socket.clone());
+        Client::new(Options {
+            address,
+            autostart: false,
+            ..options.clone()
+        })?
+        .agent_status()
+        .await
+    };
+    let status = status.await;
+    match &status {
+        // The server tells a process without access only the reason. A login may still admit it.
+        Ok(Some(agent)) if agent.pid == 0 => {
+            if options.credentials.is_none() {
+                report_refusal(name, &agent.last_error, report);
+            }
+            return options.credentials.is_some();
+        }
+        Ok(Some(agent)) => {
+            // The socket may be outside the data directory. A relative path is that of another working directory.
+            if agent.data_dir.is_absolute() {
+                paths = HostPaths::new(&agent.data_dir);
+            }
+            examine_process(agent, &paths, report);
+        }
+        // etcd has no mirror and no data directory that a client knows.
+        Ok(None) => return true,
+        Err(error) if error.kind == cfgstore_client::ErrorKind::Denied => {
+            report_refusal(name, &error.message, report);
+            return false;
+        }
+        Err(error) => report.problem(
+            Check::Server,
+            format!(
+                "the server at {} does not answer ({})",
+                socket.display(),
+                error.message
+            ),
+            &read_log(&paths),
+        ),
+    }
+    let agent = status.ok().flatten();
+    let mirror_dir = agent.as_ref().map(|agent| agent.mirror_dir.as_path());
+    let link = mirror_of(options, &paths, mirror_dir);
+    let mirror_bytes = examine_mirror(program, options, &paths, &link, report);
+    examine_space(
+        &paths,
+        mirror_dir.or(options.mirror_dir.as_deref()),
+        mirror_bytes,
+        report,
+    );
+    agent.is_some()
+}
+
+fn report_refusal(program: &str, why: &str, report: &mut Report) {
+    let message = format!("the server refuses {program}: {why}");
+    report.problem(
+        Check::Permissions,
+        message,
+        "give its user a rule with --local-access",
+    );
+}
+
+fn read_log(paths: &HostPaths) -> String {
+    if paths.belongs_to_service() {
+        "look for the cause with `journalctl -u cfgstored`".to_owned()
+    } else {
+        format!(
+            "look for the cause with `tail {}`, or in the log of its service",
+            quoted(paths.log())
+        )
+    }
+}
+
+fn examine_process(agent: &AgentStatus, paths: &HostPaths, report: &mut Report) {
+    let dir = paths.data_dir().display();
+    report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
+    report.version(&format!("the server in {dir}"), &agent.version);
+    if !agent.last_error.is_empty() {
+        let (level, what) = if agent.publish_failed {
+            (Level::Problem, "cannot update its mirror")
+        } else {
+            (Level::Warning, "reports an error")
+        };
+        let message = format!("the server in {dir} {what} ({})", agent.last_error);
+        report.add(level, Check::Mirror, message, &read_log(paths));
+    }
+    if let Some(warning) = outdated_warning(agent) {
+        let remedy = format!(
+            "restart its service, or run `cfgctl stop --data-dir {}`",
+            quoted(paths.data_dir())
+        );
+        let message = warning
+            .split_once(". Restart")
+            .map_or(&warning[..], |(fact, _)| fact);
+        report.warning(Check::Versions, message.to_owned(), &remedy);
+    }
+    // The reported id may be that of another container, so the holder of the lock comes first.
+    let process = match File::open(paths.lock()) {
+        Ok(lock) => Process::locking(&lock).ok().flatten(),
+        Err(_) => Process::find(agent.pid).filter(is_server),
+    };
+    match process {
+        Some(process) if is_server(&process) => {
+            service::examine_control_group(&process, paths.data_dir(), report);
+            service::examine_remove_ipc(&process, &agent.mirror_dir, report);
+        }
+        // An application runs the member in its own process.
+        Some(_) => {}
+        None => report.unexamined(
+            Check::Service,
+            format!("the process of the server in {dir} is not visible"),
+            "run `cfgctl doctor` as root, in the server's container",
+        ),
+    }
+}
+
+/// Returns the mirror that a reader opens. Without a link, that is the one which the server has `reported`.
+fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> PathBuf {
+    let configured = options
+        .mirror_dir
+        .clone()
+        .filter(|_| !options.has_private_agent());
+    let link = paths
+        .own_rule_link()
+        .or(configured)
+        .unwrap_or_else(|| paths.mirror_link());
+    match reported {
+        Some(dir) if !link.exists() && dir.is_absolute() => dir.to_owned(),
+        _ => link,
+    }
+}
+
+/// Returns the size of the mirror, or 0 if that is unknown.
+fn examine_mirror(
+    program: &Program,
+    options: &Options,
+    paths: &HostPaths,
+    link: &Path,
+    report: &mut Report,
+) -> u64 {
+    let name = &program.name;
+    if options.credentials.is_some() && !options.has_private_agent() {
+        if !program.is_cfgctl() {
+            let message = format!("{name} logs in, so it reads the mirror of an agent of its own");
+            report.unexamined(
+                Check::Mirror,
+                message,
+                "check the status of the client in that program",
+            );
+        }
+        return 0;
+    }
+    let opened = Reader::open(link).and_then(|mut reader| Ok((reader.snapshot()?, reader.heartbeat_age())));
+    let (snapshot, age) = match opened {
+        Ok(opened) => opened,
+        // cfgctl reads from the server.
+        Err(_) if program.is_cfgctl() => return 0,
+        Err(ReadError::Denied { path }) => {
+            let message = format!("{name} may not read the mirror {}", path.display());
+            report.problem(Check::Permissions, message, &explain_denial(link));
+            return 0;
+        }
+        Err(error) => {
+            report.problem(Check::Mirror, format!("{name}: {error}"), &read_log(paths));
+            return 0;
+        }
+    };
+    report.ok(
+        Check::Permissions,
+        format!("{name} may use the socket and the mirror"),
+    );
+    let limit = program
+        .setting("stale_after")
+        .and_then(|secs| Duration::try_from_secs_f64(secs.parse().ok()?).ok());
+    let (mirror, revision) = (link.display(), snapshot.revision());
+    let remedy = format!("make the server and its members reachable; {}", read_log(paths));
+    match age {
+        Some(age) if age <= limit.unwrap_or(STALE_AFTER) => {
+            report.ok(
+                Check::Mirror,
+                format!("{mirror} is current (revision {revision})"),
+            );
+        }
+        Some(age) => {
+            let message = format!(
+                "{mirror} is stale (revision {revision}, confirmed {} s ago)",
+                age.as_secs()
+            );
+            report.problem(Check::Mirror, message, &remedy);
+        }
+        None => {
+            let message = format!("{mirror} is stale (revision {revision}, not confirmed by a member)");
+            report.problem(Check::Mirror, message, &remedy);
+        }
+    }
+    snapshot.size_bytes()
+}
+
+/// A new generation of the mirror, and a new snapshot on disk, are written before the old ones are removed.
+fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64, report: &mut Report) {
+    let mirror_dir = mirror_dir.filter(|dir| dir.is_absolute() && !dir.starts_with(SHARED_MEMORY));
+    let enlarge =
+        "remove files, or run `mount -o remount,size=1G /dev/shm` as root; a container needs --shm-size";
+    let places = [
+        (
+            mirror_dir.unwrap_or(Path::new(SHARED_MEMORY)),
+            MIN_FREE_BYTES,
+            mirror_dir.map_or(enlarge, |_| "free space there"),
+        ),
+        (
+            paths.data_dir(),
+            DISK_RESERVE_BYTES,
+            "free space on that disk, or enlarge it",
+        ),
+    ];
+    for (dir, reserve_bytes, remedy) in places {
+        let existing = dir
+            .ancestors()
+            .find(|dir| fs::metadata(dir).is_ok())
+            .unwrap_or(Path::new("."));
+        let (name, needed) = (dir.display(), mirror_bytes + reserve_bytes);
+        match rustix::fs::statvfs(existing).map(|system| cfgstore_os::free_bytes(&system)) {
+            Ok(Some(free)) if free < needed * RESERVE_FACTOR => {
+                let level = if free < needed {
+                    Level::Problem
+                } else {
+                    Level::Warning
+                };
+                let (free, wanted) = (human_bytes(free), human_bytes(needed * RESERVE_FACTOR));
+                let message = format!("{name} is short of space ({free} free, {wanted} recommended)");
+                report.add(level, Check::Space, message, remedy);
+            }
+            Ok(free) => {
+                let free = free.map_or_else(
+                    || "no limit".to_owned(),
+                    |free| format!("{} free", human_bytes(free)),
+                );
+                report.ok(Check::Space, format!("{name} has enough space ({free})"));
+            }
+            Err(error) => report.unexamined(Check::Space, format!("{name}: {error}"), "check it with `df`"),
+        }
+    }
+}

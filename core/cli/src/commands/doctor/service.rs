@@ -1,0 +1,133 @@
+//! What systemd does to a server: control groups, `PrivateTmp=` and `RemoveIPC=`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::autostart::STARTED_BY_CLIENT;
+
+use super::finding::{Check, Report};
+use crate::server_process::Process;
+use crate::sys::host::{Account, glob};
+use crate::value::quoted;
+
+/// systemd's default for the highest id of a system user, whose files logind never removes.
+const LAST_SYSTEM_UID: u32 = 999;
+
+/// The beginnings of the names of services that are certainly not those of cfgstored.
+const OTHER_SERVICES: [&str; 6] = ["php", "apache2", "httpd", "cron", "gunicorn", "uwsgi"];
+
+/// Returns the service in whose control group a process runs.
+fn service_of(process: &Process) -> Option<String> {
+    let groups = fs::read_to_string(format!("/proc/{}/cgroup", process.id)).ok()?;
+    let paths = groups
+        .lines()
+        .filter(|line| line.starts_with("0::") || line.contains(":name=systemd:"));
+    let mut units = paths.flat_map(|line| line.rsplit('/'));
+    let unit = units.find(|name| name.ends_with(".service") || name.ends_with(".scope"))?;
+    unit.ends_with(".service").then(|| unit.to_owned())
+}
+
+/// Says how to restart a process.
+pub fn restart(process: &Process) -> String {
+    match service_of(process) {
+        Some(unit) => format!("run `systemctl restart {}`", quoted(unit)),
+        None => format!("restart process {}", process.id),
+    }
+}
+
+/// Returns the directories of which `PrivateTmp=` gives a process its own.
+pub fn private_dirs(process: &Process) -> Vec<PathBuf> {
+    let mounts = fs::read(format!("/proc/{}/mountinfo", process.id)).unwrap_or_default();
+    let private = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
+        [_, _, _, source, dir, ..] if source.contains("/systemd-private-") => Some(dir.into()),
+        _ => None,
+    };
+    String::from_utf8_lossy(&mounts)
+        .lines()
+        .filter_map(private)
+        .collect()
+}
+
+pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Report) {
+    let name = format!("cfgstored (process {})", server.id);
+    let Some(unit) = service_of(server) else {
+        return report.ok(Check::Service, format!("{name} is not part of another service"));
+    };
+    let is_started_by_client = fs::read(format!("/proc/{}/environ", server.id)).map(|variables| {
+        variables
+            .split(|&byte| byte == 0)
+            .any(|variable| variable.starts_with(STARTED_BY_CLIENT.as_bytes()))
+    });
+    let is_other_service = OTHER_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
+    if !is_other_service && !matches!(is_started_by_client, Ok(true)) {
+        return if is_started_by_client.is_ok() || unit.starts_with("cfgstore") {
+            report.ok(Check::Service, format!("{name} runs as {unit}"))
+        } else {
+            let message =
+                format!("{name} runs in {unit}, and only its user can see whether a client started it");
+            report.unexamined(
+                Check::Service,
+                message,
+                &format!(
+                    "check that `systemctl status {}` shows it as the main process",
+                    quoted(&unit)
+                ),
+            )
+        };
+    }
+    let remedy = format!(
+        "run it as a service of its own: `cfgctl stop --data-dir {}`, and `systemctl enable --now cfgstored` (for an \
+         agent, cfgstore-agent) with that data directory",
+        quoted(data_dir)
+    );
+    let message =
+        format!("{name} runs in the control group of {unit}, so a restart of that service kills it");
+    report.warning(Check::Service, message, &remedy);
+}
+
+/// Warns if logind deletes the mirror at the end of its owner's last session.
+pub fn examine_remove_ipc(server: &Process, mirror_dir: &Path, report: &mut Report) {
+    let Some(uid) = status_number(server, "Uid:").filter(|uid| *uid > LAST_SYSTEM_UID) else {
+        return;
+    };
+    let user = Account::with_id(uid).name;
+    let has_logind = Path::new("/run/systemd/seats").is_dir();
+    let lingers = Path::new("/var/lib/systemd/linger").join(&user).exists();
+    if has_logind && mirror_dir.starts_with("/dev/shm") && !lingers && removes_ipc() {
+        report.warning(
+            Check::Service,
+            format!(
+                "systemd-logind deletes {} when user {user} logs out, because of RemoveIPC",
+                mirror_dir.display()
+            ),
+            &format!(
+                "run `loginctl enable-linger {}`, or run the server as a system user",
+                quoted(&user)
+            ),
+        );
+    }
+}
+
+fn removes_ipc() -> bool {
+    let matches = |pattern: &str| glob(Path::new(pattern)).unwrap_or_default();
+    let mut files: Vec<PathBuf> = ["/usr/lib", "/run", "/etc"]
+        .iter()
+        .flat_map(|dir| matches(&format!("{dir}/systemd/logind.conf.d/*.conf")))
+        .collect();
+    files.sort_by_key(|file| file.file_name().map(ToOwned::to_owned));
+    files.insert(0, "/etc/systemd/logind.conf".into());
+    let texts: Vec<String> = files.iter().flat_map(fs::read_to_string).collect();
+    let mut settings = texts
+        .iter()
+        .flat_map(|text| text.lines())
+        .filter_map(|line| line.split_once('='));
+    let last = settings.rfind(|(name, _)| name.trim() == "RemoveIPC");
+    last.is_none_or(|(_, value)| !["no", "false", "off", "0"].contains(&value.trim()))
+}
+
+/// Returns the first number in a line of `/proc/ID/status`.
+pub fn status_number(process: &Process, field: &str) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.id)).ok()?;
+    let numbers = status.lines().find_map(|line| line.strip_prefix(field))?;
+    numbers.split_whitespace().next()?.parse().ok()
+}

@@ -1,0 +1,123 @@
+//! Whether a program could start its server, which is not running.
+
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::Path;
+
+use cfgstore_client::autostart::find_binary;
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::{Address, Options};
+use cfgstore_os::effective_user_id;
+use rustix::fs::{Access, access};
+
+use super::finding::{Check, Report};
+use super::program::Program;
+use crate::sys::host::Account;
+use crate::value::quoted;
+
+const LOG_END_BYTES: u64 = 4096;
+
+pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: &mut Report) {
+    let (name, dir) = (&program.name, paths.data_dir());
+    let absent = format!("no server runs in {}", dir.display());
+    if paths.belongs_to_service() {
+        let remedy = "run `systemctl start cfgstored`, and `journalctl -u cfgstored` if that fails";
+        return report.problem(
+            Check::Server,
+            format!("{absent}, and clients wait for its service"),
+            remedy,
+        );
+    }
+    if let Address::Unix(socket) = &options.address {
+        let remedy = "start the service that provides it, such as cfgstore-agent, or correct the path";
+        let message = format!(
+            "no server listens on {}, and {name} does not start one",
+            socket.display()
+        );
+        return report.problem(Check::Server, message, remedy);
+    }
+    if !options.autostart {
+        let remedy = match options.address {
+            Address::Embedded => format!("start its service, or run `cfgstored --data-dir {}`", quoted(dir)),
+            _ => "allow it to start an agent, or give it the socket of the service cfgstore-agent".to_owned(),
+        };
+        return report.problem(
+            Check::Server,
+            format!("{absent}, and {name} does not start one"),
+            &remedy,
+        );
+    }
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let existing = dir.ancestors().find(|dir| dir.exists()).unwrap_or(&dir);
+    if let Err(error) = access(existing, Access::WRITE_OK | Access::EXEC_OK) {
+        let user = quoted(Account::with_id(effective_user_id()).name);
+        // A pool falls back to its home directory only while the host has no store.
+        let is_fallback = program
+            .account
+            .as_ref()
+            .and_then(|account| account.home.as_ref())
+            .is_some_and(|home| {
+                options.data_dir.is_none() && dir == Path::new(home).join(".local/share/cfgstore")
+            });
+        let wanted = quoted(if is_fallback {
+            Path::new("/var/lib/cfgstore")
+        } else {
+            &dir
+        });
+        let remedy = if existing == dir {
+            format!(
+                "start the server as the directory's owner, or run `chown -R {user}: {}` as root",
+                quoted(&dir)
+            )
+        } else {
+            format!("run `install -d -m 750 -o {user} {wanted}` as root")
+        };
+        let message = format!(
+            "{absent}, and {name} cannot write to {} to start one: {error}",
+            existing.display()
+        );
+        return report.problem(Check::Permissions, message, &remedy);
+    }
+    match find_binary(options.cfgstored.as_deref()) {
+        Ok(_) => examine_last_start(&absent, paths, report),
+        Err(error) => report.problem(
+            Check::Server,
+            format!("{name}: {}", error.message),
+            "install cfgstored",
+        ),
+    }
+}
+
+/// Only Raft knows whether a directory belongs to a cluster, so this goes by the traces of the last start.
+fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
+    let modified = |file: &Path| file.metadata().and_then(|found| found.modified()).ok();
+    // Each server writes the lock file at its start, and one that a client has started then writes the log.
+    let logged = modified(&paths.log());
+    let is_started_by_client = logged.is_some() && logged >= modified(&paths.lock());
+    if !is_started_by_client && paths.data_dir().join("identity").exists() {
+        report.warning(
+            Check::Server,
+            format!("{absent}, and its last one was not started by a client"),
+            "start its service; a client starts only the store of a single host, and no member of a cluster",
+        );
+    } else if let Some(error) = final_error(&paths.log()).filter(|_| is_started_by_client) {
+        report.problem(
+            Check::Server,
+            format!("{absent}, and the last one failed ({error})"),
+            "remove that cause; the next call then tries again",
+        );
+    } else {
+        report.ok(Check::Server, format!("{absent}; the first call starts one"));
+    }
+}
+
+/// Returns the message with which the server exited, if the log ends with one.
+fn final_error(log: &Path) -> Option<String> {
+    let length = log.metadata().ok().filter(|found| found.is_file())?.len();
+    let (mut file, mut end) = (File::open(log).ok()?, Vec::new());
+    file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES)))
+        .ok()?;
+    file.take(LOG_END_BYTES).read_to_end(&mut end).ok()?;
+    let end = String::from_utf8_lossy(&end);
+    Some(end.lines().last()?.strip_prefix("cfgstored: ")?.to_owned())
+}

@@ -1,0 +1,68 @@
+//! The versions of the parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use cfgstore_client::autostart::find_binary;
+
+use super::external::{self, Runner};
+use super::finding::{Check, Report};
+use super::program::Program;
+
+const REINSTALL: &str = "install one version of all parts, and then restart the servers and php-fpm";
+
+/// Asks each cfgstored that a program would start. Only these and cfgctl also name their commit.
+pub fn examine_installed(programs: &[Program], runner: &Runner, report: &mut Report) {
+    let own = cfgstore_process::version!();
+    report.version("cfgctl", cfgstore_client::VERSION);
+    let settings = programs.iter().map(|program| program.setting("cfgstored"));
+    let servers = settings
+        .chain([None])
+        .flat_map(|path| find_binary(path.map(Path::new)));
+    for server in servers.collect::<BTreeSet<_>>() {
+        let name = server.display().to_string();
+        // Any user can name a program in a pool, and a wrapper may ignore the option and start the server.
+        if !server.ends_with("cfgstored") {
+            let message = format!("{name} is not run, because its name is not cfgstored");
+            report.unexamined(
+                Check::Versions,
+                message,
+                "compare its version with `cfgctl --version`",
+            );
+            continue;
+        }
+        let text = match runner.run(&server, &["--version"]) {
+            Ok(text) => text,
+            Err(why) => {
+                report.unexamined(Check::Versions, why, external::REMEDY);
+                continue;
+            }
+        };
+        let line = text.lines().next().and_then(|line| line.split_once(' '));
+        let build = line.map_or("unknown", |(_, build)| build);
+        let version = build.split_once(' ').map_or(build, |(version, _)| version);
+        report.version(&name, version);
+        let has_commit = |build: &str| build.ends_with(')') && !build.ends_with("(unknown commit)");
+        if version == cfgstore_client::VERSION && build != own && has_commit(build) && has_commit(own) {
+            let message = format!("the commits differ: {name} is {build}, and cfgctl is {own}");
+            report.warning(Check::Versions, message, REINSTALL);
+        }
+    }
+}
+
+pub fn compare(report: &mut Report) {
+    let mut parts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (part, version) in &report.versions {
+        parts.entry(version).or_default().push(part);
+    }
+    let describe = |(version, parts): (&&str, &Vec<&str>)| format!("{version} ({})", parts.join(", "));
+    let versions: Vec<String> = parts.iter().map(describe).collect();
+    match &versions[..] {
+        [version] => report.ok(Check::Versions, format!("all parts have version {version}")),
+        _ => report.warning(
+            Check::Versions,
+            format!("the versions differ: {}", versions.join("; ")),
+            REINSTALL,
+        ),
+    }
+}

@@ -1,0 +1,202 @@
+//! `cfgctl apply`.
+
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, KeyDifference, KeyValue, Range};
+use cfgstore_common::printable;
+use serde::Serialize;
+
+use super::plan::Plan;
+use super::source::{self, Source, shown};
+use crate::arguments::Apply;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::prefixes::{check_prefix, is_open_ended};
+use crate::progress::Progress;
+use crate::value::to_line;
+use crate::views::difference::{JsonDifference, counts};
+use crate::views::show::Style;
+use crate::views::wait::Waiter;
+use crate::views::{leased, proposal};
+
+#[derive(Serialize)]
+struct Report {
+    revision: i64,
+    dry_run: bool,
+    changes: Vec<JsonDifference>,
+    skipped: Vec<String>,
+}
+
+pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Result<ExitCode, Failure> {
+    if arguments.prune {
+        check_prefix("--prune", &arguments.prefix)?;
+    }
+    let source = source::read(&arguments.directory, output)?;
+    if arguments.prune && !source.is_complete {
+        return Err(Failure::invalid(
+            "--prune needs a directory, because it would delete every key but that of this one file"
+                .to_owned(),
+        ));
+    }
+    let range = Range::prefix(&arguments.prefix);
+    let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
+    let progress = Progress::spinner(output, "Reading the store");
+    let stored = client.range(&range).await?;
+    let plan = Plan::new(arguments, &source, &stored.kvs);
+    drop(progress);
+    let refusal = prune_refusal(arguments, &plan, &stored.kvs);
+    if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
+        return Err(Failure::invalid(format!("nothing is written: {why}")));
+    }
+    if arguments.propose.is_set {
+        warn(arguments, &source, &plan, output);
+        if !plan.changes.is_empty() {
+            return proposal::propose(client, &plan.txn(), &arguments.comment, output).await;
+        }
+        let json = serde_json::json!({ "change_set": null, "keys": 0, "violations": 0 });
+        output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let revision = if plan.changes.is_empty() {
+        stored.revision
+    } else {
+        let _progress = Progress::spinner(output, if arguments.dry_run { "Checking" } else { "Writing" });
+        plan.commit(client, arguments, stored.revision).await?
+    };
+    warn(arguments, &source, &plan, output);
+    if !output.is_json() {
+        let writes = plan
+            .changes
+            .iter()
+            .map(|change| (&change.key[..], change.after.clone()));
+        for warning in crate::views::paths::shadowing(client, writes, &stored.kvs).await {
+            output.warn(&format!("warning: {warning}"));
+        }
+    }
+    // A closed output ends the command successfully, so it must not skip the wait.
+    let printed = report(arguments, &source, &plan, revision, output);
+    if let Some(waiter) = waiter {
+        waiter.wait(revision, output).await?;
+    }
+    printed?;
+    if let Some(why) = refusal.filter(|_| !output.is_json()) {
+        output.warn(&why);
+    }
+    let differs = arguments.dry_run && !plan.changes.is_empty();
+    Ok(if differs {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    })
+}
+
+/// Returns whether the prefix seems to lack its last slash.
+fn lacks_slash(arguments: &Apply) -> bool {
+    !arguments.exact_prefix && is_open_ended(&arguments.prefix)
+}
+
+/// Returns why the plan's deletions suggest a wrong prefix, or an empty or wrong directory.
+fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Option<String> {
+    let (prefix, deleted) = (&arguments.prefix, plan.deleted().count());
+    let last = plan.deleted().last()?;
+    if lacks_slash(arguments) {
+        return Some(format!(
+            "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of its neighbours \
+             ({deleted} keys in all, such as {}); write {:?}, or add --exact-prefix if you mean this",
+            to_line(last),
+            format!("{prefix}/"),
+        ));
+    }
+    let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
+    (!arguments.yes && deleted + plan.kept.len() == unleased).then(|| {
+        format!(
+            "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file for any of them; \
+             add --yes to confirm",
+            shown(&arguments.directory)
+        )
+    })
+}
+
+fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output) {
+    if let Some(key) = source.documents.keys().next().filter(|_| lacks_slash(arguments)) {
+        let (prefix, key) = (printable(&arguments.prefix), printable(key));
+        output.warn(&format!(
+            "warning: the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; add the \
+             slash, or --exact-prefix if you mean this"
+        ));
+    }
+    for warning in &source.warnings {
+        output.warn(&format!("warning: {warning}"));
+    }
+    for document in plan.changes.iter().filter_map(|change| change.document) {
+        if let Some(warning) = &document.warning {
+            output.warn(&format!("warning: {}: {warning}", shown(&document.file)));
+        }
+    }
+    let replaced = plan.changes.iter().filter_map(|change| change.before);
+    leased::warn(leased::MADE_PERMANENT, replaced, output);
+    let kept = plan.expiring.iter().copied();
+    leased::warn(
+        "keys that equal their files keep their lease, and will expire",
+        kept,
+        output,
+    );
+    // The JSON report of a write lists the skipped files.
+    if !output.is_json() || arguments.propose.is_set {
+        for skipped in &source.skipped {
+            output.warn(&format!(
+                "skipped {}: {}",
+                shown(&skipped.file),
+                printable(&skipped.why)
+            ));
+        }
+        for kv in &plan.kept {
+            output.warn(&format!("kept {}, because its file is skipped", to_line(&kv.key)));
+        }
+    }
+}
+
+fn report(
+    arguments: &Apply,
+    source: &Source,
+    plan: &Plan<'_>,
+    revision: i64,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let differences: Vec<KeyDifference> = plan
+        .changes
+        .iter()
+        .map(|change| KeyDifference {
+            key: change.key.clone(),
+            before: change.before.map(|kv| kv.value.clone()),
+            after: change.after.clone(),
+            unopened: None,
+        })
+        .collect();
+    if output.is_json() {
+        let skipped = source.skipped.iter();
+        output.json(&Report {
+            revision,
+            dry_run: arguments.dry_run,
+            changes: differences.iter().map(JsonDifference::of).collect(),
+            skipped: skipped
+                .map(|skipped| skipped.file.display().to_string())
+                .collect(),
+        })?;
+        return Ok(());
+    }
+    let style = Style::of_stdout();
+    for difference in &differences {
+        style.change(output, difference)?;
+    }
+    let counts = counts(&differences);
+    output.line(&match () {
+        () if plan.changes.is_empty() => format!(
+            "nothing differs: {} keys at revision {revision}",
+            source.documents.len()
+        ),
+        () if arguments.dry_run => format!("dry run, nothing is written: {counts}"),
+        () => format!("revision {revision}: {counts}"),
+    })?;
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Finds the documents in a directory tree, and their keys.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirEntry};
+use std::path::{Path, PathBuf};
+
+use cfgstore_documents::Format;
+
+use super::source::shown;
+use crate::input::document;
+
+pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
+
+/// The files of a directory.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// The documents' files by their keys.
+    pub files: BTreeMap<String, (PathBuf, Format)>,
+    pub skipped: Vec<Skipped>,
+    /// The hidden folders, as prefixes of keys. They are not read, and their keys are never pruned.
+    pub hidden_folders: Vec<String>,
+    /// Files and directories that stop the run, each with the cause.
+    pub problems: Vec<(PathBuf, String)>,
+}
+
+/// A file that is not read.
+#[derive(Debug)]
+pub struct Skipped {
+    pub file: PathBuf,
+    pub why: String,
+    /// The keys that its author may have meant. They are never pruned.
+    pub keys: Vec<String>,
+}
+
+pub fn list(root: &Path) -> Listing {
+    let mut listing = Listing::default();
+    match fs::canonicalize(root) {
+        Ok(real_root) => listing.scan(&real_root, root, ""),
+        Err(error) => listing.problems.push((root.to_owned(), error.to_string())),
+    }
+    listing
+}
+
+impl Listing {
+    /// The system's limit on the length of a path bounds the recursion.
+    fn scan(&mut self, real_root: &Path, dir: &Path, key: &str) {
+        let mut entries = match fs::read_dir(dir).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+            Ok(entries) => entries,
+            Err(error) => return self.problems.push((dir.to_owned(), error.to_string())),
+        };
+        entries.sort_by_cached_key(|entry| (yields(&entry.path()), entry.file_name()));
+        for entry in entries {
+            if let Err(why) = self.add(real_root, &entry, key) {
+                self.problems.push((entry.path(), why));
+            }
+        }
+    }
+
+    fn add(&mut self, real_root: &Path, entry: &DirEntry, dir_key: &str) -> Result<(), String> {
+        let (path, name) = (entry.path(), entry.file_name());
+        let name = name.to_str().ok_or("the name is not UTF-8; rename it")?;
+        if let Some(visible) = name.strip_prefix('.').filter(|_| name != ".env") {
+            // Folders such as .git and files such as .gitignore are no documents, and get no message.
+            let environment = name.strip_prefix(".env.");
+            if path.is_dir() {
+                self.hidden_folders.push(format!("{dir_key}{name}/"));
+            } else if environment.is_some() || document(name).is_some() {
+                let why = match environment {
+                    Some(_) => {
+                        "it is hidden; to write it to the key env of its environment's prefix, name it after -f"
+                    }
+                    None => "it is hidden",
+                };
+                self.skip(
+                    path,
+                    why.to_owned(),
+                    dir_key,
+                    &[name, visible, environment.unwrap_or(name)],
+                );
+            }
+            return Ok(());
+        }
+        let is_link = entry.file_type().map_err(|error| error.to_string())?.is_symlink();
+        if is_link && !fs::canonicalize(&path).is_ok_and(|real| real.starts_with(real_root)) {
+            return Err("the link leads out of the directory, or is broken".to_owned());
+        }
+        let metadata = fs::metadata(&path).map_err(|error| error.to_string())?;
+        if metadata.is_dir() && is_link {
+            return Err("a link to a directory is not followed; copy the directory".to_owned());
+        } else if metadata.is_dir() {
+            self.scan(real_root, &path, &format!("{dir_key}{name}/"));
+            return Ok(());
+        } else if !metadata.is_file() {
+            return Err("neither a file nor a directory".to_owned());
+        }
+        let Some((stem, format)) = document(name) else {
+            self.skip(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
+            return Ok(());
+        };
+        let key = format!("{dir_key}{stem}");
+        let Some((other, _)) = self.files.get(&key) else {
+            self.files.insert(key, (path, format));
+            return Ok(());
+        };
+        let why = format!("{} also maps to the key {key:?}; keep one of them", shown(other));
+        if !yields(&path) || yields(other) {
+            return Err(why);
+        }
+        self.skip(path, why, dir_key, &[]);
+        Ok(())
+    }
+
+    /// Skips a file. Its keys are its names, also without any number of extensions, as for `db.json.txt`.
+    fn skip(&mut self, file: PathBuf, why: String, dir_key: &str, names: &[&str]) {
+        let stems = names.iter().flat_map(|name| {
+            let ends = name.match_indices('.').map(|(at, _)| at).chain([name.len()]);
+            ends.filter(|&end| end > 0)
+                .map(move |end| format!("{dir_key}{}", &name[..end]))
+        });
+        let keys = stems.collect();
+        self.skipped.push(Skipped { file, why, keys });
+    }
+}
+
+/// Returns whether a file gives way to another one with its key. Every release applies a folder that has
+/// `db.json` beside `db.toml` or `db.JSON`, and reads the first.
+fn yields(file: &Path) -> bool {
+    let extension = file.extension().and_then(|extension| extension.to_str());
+    extension.is_some_and(|extension| !["json", "yaml", "yml", "ini", "env", "php"].contains(&extension))
+}

@@ -1,0 +1,142 @@
+//! `cfgctl export`.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, Range};
+use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
+use serde_json::json;
+
+use super::names::Names;
+use crate::arguments::Export;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::progress::Progress;
+use crate::value::{quoted, to_line};
+use crate::views::{hints, leased};
+
+pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Result<ExitCode, Failure> {
+    let dir = &arguments.directory;
+    check_dir(dir, arguments.force)?;
+    let range = Range::prefix(&arguments.prefix).revision(arguments.revision.unwrap_or(0));
+    let progress = Progress::spinner(output, "Reading the store");
+    let mut found = client.range(&range).await?;
+    drop(progress);
+    // Applied again, such a key would never expire.
+    leased::warn("keys with a lease are not exported", &found.kvs, output);
+    found.kvs.retain(|kv| kv.lease == 0);
+    let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
+    let format = arguments.format;
+    let mut names = Names::default();
+    let mut files = Vec::new();
+    // Convert all keys first, so that an invalid one fails the export before any file is written.
+    for kv in &found.kvs {
+        let bad =
+            |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
+        let path = match &kv.key[arguments.prefix.len()..] {
+            [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
+            [b'/', ..] => Err(format!(
+                "write --prefix {}",
+                quoted(format!("{}/", arguments.prefix))
+            )),
+            rest => names.file_of(rest, format),
+        };
+        let path = path.map_err(bad)?;
+        let value = Value::of_stored(&kv.value).map_err(|error| bad(error.to_string()))?;
+        files.push((path, text_of(&value, format).map_err(bad)?));
+        progress.advance(1);
+    }
+    drop(progress);
+    let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
+    fs::create_dir_all(dir).map_err(|error| unwritable(dir, &error))?;
+    // With a keyring, any file may hold a decrypted secret.
+    let mode = if client.options().keyring.is_some() {
+        0o600
+    } else {
+        0o666
+    };
+    for (path, text) in &files {
+        write(dir, path, text, mode).map_err(|error| unwritable(&dir.join(path), &error))?;
+        progress.advance(1);
+    }
+    drop(progress);
+    let revision = arguments.revision.unwrap_or(found.revision);
+    let text = format!(
+        "{} files in {} at revision {revision}",
+        files.len(),
+        dir.display()
+    );
+    output.print(text, json!({ "files": files.len(), "revision": revision }))?;
+    if files.is_empty() && !output.is_json() {
+        hints::about_prefix(client, &arguments.prefix).await;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints a value as a file that is small enough for `apply`. Indentation can multiply the size.
+fn text_of(value: &Value, format: Format) -> Result<String, String> {
+    let mut text = format.print(value).map_err(|error| error.to_string())?;
+    if text.len() > MAX_DOCUMENT_BYTES && format == Format::Json {
+        text = value.to_json();
+    }
+    if text.len() <= MAX_DOCUMENT_BYTES {
+        return Ok(text);
+    }
+    let remedy = match format {
+        Format::Json => "save it with `cfgctl get KEY`",
+        _ => "use --format json",
+    };
+    Err(format!(
+        "its file would have more than {MAX_DOCUMENT_BYTES} bytes, the most that apply reads; {remedy}"
+    ))
+}
+
+fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
+    let is_empty = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+        Err(error) => return Err(unwritable(dir, &error)),
+        Ok(mut entries) => entries.next().is_none(),
+    };
+    if is_empty || force {
+        return Ok(());
+    }
+    Err(Failure::invalid(format!(
+        "{} is not empty: choose a new directory, or use --force to replace files in it",
+        dir.display()
+    )))
+}
+
+/// Writes a file atomically. Links are not followed, so nothing outside `root` is modified.
+fn write(root: &Path, path: &str, text: &str, mode: u32) -> io::Result<()> {
+    let mut dir = root.to_owned();
+    let (dirs, name) = path
+        .rsplit_once('/')
+        .map_or((None, path), |(dirs, name)| (Some(dirs), name));
+    for part in dirs.into_iter().flat_map(|dirs| dirs.split('/')) {
+        dir.push(part);
+        match fs::create_dir(&dir) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ if fs::symlink_metadata(&dir)?.is_dir() => {}
+            _ => return Err(io::Error::other(format!("{} is not a directory", dir.display()))),
+        }
+    }
+    let temporary = dir.join(format!(".cfgctl-{}", std::process::id()));
+    let written = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&temporary)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .and_then(|()| fs::rename(&temporary, dir.join(name)));
+    if written.is_err() {
+        let _ = fs::remove_file(&temporary);
+    }
+    written
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::invalid(format!("cannot write {}: {error}", path.display()))
+}

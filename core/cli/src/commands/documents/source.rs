@@ -1,0 +1,189 @@
+//! The documents that `apply` reads from a directory, a file or standard input.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use cfgstore_common::printable;
+use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Value};
+
+use super::consul;
+use super::directory::{self, Listing, Skipped};
+use crate::failure::Failure;
+use crate::input;
+use crate::output::Output;
+use crate::progress::Progress;
+
+/// Maximum size of all files of a run, and of the values that they become.
+const MAX_TOTAL_BYTES: usize = 256 << 20;
+
+/// What `apply` has read.
+#[derive(Debug, Default)]
+pub struct Source {
+    /// The documents by their keys, without the prefix.
+    pub documents: BTreeMap<String, Document>,
+    pub skipped: Vec<Skipped>,
+    pub hidden_folders: Vec<String>,
+    pub warnings: Vec<String>,
+    /// Whether the source stands for everything below the prefix, so that other keys may be pruned.
+    pub is_complete: bool,
+}
+
+#[derive(Debug)]
+pub struct Document {
+    pub file: PathBuf,
+    /// The value as it is stored. A parsed value would need many times the memory.
+    pub value: Bytes,
+    /// What the user should know if the value is written.
+    pub warning: Option<String>,
+}
+
+/// Reads every document, or fails with the problems of all files.
+pub fn read(path: &Path, output: &Output) -> Result<Source, Failure> {
+    if path == Path::new("-") || !path.metadata().is_ok_and(|metadata| metadata.is_dir()) {
+        return read_single(path);
+    }
+    let listing = {
+        let _progress = Progress::spinner(output, "Listing files");
+        directory::list(path)
+    };
+    let progress = Progress::items(output, "Reading files", Some(listing.files.len() as u64));
+    read_listed(listing, MAX_TOTAL_BYTES, || progress.advance(1))
+}
+
+fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) -> Result<Source, Failure> {
+    let Listing {
+        files,
+        skipped,
+        hidden_folders,
+        mut problems,
+    } = listing;
+    let mut source = Source {
+        skipped,
+        hidden_folders,
+        is_complete: true,
+        ..Source::default()
+    };
+    let (mut budget, mut total_bytes) = (Budget::default(), 0);
+    for (key, (file, format)) in files {
+        on_file();
+        let parsed = read_bytes(&file).and_then(|bytes| {
+            let parsed = format.parse_within(&bytes, &mut budget);
+            let value = parsed.map(|value| {
+                (
+                    consul::is_export(&value),
+                    value.to_json(),
+                    format.warning(&bytes, &value),
+                )
+            });
+            total_bytes += bytes
+                .len()
+                .max(value.as_ref().map_or(0, |(_, json, _)| json.len()));
+            value.map_err(|error| error.describe(&bytes))
+        });
+        match parsed {
+            _ if total_bytes > max_bytes => {
+                let why =
+                    format!("the files have more than {max_bytes} bytes; apply one subfolder at a time");
+                problems.push((file, why));
+                break;
+            }
+            Ok((is_export, json, warning)) => {
+                if is_export {
+                    source.warnings.push(format!(
+                        "{} looks like the output of `consul kv export`, but is read as one document; for its \
+                         keys, name the file itself after -f",
+                        shown(&file)
+                    ));
+                }
+                let value = json.into();
+                source.documents.insert(key, Document { file, value, warning });
+            }
+            Err(why) => problems.push((file, why)),
+        }
+    }
+    problems.sort();
+    let mut lines: Vec<String> = problems.iter().map(|(file, why)| problem(file, why)).collect();
+    match lines.len() {
+        0 => return Ok(source),
+        1 => {}
+        count => lines.insert(
+            0,
+            format!("nothing is written, because {count} files have errors:"),
+        ),
+    }
+    Err(Failure::invalid(lines.join("\n")))
+}
+
+/// Reads one file: the keys of an export from Consul, or one document.
+fn read_single(path: &Path) -> Result<Source, Failure> {
+    let bad = |why: &str| Failure::invalid(problem(path, why));
+    let bytes = read_bytes(path).map_err(|why| bad(&why))?;
+    let named = path
+        .file_name()
+        .and_then(|name| input::single_document(name.to_str()?));
+    let parsed = named.map_or(Format::Json, |(_, format)| format).parse(&bytes);
+    let document = |value: Bytes, warning| Document {
+        file: path.to_owned(),
+        value,
+        warning,
+    };
+    let mut source = Source::default();
+    match (parsed, named) {
+        (Ok(Value::Array(entries)), _) if consul::are_entries(&entries) => {
+            let export = consul::read(entries).map_err(|why| bad(&why))?;
+            let values = export.values.into_iter();
+            source
+                .documents
+                .extend(values.map(|(key, value)| (key, document(value, None))));
+            source.warnings.extend(export.warning);
+            source.is_complete = true;
+        }
+        (Ok(value), Some((key, format))) => {
+            let warning = format.warning(&bytes, &value);
+            source
+                .documents
+                .insert(key.to_owned(), document(value.to_json().into(), warning));
+        }
+        (Err(error), Some(_)) => return Err(bad(&error.describe(&bytes))),
+        (parsed, None) => {
+            let cause = parsed.err().map(|error| format!(" ({error})"));
+            return Err(bad(&format!(
+                "neither a directory, nor a file that ends in {}, nor the output of `consul kv export`{}; for one \
+                 key, use `cfgctl put KEY @FILE --format FORMAT`",
+                directory::EXTENSIONS,
+                cause.unwrap_or_default()
+            )));
+        }
+    }
+    Ok(source)
+}
+
+fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
+    input::read_file(path, MAX_DOCUMENT_BYTES).map_err(|error| error.to_string())
+}
+
+fn problem(file: &Path, why: &str) -> String {
+    format!("{}: {why}", shown(file))
+}
+
+/// Formats a file name for one line of a message.
+pub fn shown(file: &Path) -> String {
+    printable(&file.to_string_lossy()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_size_of_all_files_is_limited() {
+        let dir = tempfile::tempdir().unwrap();
+        for (path, text) in [("b.json", "[1]"), ("c.json", "2"), ("d.txt", "none")] {
+            std::fs::write(dir.path().join(path), text).unwrap();
+        }
+        let read = |max_bytes| read_listed(directory::list(dir.path()), max_bytes, || ());
+        assert_eq!(read(4).unwrap().documents.keys().collect::<Vec<_>>(), ["b", "c"]);
+        assert!(format!("{:?}", read(3).unwrap_err()).contains("c.json: the files have more than 3 bytes"));
+    }
+}

@@ -1,0 +1,54 @@
+//! `cfgctl history`, `log`, `diff`, `blame`, `rollback` and `retention`.
+
+mod blame;
+mod compare;
+mod log;
+mod retention;
+
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, HistoryQuery, Range};
+
+use crate::arguments::{HistoryCommand, Keys};
+use crate::failure::Failure;
+use crate::output::Output;
+
+pub async fn run(client: &Client, command: HistoryCommand, output: &mut Output) -> Result<ExitCode, Failure> {
+    match command {
+        HistoryCommand::History(arguments) => log::history(client, &arguments, output).await?,
+        HistoryCommand::Log(arguments) => log::log(client, &arguments, output).await?,
+        HistoryCommand::Diff(arguments) => return compare::diff(client, &arguments, output).await,
+        HistoryCommand::Blame { key } => blame::run(client, &key, output).await?,
+        HistoryCommand::Rollback(arguments) => return compare::rollback(client, &arguments, output).await,
+        HistoryCommand::Retention(command) => retention::run(client, command, output).await?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn range(keys: &Keys) -> Range {
+    if keys.prefix {
+        Range::prefix(&keys.key)
+    } else {
+        Range::key(&keys.key)
+    }
+}
+
+/// Explains an empty result if neither the store nor its history has the keys, as after a typing mistake.
+/// The command has already succeeded, so a failure of this check is ignored.
+async fn warn_if_unknown(client: &Client, keys: &Keys) {
+    let present = client.range(&range(keys).keys_only().limit(1)).await;
+    let any_change = HistoryQuery {
+        newest_first: true,
+        limit: 1,
+        ..HistoryQuery::of(range(keys))
+    };
+    if present.is_ok_and(|found| found.count == 0)
+        && client
+            .history(&any_change)
+            .await
+            .is_ok_and(|changes| changes.is_empty())
+    {
+        let what = if keys.prefix { "key with the prefix" } else { "key" };
+        eprintln!("cfgctl: no {what} {:?} is known, now or in the history", keys.key);
+    }
+}

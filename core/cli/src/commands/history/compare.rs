@@ -1,0 +1,159 @@
+//! `cfgctl diff` and `cfgctl rollback`.
+
+use std::collections::HashSet;
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, KeyDifference, KeyValue};
+use serde::Serialize;
+
+use super::{range, warn_if_unknown};
+use crate::arguments::{Diff, Rollback};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::prefixes::{check_prefix, is_open_ended};
+use crate::value::to_line;
+use crate::views::difference::{JsonDifference, counts};
+use crate::views::leased;
+use crate::views::proposal::report_proposed;
+use crate::views::show::Style;
+
+/// JSON output of `diff`.
+#[derive(Serialize)]
+struct Compared {
+    from: i64,
+    to: i64,
+    changes: Vec<JsonDifference>,
+}
+
+/// JSON output of `rollback`.
+#[derive(Serialize)]
+struct RolledBack {
+    revision: i64,
+    dry_run: bool,
+    changes: Vec<JsonDifference>,
+    /// Number of changed keys that did not fit in `changes`.
+    unlisted: u64,
+}
+
+pub async fn diff(client: &Client, arguments: &Diff, output: &mut Output) -> Result<ExitCode, Failure> {
+    let Diff { keys, from, to } = arguments;
+    let found = client.diff(&range(keys), *from, *to).await?;
+    if output.is_json() {
+        output.json(&Compared {
+            from: *from,
+            to: found.to,
+            changes: found.keys.iter().map(JsonDifference::of).collect(),
+        })?;
+    } else {
+        show(&found.keys, output)?;
+    }
+    Ok(code(!found.keys.is_empty()))
+}
+
+fn show(differences: &[KeyDifference], output: &mut Output) -> Result<(), Failure> {
+    let style = Style::of_stdout();
+    for difference in differences {
+        style.change(output, difference)?;
+    }
+    Ok(())
+}
+
+fn code(differs: bool) -> ExitCode {
+    if differs {
+        ExitCode::FAILURE
+    } else {
+        ExitCode::SUCCESS
+    }
+}
+
+/// Warns if a prefix without its last slash, such as `/shop/prod`, has taken `/shop/production/` along.
+fn warn_of_neighbours(prefix: &str, differences: &[KeyDifference], unlisted: u64, output: &mut Output) {
+    if !is_open_ended(prefix) {
+        return;
+    }
+    let is_neighbour = |key: &&[u8]| key.get(prefix.len()).is_some_and(|&next| next != b'/');
+    let neighbours = match differences.iter().map(|it| &it.key[..]).find(is_neighbour) {
+        Some(key) => format!("includes keys beside that folder, such as {}", to_line(key)),
+        None if unlisted > 0 => "may include unlisted keys beside that folder".to_owned(),
+        None => return,
+    };
+    let folder = format!("{prefix}/");
+    output.warn(&format!(
+        "warning: the prefix {prefix:?} does not end with /, so the rollback {neighbours}; {folder:?} selects only \
+         the folder"
+    ));
+}
+
+/// Names the keys that lose their lease, or explains why a rollback of such keys changes nothing.
+fn warn_of_leases(present: &[KeyValue], differences: &[KeyDifference], output: &mut Output) {
+    if differences.is_empty() {
+        return leased::warn("keys with a lease have no history, and stay", present, output);
+    }
+    let changed: HashSet<_> = differences.iter().map(|it| &it.key).collect();
+    leased::warn(
+        leased::MADE_PERMANENT,
+        present.iter().filter(|kv| changed.contains(&kv.key)),
+        output,
+    );
+}
+
+pub async fn rollback(
+    client: &Client,
+    arguments: &Rollback,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let Rollback {
+        keys,
+        to,
+        dry_run,
+        comment,
+        propose,
+    } = arguments;
+    if keys.prefix {
+        check_prefix("a rollback", &keys.key)?;
+    }
+    // Without the permission to read, or with too many keys, only a warning is lost.
+    let present = client.range(&range(keys).keys_only()).await;
+    let present = present.map(|found| found.kvs).unwrap_or_default();
+    if propose.is_set {
+        let set = client.propose_rollback(&range(keys), *to, comment).await?;
+        let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
+        warn_of_leases(&present, &changes, output);
+        if keys.prefix {
+            warn_of_neighbours(&keys.key, &changes, 0, output);
+        }
+        return report_proposed(client, &set, output).await;
+    }
+    let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
+    let differences = &done.changes;
+    warn_of_leases(&present, differences, output);
+    if differences.is_empty() {
+        warn_if_unknown(client, keys).await;
+    }
+    if keys.prefix {
+        warn_of_neighbours(&keys.key, differences, done.unlisted, output);
+    }
+    if output.is_json() {
+        output.json(&RolledBack {
+            revision: done.revision,
+            dry_run: *dry_run,
+            changes: differences.iter().map(JsonDifference::of).collect(),
+            unlisted: done.unlisted,
+        })?;
+    } else {
+        show(differences, output)?;
+        let counts = match done.unlisted {
+            0 => counts(differences),
+            unlisted => format!(
+                "{}, and {unlisted} more keys that are not listed",
+                counts(differences)
+            ),
+        };
+        output.line(&match () {
+            () if differences.is_empty() => format!("nothing differs from revision {to}"),
+            () if *dry_run => format!("dry run, nothing is written: {counts}"),
+            () => format!("revision {}: {counts}", done.revision),
+        })?;
+    }
+    Ok(code(*dry_run && !differences.is_empty()))
+}

@@ -1,0 +1,78 @@
+//! `cfgctl retention`: how much history is kept.
+
+use bytes::Bytes;
+use cfgstore_client::{Client, Retention};
+use serde_json::json;
+
+use crate::arguments::RetentionCommand;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::time::age_text;
+use crate::value::{to_line, to_text};
+
+pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        RetentionCommand::List => print(&client.retention().await?, output),
+        RetentionCommand::Set {
+            prefix,
+            count,
+            max_age,
+            yes,
+        } => {
+            let rule = Retention {
+                prefix: Bytes::from(prefix),
+                count,
+                max_age_secs: max_age.unwrap_or(0),
+            };
+            if !yes && needs_confirmation(&rule) {
+                return Err(Failure::invalid(format!(
+                    "nothing is changed: the rule \"{}\" would immediately and permanently delete the rest \
+                     of the history; add --yes to confirm",
+                    text(&rule)
+                )));
+            }
+            client.set_retention(&rule).await?;
+            crate::views::paths::warn_if_field(Some(client), &rule.prefix, output).await;
+            output.print(text(&rule), to_json(&rule))
+        }
+        RetentionCommand::Remove { prefix } => {
+            client.remove_retention(&prefix).await?;
+            output.print(
+                format!("removed the rule of {prefix:?}"),
+                json!({ "removed": prefix }),
+            )
+        }
+    }
+}
+
+/// Detects rules that are probably mistakes. For example, `3m` means three minutes, not months.
+fn needs_confirmation(rule: &Retention) -> bool {
+    rule.count == 0 || (1..24 * 3600).contains(&rule.max_age_secs)
+}
+
+fn print(rules: &[Retention], output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        output.json(&rules.iter().map(to_json).collect::<Vec<_>>())?;
+        return Ok(());
+    }
+    for rule in rules {
+        output.line(&text(rule))?;
+    }
+    Ok(())
+}
+
+fn text(rule: &Retention) -> String {
+    let keys = match &rule.prefix[..] {
+        b"" => "every key".to_owned(),
+        prefix => to_line(prefix),
+    };
+    match (rule.count, rule.max_age_secs) {
+        (0, _) => format!("{keys}: no history"),
+        (count, 0) => format!("{keys}: {count} changes of each key"),
+        (count, secs) => format!("{keys}: {count} changes of each key, for {}", age_text(secs)),
+    }
+}
+
+fn to_json(rule: &Retention) -> serde_json::Value {
+    json!({ "prefix": to_text(&rule.prefix).0, "count": rule.count, "max_age_secs": rule.max_age_secs })
+}

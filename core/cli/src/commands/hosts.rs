@@ -1,0 +1,118 @@
+//! `cfgctl hosts`.
+
+use std::time::Duration;
+
+use cfgstore_client::fleet::Host;
+use cfgstore_client::{Client, Range};
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::views::hosts::{cell, discover, state, to_json};
+
+/// How long hosts get to report the current revision, so that healthy ones do not appear to be behind.
+const REFRESH_TIME: Duration = Duration::from_secs(1);
+
+pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let fleet = discover(client, &Range::prefix("")).await?;
+    let revision = client.range(&Range::key("\0").keys_only()).await?.revision;
+    let refresh = async {
+        while fleet
+            .check(revision)
+            .await
+            .hosts
+            .iter()
+            .any(|host| state(host, revision) == "behind")
+        {
+            sleep(REFRESH_TIME / 10).await;
+        }
+    };
+    let _ = timeout(REFRESH_TIME, refresh).await;
+    let survey = fleet.list().await;
+    let hosts = Vec::from_iter(survey.hosts.iter().map(|host| to_json(host, revision)));
+    output.print(
+        table(&survey.hosts, revision),
+        json!({ "revision": revision, "complete": survey.gaps.is_empty(), "hosts": hosts }),
+    )?;
+    if survey.gaps.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::unreachable(survey.gaps.join("; ")))
+}
+
+fn table(hosts: &[Host], revision: i64) -> String {
+    let mut rows = vec![
+        [
+            "HOST",
+            "POOL",
+            "REVISION",
+            "CONFIRMED",
+            "STATE",
+            "USER",
+            "DIRECTORY",
+            "LABELS",
+        ]
+        .map(cell),
+    ];
+    for host in hosts {
+        let confirmed = format!("{}s ago", host.confirmed_ago.as_secs());
+        let (name, shown, state) = (
+            host.name.as_str(),
+            host.revision.to_string(),
+            state(host, revision),
+        );
+        let labels = host.labels.join(",");
+        rows.push(
+            [
+                name,
+                "",
+                &shown,
+                &confirmed,
+                state,
+                &host.user,
+                &host.data_dir,
+                &labels,
+            ]
+            .map(cell),
+        );
+        for (pool, used) in &host.pools {
+            rows.push([name, pool, &used.to_string(), &confirmed, "", "", "", ""].map(cell));
+        }
+    }
+    let width = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .max()
+            .unwrap_or(0)
+    };
+    let has_labels = hosts.iter().any(|host| !host.labels.is_empty());
+    let columns = rows[0].len() - usize::from(!has_labels);
+    let widths = Vec::from_iter((0..columns).map(width));
+    let lines = rows.iter().map(|row| {
+        let cells = row
+            .iter()
+            .zip(&widths)
+            .map(|(cell, &width)| format!("{cell:width$}"));
+        Vec::from_iter(cells).join("  ").trim_end().to_owned()
+    });
+    Vec::from_iter(lines).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pools_follow_their_host_and_names_are_escaped() {
+        let mut host = Host::default();
+        (host.name, host.revision) = ("web".to_owned(), 7);
+        host.pools.push(("a\nb".to_owned(), 6));
+        assert_eq!(
+            table(&[host], 8),
+            "HOST  POOL  REVISION  CONFIRMED  STATE   USER  DIRECTORY\n\
+             web   -     7         0s ago     behind  -     -\n\
+             web   a\\nb  6         0s ago     -       -     -"
+        );
+    }
+}

@@ -1,0 +1,139 @@
+//! The change sets that the rotation of a key has to respect, and those that it creates.
+
+use bytes::Bytes;
+use cfgstore_client::seal::{is_envelope, key_id_of};
+use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
+
+use crate::output::Output;
+use crate::views::proposal::UNDECIDED;
+
+/// A change set stays well below the servers' default limit of 1.5 MiB, although it also keeps the old values.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// A key that a change set would change, which is open or being released.
+pub struct Pending {
+    pub change_set: i64,
+    /// What the user can do to close the change set.
+    pub remedy: &'static str,
+    pub key: Bytes,
+    /// The id of the keyring's key that seals the proposed value.
+    pub sealed_with: Option<String>,
+}
+
+/// Returns the pending changes below a prefix. The client must have no keyring.
+pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
+    let open = match client.change_sets(UNDECIDED, 0).await {
+        Err(error) if error.kind == ErrorKind::Unsupported && !has_records(client).await => Vec::new(),
+        listed => listed?,
+    };
+    let mut found = Vec::new();
+    for set in open {
+        let differences = client.change_set(set.id).await?.differences;
+        let changes = differences.into_iter().map(|difference| difference.change);
+        for change in changes.filter(|change| change.key.starts_with(prefix.as_bytes())) {
+            found.push(Pending {
+                change_set: set.id,
+                remedy: match set.state {
+                    ChangeSetState::Releasing => "let its release end or withdraw it",
+                    _ => "publish or discard it",
+                },
+                // A slice would keep the whole response in memory.
+                key: Bytes::copy_from_slice(&change.key),
+                sealed_with: change.after.as_deref().and_then(key_id_of).map(str::to_owned),
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Finds change sets behind an older agent, which cannot list them although its members have some.
+async fn has_records(client: &Client) -> bool {
+    let found = client.range(&Range::prefix("/_cfgstore/change/").limit(1)).await;
+    found.is_ok_and(|found| !found.kvs.is_empty())
+}
+
+/// Collects the resealed values of protected keys in change sets.
+#[derive(Default)]
+pub struct Proposer {
+    description: String,
+    /// The protected prefixes in key order, once the first value has arrived.
+    prefixes: Vec<Bytes>,
+    batch: Batch,
+    change_sets: Vec<i64>,
+}
+
+#[derive(Default)]
+struct Batch {
+    txn: Txn,
+    size_bytes: usize,
+    /// The longest protected prefix of its keys. The reviewers of one rule may not see the keys of another.
+    prefix: Option<Bytes>,
+    has_plaintext: bool,
+}
+
+impl Proposer {
+    pub fn new(description: String) -> Proposer {
+        Proposer {
+            description,
+            ..Proposer::default()
+        }
+    }
+
+    pub async fn add(
+        &mut self,
+        client: &Client,
+        stored: &KeyValue,
+        sealed: Bytes,
+        output: &mut Output,
+    ) -> Result<()> {
+        if self.prefixes.is_empty() {
+            self.prefixes = client
+                .protection()
+                .await?
+                .into_iter()
+                .map(|rule| rule.prefix)
+                .collect();
+        }
+        let prefix = self
+            .prefixes
+            .iter()
+            .rfind(|prefix| stored.key.starts_with(prefix))
+            .cloned();
+        let size_bytes = stored.key.len() + sealed.len();
+        if prefix != self.batch.prefix || self.batch.size_bytes + size_bytes > BATCH_BYTES {
+            self.flush(client, output).await?;
+        }
+        let batch = std::mem::take(&mut self.batch);
+        self.batch = Batch {
+            txn: batch
+                .txn
+                .if_revision(&stored.key, stored.mod_revision)
+                .put(&stored.key, sealed),
+            size_bytes: batch.size_bytes + size_bytes,
+            prefix,
+            has_plaintext: batch.has_plaintext || !is_envelope(&stored.value),
+        };
+        Ok(())
+    }
+
+    /// Returns the ids of all its change sets.
+    pub async fn finish(mut self, client: &Client, output: &mut Output) -> Result<Vec<i64>> {
+        self.flush(client, output).await?;
+        Ok(self.change_sets)
+    }
+
+    async fn flush(&mut self, client: &Client, output: &mut Output) -> Result<()> {
+        let batch = std::mem::take(&mut self.batch);
+        if batch.txn.is_empty() {
+            return Ok(());
+        }
+        let id = client.propose(&batch.txn, &self.description).await?.id;
+        self.change_sets.push(id);
+        if batch.has_plaintext {
+            output.warn(&format!(
+                "change set {id} keeps the old plaintext; run `cfgctl change erase {id}` after its publication"
+            ));
+        }
+        Ok(())
+    }
+}

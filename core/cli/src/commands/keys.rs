@@ -1,0 +1,212 @@
+//! The commands that read, write, watch and lock single keys.
+
+mod lock;
+mod set;
+
+use std::io::{self, IsTerminal};
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
+
+use crate::arguments::KeysCommand;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::Output;
+use crate::time::seconds;
+use crate::views::paths::{self, Shape};
+use crate::views::wait::{Waiter, report_written};
+use crate::views::{hints, proposal};
+
+pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
+    let put_argument = match &command {
+        KeysCommand::Put { value, .. } if !output.is_json() => Some(value.clone()),
+        _ => None,
+    };
+    match command {
+        KeysCommand::Get {
+            key,
+            prefix: true,
+            rev,
+            limit,
+            keys_only,
+            ..
+        } => {
+            let mut range = Range::prefix(&key)
+                .revision(rev.unwrap_or(0))
+                .limit(limit.unwrap_or(0));
+            if keys_only {
+                range = range.keys_only();
+            }
+            let found = client.range(&range).await?;
+            output.range(&found, keys_only)?;
+            if found.kvs.iter().any(|kv| kv.unopened.is_some()) {
+                return Ok(Failure::code_of_unopened());
+            }
+            if found.kvs.is_empty() && rev.is_none() && !key.is_empty() && !output.is_json() {
+                hints::about_prefix(client, &key).await;
+            }
+        }
+        KeysCommand::Get {
+            key,
+            keys_only: true,
+            rev,
+            ..
+        } => {
+            let range = Range::key(&key).revision(rev.unwrap_or(0)).keys_only();
+            let Some(kv) = client.range(&range).await?.kvs.pop() else {
+                let missing = Failure::not_found(&key);
+                return Ok(hints::report(client, missing, &key, "add --prefix to print them", output).await);
+            };
+            output.value(&kv, true)?;
+        }
+        KeysCommand::Get {
+            key,
+            rev,
+            exact,
+            raw,
+            format,
+            from,
+            ..
+        } => {
+            let shape = format.map_or(if raw { Shape::Raw } else { Shape::Stored }, Shape::File);
+            return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
+        }
+        KeysCommand::Set { target, value } => {
+            let value = Input::of_argument(&value)?.text()?.into_bytes();
+            return set::write(client, target, Some(value), output).await;
+        }
+        KeysCommand::Unset(target) => return set::write(client, target, None, output).await,
+        KeysCommand::Put {
+            key,
+            value,
+            format,
+            if_revision,
+            if_absent,
+            ttl,
+            comment,
+            propose,
+            wait,
+        } => {
+            let (value, warning) = Input::of_argument(&value)?.into_stored(format)?;
+            let verb = if propose.is_set {
+                "was proposed"
+            } else {
+                "was stored"
+            };
+            let warning = warning.map(|text| text.replacen("was stored", verb, 1));
+            let if_revision = if if_absent { Some(0) } else { if_revision };
+            let warn = |output: &mut Output| {
+                if let Some(warning) = warning {
+                    output.warn(&format!("warning: {warning}"));
+                }
+                if let Some(argument) = &put_argument {
+                    hints::about_value(argument);
+                }
+            };
+            if propose.is_set {
+                let set = client
+                    .propose(&conditional(&key, if_revision).put(&key, value), &comment)
+                    .await?;
+                warn(output);
+                return proposal::report_proposed(client, &set, output).await;
+            }
+            let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
+            let revision = client
+                .put(
+                    &key,
+                    value,
+                    &PutOptions {
+                        if_revision,
+                        comment,
+                        ttl: ttl.map(seconds),
+                        ..PutOptions::default()
+                    },
+                )
+                .await?;
+            warn(output);
+            paths::warn_if_shadowing(client, &key).await;
+            report_written(revision, waiter, output).await?;
+        }
+        KeysCommand::Del {
+            key,
+            if_revision,
+            comment,
+            propose,
+        } => {
+            if propose.is_set {
+                let txn = conditional(&key, if_revision).delete(&key);
+                return proposal::propose(client, &txn, &comment, output).await;
+            }
+            let options = DeleteOptions { if_revision, comment };
+            let deleted = client.delete(&key, &options).await?;
+            if !deleted.deleted {
+                // Scripts delete keys that may be absent, and must not wait for a search each time.
+                if !key.ends_with('/') && !io::stderr().is_terminal() {
+                    return Err(Failure::not_found(&key));
+                }
+                let advice = "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
+                return Ok(hints::report(client, Failure::not_found(&key), &key, advice, output).await);
+            }
+            output.written(deleted.revision)?;
+        }
+        KeysCommand::Watch {
+            key,
+            prefix,
+            from_revision,
+            max_changes,
+        } => {
+            let options = if prefix {
+                WatchOptions::prefix(&key)
+            } else {
+                WatchOptions::key(&key)
+            };
+            let watch = client.watch(options.from_revision(from_revision.unwrap_or(0)))?;
+            let wants_hint = !prefix && !output.is_json();
+            // The hint must not delay the start of the watch, which would miss changes.
+            let hint = async {
+                if wants_hint {
+                    hints::about_watched(client, &key).await;
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                printed = print_changes(watch, max_changes.unwrap_or(u64::MAX), output) => printed?,
+                () = hint => {}
+            }
+        }
+        KeysCommand::Lock {
+            name,
+            ttl,
+            wait,
+            command,
+        } => {
+            let options = cfgstore_client::LockOptions {
+                ttl: seconds(ttl),
+                wait: seconds(wait),
+            };
+            return lock::run(client, &name, &options, &command, output).await;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn conditional(key: &str, if_revision: Option<i64>) -> Txn {
+    if_revision.map_or_else(Txn::new, |revision| Txn::new().if_revision(key, revision))
+}
+
+async fn print_changes(mut watch: Watch, mut left: u64, output: &mut Output) -> Result<(), Failure> {
+    while left > 0 {
+        for change in watch
+            .next()
+            .await?
+            .changes
+            .iter()
+            .take(left.try_into().unwrap_or(usize::MAX))
+        {
+            output.change(change)?;
+            left -= 1;
+        }
+    }
+    Ok(())
+}

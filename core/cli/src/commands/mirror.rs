@@ -1,0 +1,103 @@
+//! `cfgctl mirror`: saves the host's mirror as a seed file.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use cfgstore_client::{Address, Client};
+use cfgstore_mirror::{ReadError, Reader, Snapshot};
+use serde_json::json;
+
+use crate::arguments::{Connection, MirrorCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::time::seconds;
+
+/// Polling interval while the agent builds the mirror.
+const POLL: Duration = Duration::from_millis(20);
+
+pub async fn run(
+    connection: &Connection,
+    command: MirrorCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    match command {
+        MirrorCommand::Save { file } => save(connection, &file, output).await,
+    }
+}
+
+async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Result<(), Failure> {
+    check_replaceable(file)?;
+    let copy = newest(connection).await?;
+    let target = file.to_path_buf();
+    let (revision, keys) = (copy.revision(), copy.len());
+    // Blocking is fine here, because no other task needs to run.
+    copy.save_to(&target)
+        .map_err(|error| Failure::new(&error.to_string()))?;
+    output.print(
+        format!("saved revision {revision}, {keys} keys, to {}", file.display()),
+        json!({ "file": file.display().to_string(), "revision": revision, "keys": keys }),
+    )
+}
+
+/// Allows replacing an older seed or an empty file from `mktemp`, but not an unrelated file.
+fn check_replaceable(file: &Path) -> Result<(), Failure> {
+    let has_content = std::fs::metadata(file).is_ok_and(|found| found.len() > 0);
+    match Snapshot::open_file(file) {
+        Err(ReadError::Foreign { .. } | ReadError::Truncated { .. }) if has_content => {
+            Err(Failure::invalid(format!(
+                "{} is not a seed file and was not changed; choose another name, or remove it",
+                file.display()
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits for a mirror snapshot that a member has confirmed.
+async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
+    let client = host_client(connection)?;
+    let deadline = Instant::now() + seconds(connection.timeout);
+    loop {
+        let Some(agent) = client.agent_status().await? else {
+            return Err(Failure::invalid(
+                "the server at this address is not a host agent and has no mirror".to_owned(),
+            ));
+        };
+        let read = read(agent.mirror_dir);
+        let why = match read {
+            Ok(copy) if !copy.is_restored() => return Ok(copy),
+            Ok(_) => "no member has confirmed it".to_owned(),
+            Err(ReadError::NotFound { .. } | ReadError::NotPublished { .. }) => {
+                "it has not been published yet".to_owned()
+            }
+            Err(error) => return Err(Failure::new(&error.to_string())),
+        };
+        if Instant::now() >= deadline {
+            let detail = match &agent.last_error[..] {
+                "" => String::new(),
+                last_error => format!("; the agent reports: {last_error}"),
+            };
+            return Err(Failure::unreachable(format!(
+                "this host's mirror is not ready: {why}{detail}"
+            )));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn read(dir: PathBuf) -> Result<Arc<Snapshot>, ReadError> {
+    if dir.as_os_str().is_empty() {
+        return Err(ReadError::NotFound { path: dir });
+    }
+    Reader::open(&dir)?.snapshot()
+}
+
+/// Creates a client for this host's agent. Member addresses select the agent for those members.
+fn host_client(connection: &Connection) -> Result<Client, Failure> {
+    let mut options = crate::clients::options(connection, !connection.no_start)?;
+    if let Address::Members(members) = options.address {
+        options.address = Address::Agent(members);
+    }
+    Ok(Client::new(options)?)
+}

@@ -1,0 +1,95 @@
+//! One module for each command or family of commands. None imports another: what two share belongs in `views` or below.
+
+mod browse;
+mod change;
+mod change_sets;
+mod doctor;
+mod documents;
+mod history;
+mod hosts;
+mod keyring;
+mod keys;
+mod migrate;
+mod mirror;
+mod notify;
+mod operate;
+mod protect;
+mod releases;
+mod schema;
+mod services;
+mod snapshot;
+mod stop;
+mod tls;
+mod ui;
+mod users;
+mod zookeeper;
+
+use std::process::ExitCode;
+
+use crate::arguments::{Arguments, BrowseCommand, Command, SnapshotCommand, TlsCommand, ZookeeperCommand};
+use crate::clients::{connect, connect_running, connect_with_keyring, with_host_settings};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::server_process;
+
+pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
+    let connection = &match &arguments.command {
+        // These use files and no store. A restore must not take its target from a file.
+        Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
+            arguments.connection
+        }
+        Command::Browse(BrowseCommand::Completion { .. }) => arguments.connection,
+        // It reports a broken settings file instead of failing on it.
+        Command::Doctor(_) => arguments.connection,
+        _ => with_host_settings(arguments.connection)?,
+    };
+    let done = match arguments.command {
+        Command::Snapshot(command) => snapshot::run(connection, command, output).await,
+        Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
+        Command::Zookeeper(ZookeeperCommand::Import(import)) => {
+            zookeeper::import(connection, &import, output).await
+        }
+        Command::Mirror(command) => mirror::run(connection, command, output).await,
+        Command::Notify(command) => notify::run(connection, command, output).await,
+        Command::Service(command) => services::run(connection, command, output).await,
+        Command::Schema(command) => schema::run(&connect_with_keyring(connection)?, command, output).await,
+        Command::ChangeSet(command) => change_sets::run(connection, command, output).await,
+        Command::Release(command) => releases::run(&connect(connection)?, command, output).await,
+        Command::Protect(command) => protect::run(&connect(connection)?, command, output).await,
+        Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
+        Command::User(command) => {
+            users::check_password_options(&command, &connection.security)?;
+            users::user(&connect(connection)?, command, output).await
+        }
+        Command::Role(command) => users::role(&connect(connection)?, command, output).await,
+        Command::Operate(command) => operate::run(connection, command, output).await,
+        Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
+        Command::Status => {
+            let client = connect_running(connection)?;
+            let mut status = client.status().await?;
+            let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
+            status.warnings.extend(outdated);
+            status.warnings.extend(tls::own_warnings(&client.options().tls));
+            output.status(&status).map_err(Failure::from)
+        }
+        Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
+        Command::Stop(stop) => stop::run(connection, &stop, output).await,
+        Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
+        Command::Metrics => {
+            let page = connect_running(connection)?.metrics().await?;
+            output.print(page.trim_end().to_owned(), serde_json::json!({ "metrics": page }))
+        }
+        Command::History(command) => return history::run(&connect(connection)?, command, output).await,
+        Command::Documents(command) => {
+            return documents::run(&connect_with_keyring(connection)?, command, output).await;
+        }
+        Command::Browse(command) => return browse::run(connection, command, output).await,
+        Command::Change(command) => return change::run(connection, command, output).await,
+        Command::Doctor(command) => return doctor::run(connection, command, output).await,
+        Command::Keyring { prefix, command } => keyring::run(connection, &prefix, command, output).await,
+        Command::Keys(command) => {
+            return keys::run(&connect_with_keyring(connection)?, command, output).await;
+        }
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}

@@ -1,0 +1,70 @@
+//! `cfgctl protect`.
+
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ProtectionRule};
+use serde_json::{Value, json};
+
+use crate::arguments::ProtectCommand;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::prefixes::is_open_ended;
+use crate::value::to_line;
+use crate::views::paths::warn_if_field;
+use crate::views::rules::{rule_json, rule_line};
+
+pub async fn run(client: &Client, command: ProtectCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        ProtectCommand::Set {
+            prefix,
+            approvals,
+            role,
+            require_release,
+        } => {
+            let rule = ProtectionRule {
+                prefix: prefix.clone().into(),
+                approvals,
+                role,
+                require_release,
+            };
+            // Setting the rule reports whatever hinders this read.
+            let running = client.change_sets(&[ChangeSetState::Releasing], 0).await;
+            client.protect(&rule).await?;
+            if is_open_ended(&prefix) {
+                output.warn(&format!(
+                    "warning: the prefix {prefix:?} does not end with /, so it also protects the keys beside that \
+                     folder that begin with it"
+                ));
+            }
+            warn_if_field(Some(client), &rule.prefix, output).await;
+            name_releases(&running.unwrap_or_default(), &rule, output);
+            output.print(rule_line(&rule), rule_json(&rule))
+        }
+        ProtectCommand::Remove { prefix } => {
+            client.unprotect(prefix.as_bytes()).await?;
+            let text = format!("protection of {} removed", to_line(prefix.as_bytes()));
+            output.print(text, json!({ "prefix": prefix, "removed": true }))
+        }
+        ProtectCommand::List => {
+            let rules = client.protection().await?;
+            if output.is_json() {
+                return Ok(output.json(&json!({ "rules": Value::from_iter(rules.iter().map(rule_json)) }))?);
+            }
+            for rule in &rules {
+                output.line(&rule_line(rule))?;
+                warn_if_field(Some(client), &rule.prefix, output).await;
+            }
+            Ok(())
+        }
+    }
+}
+
+/// `running` is from before the rule was set, because the judge may have ended a release since.
+fn name_releases(running: &[ChangeSet], rule: &ProtectionRule, output: &mut Output) {
+    let overlaps = |set: &&ChangeSet| {
+        set.prefix.starts_with(&rule.prefix) || set.keys > 1 && rule.prefix.starts_with(&set.prefix)
+    };
+    for ChangeSet { id, .. } in running.iter().filter(overlaps) {
+        output.warn(&format!(
+            "warning: release {id} is withdrawn unless it satisfies this rule; see `cfgctl release status {id}`"
+        ));
+    }
+}

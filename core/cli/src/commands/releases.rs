@@ -1,0 +1,112 @@
+//! `cfgctl release`.
+
+mod follow;
+mod text;
+
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, ReleasePlan, Result as Called};
+
+use crate::arguments::{Follow, ReleaseCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::retry;
+use crate::views::change_set::json::Summary;
+use crate::views::proposal::explain_refusal;
+use follow::Follower;
+
+pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) -> Result<(), Failure> {
+    let set = match command {
+        ReleaseCommand::Start { id, plan, follow } => {
+            return start(client, id, plan.into(), &follow, output).await;
+        }
+        ReleaseCommand::Status { id: None, .. } => return list(client, output).await,
+        ReleaseCommand::Status { id: Some(id), follow } => {
+            return status(client, id, &follow, output).await;
+        }
+        ReleaseCommand::Advance { id, step } => advance(client, id, step).await?,
+        ReleaseCommand::Pause { id } => settled(async || client.pause_release(id, false).await).await?,
+        ReleaseCommand::Resume { id } => settled(async || client.pause_release(id, true).await).await?,
+        ReleaseCommand::Withdraw { id, reason } => {
+            settled(async || client.withdraw_release(id, &reason).await).await?
+        }
+    };
+    report(&set, output)
+}
+
+/// Repeats a call whose outcome is unknown, as after an election. Its first error stays if that does not help, because
+/// only that one says that the call may have taken effect.
+async fn settled(call: impl AsyncFn() -> Called<ChangeSet>) -> Called<ChangeSet> {
+    match call().await {
+        Err(error) if error.maybe_committed => retry::idempotent(call).await.or(Err(error)),
+        result => result,
+    }
+}
+
+async fn start(
+    client: &Client,
+    id: i64,
+    plan: ReleasePlan,
+    follow: &Follow,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let set = match settled(async || client.start_release(id, plan.clone()).await).await {
+        Ok(set) => set,
+        Err(error) => return Err(explain_refusal(client, id, error, output).await),
+    };
+    match follow.is_set {
+        true => Follower::new(client, id, follow).run(Some(set), output).await,
+        false => report(&set, output),
+    }
+}
+
+async fn status(client: &Client, id: i64, follow: &Follow, output: &mut Output) -> Result<(), Failure> {
+    if follow.is_set {
+        return Follower::new(client, id, follow).run(None, output).await;
+    }
+    let set = client.release_status(id).await?;
+    match output.is_json() {
+        true => Ok(output.json(&Summary::of(&set))?),
+        false => Ok(text::details(&set, output)?),
+    }
+}
+
+async fn advance(client: &Client, id: i64, step: Option<u32>) -> Result<ChangeSet, Failure> {
+    // With the number, neither a repetition nor a decision of the judge at the same moment skips a step.
+    let step = match step {
+        Some(step) => step,
+        None => (client.release_status(id).await?.release).map_or(0, |release| release.steps.len() as u32),
+    };
+    match settled(async || client.advance_release(id, step).await).await {
+        Ok(set) => Ok(set),
+        Err(error) if error.maybe_committed => Err(Failure::from(error).with_hint(format!(
+            "`cfgctl release advance {id} --step {step}` is safe to repeat"
+        ))),
+        Err(error) if error.kind == ErrorKind::Protected => Err(Failure::from(error).with_hint(format!(
+            "an approval no longer counts; restore its user's role, or run `cfgctl release withdraw {id}`"
+        ))),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let mut sets = client.change_sets(&[ChangeSetState::Releasing], 0).await?;
+    // A listing has no verdicts, and there are at most eight releases.
+    for set in &mut sets {
+        *set = client.release_status(set.id).await?;
+    }
+    if output.is_json() {
+        let sets = Vec::from_iter(sets.iter().map(Summary::of));
+        return Ok(output.json(&serde_json::json!({ "releases": sets }))?);
+    }
+    if sets.is_empty() {
+        // Scripts take each line of the output for a release.
+        output.warn("no release is running; `cfgctl change list --all` lists those that have ended");
+    }
+    Ok(text::list(&sets, output)?)
+}
+
+fn report(set: &ChangeSet, output: &mut Output) -> Result<(), Failure> {
+    match output.is_json() {
+        true => Ok(output.json(&Summary::of(set))?),
+        false => Ok(output.line(&text::heading(set))?),
+    }
+}

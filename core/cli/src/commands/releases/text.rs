@@ -1,0 +1,86 @@
+//! Releases as text. A reason may be a user's text, so it is escaped.
+
+use std::io;
+
+use cfgstore_client::{
+    ChangeSet, ChangeSetState, ReleasePlan, ReleaseProgress, ReleaseVerdict, RequestCounts,
+};
+use cfgstore_common::printable;
+use cfgstore_releases::Share;
+
+use crate::output::Output;
+use crate::time::{duration_text, utc};
+use crate::views::change_set::text::{keys_text, position, title};
+
+/// Returns the judge's sentence, or why the release has ended.
+pub fn reason(set: &ChangeSet) -> &str {
+    set.release.as_ref().map_or("", |release| &release.reason)
+}
+
+fn status(set: &ChangeSet) -> String {
+    let verdict = set.release.as_ref().map(ReleaseProgress::verdict);
+    match (set.state, verdict.unwrap_or_default()) {
+        (ChangeSetState::Published, _) => format!("published as revision {}", set.revision),
+        (ChangeSetState::Withdrawn, _) => format!("withdrawn at {}", position(set)),
+        (_, ReleaseVerdict::None) => position(set),
+        (_, verdict) => {
+            let verdict = verdict.as_str_name().to_lowercase().replace('_', " ");
+            format!("{}, {verdict}", position(set))
+        }
+    }
+}
+
+pub fn heading(set: &ChangeSet) -> String {
+    format!("release {}: {}", set.id, status(set))
+}
+
+pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
+    let row = |set: &ChangeSet| [set.id.to_string(), status(set), keys_text(set), title(set)];
+    output.table("", sets.iter().map(row))
+}
+
+pub fn details(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    output.line(&heading(set))?;
+    output.line(&format!("> {}", printable(&title(set))))?;
+    let Some(release) = &set.release else {
+        return Ok(());
+    };
+    output.line(&printable(&release.reason))?;
+    output.line("")?;
+    let plan = release.plan.clone().unwrap_or_default();
+    let row = |(index, target): (usize, &String)| {
+        let begun = release.steps.get(index);
+        let [began, canary, stable] = begun.map_or_else(Default::default, |step| {
+            [utc(step.began_unix_ms), counts(step.canary), counts(step.stable)]
+        });
+        [(index + 1).to_string(), target.clone(), began, canary, stable]
+    };
+    let head = ["STEP", "TARGET", "BEGAN", "WITH THE CHANGE", "WITHOUT IT"].map(str::to_owned);
+    output.table(
+        "",
+        [head].into_iter().chain(plan.steps.iter().enumerate().map(row)),
+    )?;
+    output.line("")?;
+    output.line(&format!("plan: {}", options(&plan)))
+}
+
+fn counts(counts: Option<RequestCounts>) -> String {
+    let RequestCounts {
+        requests,
+        failed,
+        slow,
+    } = counts.unwrap_or_default();
+    format!("{requests} requests, {failed} failed, {slow} slow")
+}
+
+/// Returns the limits as the options of `release start`, whose help explains them.
+fn options(plan: &ReleasePlan) -> String {
+    format!(
+        "--every {} --min-requests {} --slow {} --max-errors {}{}",
+        duration_text(plan.wait_ms()),
+        plan.min_requests(),
+        duration_text(plan.slow_ms()),
+        Share((plan.max_errors() * f64::from(Share::ALL.0)).round() as u32),
+        if plan.manual { " --manual" } else { "" }
+    )
+}

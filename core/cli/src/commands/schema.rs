@@ -1,0 +1,143 @@
+//! `cfgctl schema`.
+
+use std::path::Path;
+
+use cfgstore_client::{BoundSchema, Client, MAX_SCHEMA_TEXT_BYTES, Violations};
+use cfgstore_common::printable;
+use cfgstore_documents::Format;
+use serde_json::{Value, json};
+
+use crate::arguments::SchemaCommand;
+use crate::failure::Failure;
+use crate::input::{Input, is_json};
+use crate::output::Output;
+use crate::views::rules::violation_line;
+use crate::{stderr, value};
+
+pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        SchemaCommand::Bind {
+            pattern,
+            file,
+            sealed,
+            dry_run,
+        } => {
+            let schema = BoundSchema {
+                schema: match file {
+                    Some(file) => read_schema(&file)?.into(),
+                    None => Default::default(),
+                },
+                sealed,
+                pattern,
+            };
+            let warnings = client.bind_schema(&schema, dry_run).await?;
+            let pattern = schema.pattern;
+            if pattern.ends_with('/') && !output.is_json() {
+                stderr::hint(&format!(
+                    "this pattern is one key; for the keys below it, write '{pattern}*'"
+                ));
+            }
+            if !warnings.iter().any(|warning| warning.contains("whole keys")) {
+                crate::views::paths::warn_if_field(Some(client), pattern.as_bytes(), output).await;
+            }
+            let text = match dry_run {
+                true => format!("{pattern} can be bound: no existing value violates it"),
+                false => format!("bound to {pattern}"),
+            };
+            let mut json = json!({ "pattern": pattern, "bound": !dry_run });
+            if !output.is_json() {
+                for warning in &warnings {
+                    output.warn(&format!("warning: {}", printable(warning)));
+                }
+            } else if !warnings.is_empty() {
+                json["warnings"] = warnings.into();
+            }
+            output.print(text, json)
+        }
+        SchemaCommand::Unbind { pattern } => {
+            client.unbind_schema(&pattern).await?;
+            output.print(
+                format!("unbound from {pattern}"),
+                json!({ "pattern": pattern, "bound": false }),
+            )
+        }
+        SchemaCommand::List => list(&client.schemas().await?, output),
+        SchemaCommand::Check { key, file } => {
+            let (value, unreadable) = read_value(&file)?;
+            let violations = client.check_value(&key, value).await?;
+            if violations.count > 0 {
+                let lines: Vec<_> = [describe(&violations)].into_iter().chain(unreadable).collect();
+                return Err(Failure::schema_violation(lines.join("\n")));
+            }
+            output.print("valid".to_owned(), json!({ "key": key, "valid": true }))
+        }
+    }
+}
+
+fn list(schemas: &[BoundSchema], output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        let schema = |schema: &BoundSchema| {
+            json!({
+                "pattern": schema.pattern,
+                "sealed": schema.sealed,
+                "schema": serde_json::from_slice::<Value>(&schema.schema).unwrap_or_default(),
+            })
+        };
+        output.json(&json!({ "schemas": schemas.iter().map(schema).collect::<Vec<_>>() }))?;
+        return Ok(());
+    }
+    for schema in schemas {
+        let text = match schema.sealed {
+            true => "sealed values only".to_owned(),
+            false => value::to_line(&schema.schema),
+        };
+        output.line(&format!("{}\t{}", printable(&schema.pattern), printable(&text)))?;
+    }
+    Ok(())
+}
+
+/// Formats one line per violation.
+fn describe(violations: &Violations) -> String {
+    let mut lines: Vec<String> = violations.list.iter().map(violation_line).collect();
+    let more = violations.count - violations.list.len() as u64;
+    if more > 0 {
+        lines.push(format!("and {more} more"));
+    }
+    lines.join("\n")
+}
+
+fn format_of(file: &Path) -> Format {
+    let extension = file.extension().unwrap_or_default().to_string_lossy();
+    match Format::of_extension(&extension) {
+        Some(Format::Yaml) => Format::Yaml,
+        _ => Format::Json,
+    }
+}
+
+/// Reads a schema as JSON. Clean JSON keeps its bytes, unless it may fit only without its white space.
+fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
+    let input = Input::of_file(file)?;
+    if input.bytes.len() <= MAX_SCHEMA_TEXT_BYTES && is_json(&input.bytes) {
+        return Ok(input.bytes);
+    }
+    let schema = input.document(format_of(file))?;
+    // An emptied file must not turn the checks off.
+    if schema.to_json() == "{}" && format_of(file).warning(&input.bytes, &schema).is_some() {
+        return Err(input.invalid("it has no schema; write {} for one that accepts every value"));
+    }
+    Ok(schema.to_json().into_bytes())
+}
+
+/// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
+/// not JSON too, and the cause is returned with them.
+fn read_value(file: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
+    let (input, format) = (Input::of_file(file)?, format_of(file));
+    if is_json(&input.bytes) {
+        return Ok((input.bytes, None));
+    }
+    match input.document(format) {
+        Ok(value) => Ok((value.to_json().into_bytes(), None)),
+        Err(failure) if format == Format::Yaml => Err(failure),
+        Err(failure) => Ok((input.bytes, Some(failure.message().to_owned()))),
+    }
+}

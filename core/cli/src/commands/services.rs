@@ -1,0 +1,217 @@
+//! `cfgctl service`.
+
+mod registration;
+mod stored;
+mod text;
+
+use std::hash::{BuildHasher, RandomState};
+
+use cfgstore_client::services::{Choice, Instance, Query, ServiceChange};
+use cfgstore_client::{Address, Client, Error, ErrorKind};
+use cfgstore_common::printable;
+use serde_json::json;
+
+use crate::arguments::{Connection, Find, ServiceCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::stderr;
+
+const HOW_TO_REGISTER: &str = "`cfgctl service register NAME --port PORT` adds an instance";
+
+pub async fn run(
+    connection: &Connection,
+    command: ServiceCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (change, done) = match command {
+        ServiceCommand::List => return list(&crate::clients::connect(connection)?, output).await,
+        ServiceCommand::Find(arguments) => return find(connection, arguments, output).await,
+        ServiceCommand::Local => return local(&agent(connection, false)?, output).await,
+        ServiceCommand::Register(arguments) => {
+            let registration = registration::read(*arguments)?;
+            let client = agent(connection, true)?;
+            (client.register_service(&registration).await, "is registered")
+        }
+        ServiceCommand::Deregister { id } => {
+            let client = agent(connection, false)?;
+            (client.deregister_service(&id).await, "is deregistered")
+        }
+        ServiceCommand::Heartbeat {
+            id,
+            status,
+            check,
+            note,
+        } => {
+            let client = agent(connection, false)?;
+            (
+                client.service_heartbeat(&id, &check, status, &note).await,
+                "has sent a heartbeat",
+            )
+        }
+        ServiceCommand::Maintain { id, reason, off } => {
+            let client = agent(connection, false)?;
+            let done = if off {
+                "is out of maintenance"
+            } else {
+                "is in maintenance"
+            };
+            (
+                client.maintain_service(&id, (!off).then_some(&reason)).await,
+                done,
+            )
+        }
+    };
+    report(&change.map_err(of_agent)?, done, output)
+}
+
+/// Connects to the server of this host. The addresses of members select its agent for them.
+///
+/// Only a registration starts that agent, because the other commands would leave one behind that has nothing to do.
+fn agent(connection: &Connection, is_registration: bool) -> Result<Client, Failure> {
+    let mut options = crate::clients::options(connection, !connection.no_start)?;
+    if let Address::Members(members) = options.address {
+        options.address = Address::Agent(members);
+        options.autostart &= is_registration;
+        if !options.autostart && crate::clients::has_never_run(&options) {
+            return Err(Failure::unreachable(
+                "this command needs the agent of this host, and none has run for these members; name its socket \
+                 with --endpoints unix:///PATH, or run the command on the host of the instance"
+                    .to_owned(),
+            ));
+        }
+    }
+    Ok(Client::new(options)?)
+}
+
+fn of_agent(error: Error) -> Failure {
+    match error.kind {
+        ErrorKind::Unsupported => {
+            Failure::from(error).explained("this host's cfgstored has no services; upgrade it")
+        }
+        _ => error.into(),
+    }
+}
+
+/// A pending change is a success, because the agent has recorded it and writes it by itself.
+fn report(change: &ServiceChange, done: &str, output: &mut Output) -> Result<(), Failure> {
+    let pending = Some(&change.pending).filter(|reason| !reason.is_empty());
+    let text = format!("instance {} {done}", printable(&change.id));
+    output.print(text, json!({ "id": change.id, "pending": pending }))?;
+    if let Some(reason) = pending.filter(|_| !output.is_json()) {
+        output.warn(&format!(
+            "warning: the change is pending, so look-ups do not show it yet; the agent keeps trying: {reason}"
+        ));
+    }
+    Ok(())
+}
+
+async fn list(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let services = stored::summaries(client).await?;
+    if output.is_json() {
+        output.json(&json!({ "services": services }))?;
+    } else if services.is_empty() {
+        stderr::say(&format!(
+            "there is no service that you may read; {HOW_TO_REGISTER}"
+        ));
+    } else {
+        text::services(&services, output)?;
+    }
+    Ok(())
+}
+
+async fn local(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let local = client.local_services().await.map_err(of_agent)?;
+    if output.is_json() {
+        output.json(&json!({ "instances": local.instances, "datacenters": local.datacenters }))?;
+    } else if local.instances.is_empty() {
+        stderr::say(&format!(
+            "this host has no instance that you may read; {HOW_TO_REGISTER}"
+        ));
+    } else {
+        text::checks(&local.instances, output)?;
+    }
+    Ok(())
+}
+
+async fn find(connection: &Connection, arguments: Find, output: &mut Output) -> Result<(), Failure> {
+    let query = Query {
+        name: arguments.name,
+        tags: arguments.tags,
+        all: arguments.all,
+        datacenter: arguments.datacenter,
+        fallback: arguments.fallback,
+    };
+    if arguments.watch {
+        return watch(&crate::clients::connect(connection)?, &query, output).await;
+    }
+    let found = if query.datacenter.is_empty() && !query.fallback {
+        find_here(&crate::clients::connect(connection)?, &query, output).await?
+    } else {
+        let client = agent(connection, false)?;
+        client.find_service_by_agent(&query).await.map_err(of_agent)?
+    };
+    if arguments.one {
+        // The standard library seeds each process's hasher from the operating system.
+        let chosen = Choice::of(&found).pick(RandomState::new().hash_one(0));
+        let instance = &found[chosen.ok_or_else(|| nothing_found(&query))?];
+        return output.print(printable(&text::endpoint(instance)).into_owned(), json!(instance));
+    }
+    if found.is_empty() {
+        return Err(nothing_found(&query));
+    }
+    print_instances(&found, output)
+}
+
+/// Asks the members, and during an outage the host's copy, which programs read too.
+async fn find_here(client: &Client, query: &Query, output: &mut Output) -> Result<Vec<Instance>, Error> {
+    let error = match stored::Service::read(client, &query.name).await {
+        Ok(service) => return Ok(service.matching(query)),
+        Err(error) => error,
+    };
+    if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
+        && !matches!(client.options().address, Address::Members(_))
+        && let Ok(found) = client.find_service_by_agent(query).await
+    {
+        output.warn(&format!("warning: this is the last known answer: {error}"));
+        return Ok(found);
+    }
+    Err(error)
+}
+
+async fn watch(client: &Client, query: &Query, output: &mut Output) -> Result<(), Failure> {
+    let mut service = stored::Service::read(client, &query.name).await?;
+    loop {
+        let shown = service.matching(query);
+        print_instances(&shown, output)?;
+        if !output.is_json() {
+            output.line("")?;
+        }
+        while service.matching(query) == shown {
+            service.advance(client).await?;
+        }
+    }
+}
+
+fn print_instances(instances: &[Instance], output: &mut Output) -> Result<(), Failure> {
+    match output.is_json() {
+        true => Ok(output.json(&json!({ "instances": instances }))?),
+        false => Ok(text::instances(instances, output)?),
+    }
+}
+
+fn nothing_found(query: &Query) -> Failure {
+    let (healthy, hint) = match query.all {
+        true => ("", "`cfgctl service list` prints the services"),
+        false => (
+            "healthy ",
+            "`cfgctl service find NAME --all` also prints critical instances",
+        ),
+    };
+    let tagged = if query.tags.is_empty() {
+        ""
+    } else {
+        " with these tags"
+    };
+    let message = format!("service {:?} has no {healthy}instance{tagged}", query.name);
+    Failure::from(Error::new(ErrorKind::NotFound, message)).with_hint(hint)
+}

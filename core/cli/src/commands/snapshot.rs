@@ -1,0 +1,188 @@
+//! `cfgctl snapshot`: backup and restore.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::Client;
+use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
+use serde_json::json;
+
+use crate::arguments::{Connection, Restore, SnapshotCommand};
+use crate::clients::connect_running;
+use crate::failure::Failure;
+use crate::output::{Output, human_bytes};
+use crate::progress::Progress;
+use crate::sys::sync_parent;
+
+pub async fn run(
+    connection: &Connection,
+    command: SnapshotCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    match command {
+        SnapshotCommand::Save { file } => {
+            save(&connect_running(connection)?, &file, output).await?;
+            let text = format!("Snapshot saved at {}", file.display());
+            output.print(text, json!({ "saved": file.display().to_string() }))
+        }
+        SnapshotCommand::Status {
+            file,
+            skip_hash_check,
+        } => status(&file, skip_hash_check, output),
+        SnapshotCommand::Restore(restore) => {
+            let data_dir = connection.data_dir.as_deref();
+            let data_dir = data_dir.ok_or_else(|| {
+                Failure::invalid("--data-dir is missing: it names the directory to create".to_owned())
+            })?;
+            self::restore(&restore, data_dir, output)
+        }
+    }
+}
+
+fn io_failure<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Failure + 'a {
+    move |error| Failure::new(&format!("cannot {action} {}: {error}", path.display()))
+}
+
+/// Downloads to a temporary file, which gets its final name only after it is synced and verified.
+async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failure> {
+    let exists = || {
+        Failure::invalid(format!(
+            "{} exists already; choose another name, or remove it",
+            path.display()
+        ))
+    };
+    if fs::symlink_metadata(path).is_ok() {
+        return Err(exists());
+    }
+    let mut part = path.as_os_str().to_owned();
+    part.push(".part");
+    let part = PathBuf::from(part);
+    let written = async {
+        receive(client, &part, output).await?;
+        let _progress = Progress::spinner(output, "Verifying the snapshot");
+        SnapshotFile::open(&part, false)?;
+        // Unlike a rename, a hard link does not overwrite a file that was created in the meantime.
+        match fs::hard_link(&part, path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists()),
+            linked => linked
+                .and_then(|()| fs::remove_file(&part))
+                // Not every file system has links.
+                .or_else(|_| fs::rename(&part, path))
+                .map_err(io_failure("rename to", path)),
+        }
+    };
+    let written = written.await;
+    if written.is_err() {
+        let _ = fs::remove_file(&part);
+        return written;
+    }
+    sync_parent(path).map_err(io_failure("sync the directory of", path))
+}
+
+async fn receive(client: &Client, part: &Path, output: &Output) -> Result<(), Failure> {
+    let progress = Progress::bytes(output, "Saving the snapshot", None);
+    let mut snapshot = client.snapshot().await?;
+    // The snapshot may hold secrets. Reusing an existing file would keep its mode or follow a link.
+    let _ = fs::remove_file(part);
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(part)
+        .map_err(io_failure("create", part))?;
+    while let Some(chunk) = snapshot.next().await? {
+        file.write_all(&chunk).map_err(io_failure("write", part))?;
+        progress.advance(chunk.len() as u64);
+    }
+    file.sync_all().map_err(io_failure("sync", part))
+}
+
+fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(), Failure> {
+    let status = SnapshotFile::open(path, skip_hash_check)?.status()?;
+    let text = format!(
+        "{:x}, {}, {}, {}",
+        status.hash,
+        status.revision,
+        status.total_keys,
+        human_bytes(status.total_bytes)
+    );
+    let json = json!({
+        "hash": status.hash,
+        "revision": status.revision,
+        "total_keys": status.total_keys,
+        "total_size_bytes": status.total_bytes,
+    });
+    output.print(text, json)
+}
+
+fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<(), Failure> {
+    if restore.mark_compacted != (restore.bump_revision > 0) {
+        return Err(Failure::invalid(
+            "--mark-compacted and a --bump-revision above 0 work only together: give both or neither"
+                .to_owned(),
+        ));
+    }
+    let mut config = MemberConfig::new(data_dir);
+    config.name = restore.name.clone();
+    if let Some(list) = &restore.initial_cluster {
+        let members = initial_cluster::parse(list)
+            .map_err(|reason| Failure::invalid(format!("--initial-cluster {reason}")))?;
+        let own = members.iter().find(|member| member.name == restore.name);
+        config.peer_urls = if restore.initial_advertise_peer_urls.is_empty() {
+            own.map(|member| member.peer_urls.clone()).unwrap_or_default()
+        } else {
+            restore
+                .initial_advertise_peer_urls
+                .iter()
+                .map(|url| trimmed(url))
+                .collect()
+        };
+        config.bootstrap = Bootstrap::New {
+            members,
+            token: restore.initial_cluster_token.clone(),
+        };
+    }
+    let progress = Progress::spinner(output, "Reading the snapshot");
+    let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
+    loaded
+        .store
+        .bump_revision(restore.bump_revision)
+        .map_err(|error| Failure::invalid(format!("--bump-revision is too large: {error}")))?;
+    // Members with different amounts have different states, so they must refuse each other. The file's digest
+    // has 32 bits.
+    loaded.source.backup ^= restore.bump_revision.rotate_left(32);
+    loaded.store.succeed(loaded.source);
+    drop(progress);
+    let progress = Progress::spinner(output, "Writing the data directory");
+    let member = cfgstore_replica::restore(&config, &loaded.store)
+        .map_err(|error| Failure::invalid(error.to_string()))?;
+    drop(progress);
+    let state = loaded.store.state();
+    let cluster_id = state.cluster_id(member.group_id);
+    let text = format!(
+        "Restored {} to {}: {} keys at revision {}, as member {:x} of cluster {:x}",
+        restore.file.display(),
+        data_dir.display(),
+        state.key_count(),
+        state.revision(),
+        member.member_id,
+        cluster_id
+    );
+    let json = json!({
+        "data_dir": data_dir.display().to_string(),
+        "keys": state.key_count(),
+        "leases": state.leases().count(),
+        "revision": state.revision(),
+        "member_id": format!("{:x}", member.member_id),
+        "cluster_id": format!("{:x}", cluster_id),
+        "group_id": format!("{:x}", member.group_id),
+    });
+    output.print(text, json)
+}
+
+fn trimmed(url: &str) -> String {
+    url.trim().trim_end_matches('/').to_owned()
+}

@@ -1,0 +1,174 @@
+//! `cfgctl stop`: ends this host's embedded store or agent.
+
+use std::fs::File;
+use std::io;
+use std::io::ErrorKind::NotFound;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use cfgstore_client::host::{self, HostPaths};
+use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
+use serde_json::json;
+
+use crate::arguments::{Connection, Stop};
+use crate::endpoints::Failures;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::server_process::{Process, is_server};
+use crate::sys;
+use crate::time::seconds;
+
+const POLL: Duration = Duration::from_millis(10);
+/// How often to look for the server. A client that starts one takes the lock for a moment, and `/proc/locks`
+/// can omit a line while it changes.
+const ATTEMPTS: u32 = 20;
+
+pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
+    let limit = seconds(stop.wait);
+    let store = connection.data_dir.clone().unwrap_or_else(host::default_data_dir);
+    if stop.all {
+        let mut failures = Failures::new();
+        let of_clients = (!HostPaths::new(&store).belongs_to_service()).then(|| store.clone());
+        if of_clients.is_none() {
+            // No client would start it again.
+            output.warn("the store runs as a service and is left alone; use `systemctl restart cfgstored`");
+        }
+        for dir in agents_in(&store).chain(of_clients) {
+            if let Err(failure) = stop_in(&dir, None, limit, output).await {
+                failures.add(failure, output);
+            }
+        }
+        return failures.result();
+    }
+    let (dir, reported_id) = locate(crate::clients::options(connection, false)?).await?;
+    stop_in(&dir, reported_id, limit, output).await?;
+    let has_server =
+        |dir: &PathBuf| open_lock(dir).is_ok_and(|lock| matches!(cfgstore_os::try_lock(&lock), Ok(false)));
+    for agent in agents_in(&store).filter(has_server) {
+        output.warn(&format!(
+            "an agent runs in {}; --all stops it too",
+            agent.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Lists the directories of the agents that clients have started.
+fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
+    // These directories may belong to other users, whose links must not lead root to another server.
+    let list = |dir: &Path| {
+        let entries = dir.read_dir().into_iter().flatten().flatten();
+        entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
+    };
+    host::agent_roots(store)
+        .into_iter()
+        .flat_map(move |root| list(&root))
+        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"agents"))
+        .flat_map(move |entry| list(&entry.path()))
+        .map(|entry| entry.path())
+}
+
+/// Returns the data directory, and the process id of the server if it had to be asked for that directory.
+async fn locate(mut options: Options) -> Result<(PathBuf, Option<u32>), Failure> {
+    match &options.address {
+        Address::Members(members) => options.address = Address::Agent(members.clone()),
+        Address::Unix(socket) => {
+            let beside = HostPaths::new(socket.with_file_name(""));
+            if beside.socket() == *socket && beside.lock().exists() {
+                return Ok((beside.data_dir().to_owned(), None));
+            }
+            let agent = Client::new(options)?.agent_status().await?;
+            let not_ours = || Failure::invalid("the server at this address is not cfgstored".to_owned());
+            return agent
+                .map(|agent| (agent.data_dir, Some(agent.pid)))
+                .ok_or_else(not_ours);
+        }
+        Address::Embedded | Address::Agent(_) | Address::SocketAgent(_) => {}
+    }
+    Ok((options.host_paths().data_dir().to_owned(), None))
+}
+
+async fn stop_in(
+    dir: &Path,
+    reported_id: Option<u32>,
+    limit: Duration,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let (server, name) = (find_server(dir).await?, dir.display());
+    let id = server.as_ref().map(|server| server.id);
+    if reported_id.is_some_and(|reported| Some(reported) != id) {
+        // The path that it reported means something else here.
+        return Err(in_another_container(dir));
+    }
+    let report = json!({ "data_dir": name.to_string(), "stopped": id.is_some(), "pid": id });
+    let Some(server) = server else {
+        return output.print(format!("no server runs in {name}"), report);
+    };
+    sys::terminate(server.id).map_err(|error| failed(dir, &error))?;
+    let began = Instant::now();
+    while server.is_running() {
+        if began.elapsed() >= limit {
+            return Err(Failure::unreachable(format!(
+                "process {} in {name} has not exited {limit:?} after SIGTERM; see its log, or end it with SIGKILL, \
+                 which loses no acknowledged write",
+                server.id
+            )));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    output.print(format!("stopped process {} in {name}", server.id), report)
+}
+
+fn open_lock(dir: &Path) -> io::Result<File> {
+    File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(HostPaths::new(dir).lock())
+}
+
+/// Returns the `cfgstored` that has locked `dir`, or `None` if the directory is free.
+async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
+    let lock = match open_lock(dir) {
+        Err(error) if error.kind() == NotFound => return Ok(None),
+        lock => lock.map_err(|error| failed(dir, &error))?,
+    };
+    let mut holder = None;
+    for _ in 0..ATTEMPTS {
+        if cfgstore_os::try_lock(&lock).map_err(|error| failed(dir, &error))? {
+            return Ok(None);
+        }
+        holder = Process::locking(&lock).map_err(|error| failed(dir, &error))?;
+        if holder.as_ref().is_some_and(is_server) {
+            return Ok(holder);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Err(match holder {
+        Some(Process { id, name, .. }) => Failure::invalid(format!(
+            "{} is locked by process {id}, which is {name:?} and not cfgstored; if that program embeds the store, \
+             stop the program itself",
+            dir.display()
+        )),
+        None => in_another_container(dir),
+    })
+}
+
+fn in_another_container(dir: &Path) -> Failure {
+    Failure::unreachable(format!(
+        "the process that has locked {} cannot be identified from here; if it runs in another container, stop it there",
+        dir.display()
+    ))
+}
+
+fn failed(dir: &Path, error: &io::Error) -> Failure {
+    let message = format!("cannot stop the server in {}: {error}", dir.display());
+    match error.kind() {
+        io::ErrorKind::PermissionDenied => Error::new(
+            ErrorKind::Denied,
+            format!("{message}; run this command as its user or as root"),
+        )
+        .into(),
+        _ => Failure::new(&message),
+    }
+}

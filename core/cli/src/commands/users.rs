@@ -1,0 +1,227 @@
+//! `cfgctl auth`, `cfgctl user` and `cfgctl role`.
+
+use bytes::Bytes;
+use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret, SecuritySettings};
+use serde_json::json;
+
+use crate::arguments::{AuthCommand, PermissionKeys, RoleCommand, Security, UserCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::security::new_password;
+use crate::value::{to_line, to_text};
+
+const ROOT: &str = "root";
+/// The smallest key, and also the end of a range that has no end.
+const UNBOUNDED: &[u8] = b"\0";
+
+pub async fn auth(client: &Client, command: AuthCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        AuthCommand::Enable => {
+            grant_root_role(client).await?;
+            client.enable_auth().await?;
+            if matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
+                eprintln!(
+                    "cfgctl: note: on the host of a store, root and the unix user that runs cfgstored keep all \
+                     rights without a password. If applications run as that user, give cfgstored a user of its \
+                     own; see docs/local-access.md"
+                );
+            }
+            output.print("Authentication Enabled".to_owned(), json!({ "enabled": true }))
+        }
+        AuthCommand::Disable => {
+            client.disable_auth().await?;
+            output.print("Authentication Disabled".to_owned(), json!({ "enabled": false }))
+        }
+        AuthCommand::Status => {
+            let status = client.auth_status().await?;
+            output.print(
+                format!(
+                    "Authentication Status: {}\nAuthRevision: {}",
+                    status.enabled, status.revision
+                ),
+                json!({ "enabled": status.enabled, "auth_revision": status.revision }),
+            )
+        }
+    }
+}
+
+async fn grant_root_role(client: &Client) -> Result<(), Failure> {
+    let roles = client.user_roles(ROOT).await.map_err(|error| match error.kind {
+        ErrorKind::NotFound => {
+            Failure::invalid("the user root does not exist; run `cfgctl user add root` first".to_owned())
+        }
+        _ => error.into(),
+    })?;
+    if roles.iter().any(|role| role == ROOT) {
+        return Ok(());
+    }
+    match client.add_role(ROOT).await {
+        Err(error) if error.kind != ErrorKind::Conflict => Err(error.into()),
+        _ => Ok(client.grant_role(ROOT, ROOT).await?),
+    }
+}
+
+/// Refuses the password of a login where it is evidently meant as the new password.
+pub fn check_password_options(command: &UserCommand, given: &Security) -> Result<(), Failure> {
+    let remedy = match command {
+        UserCommand::Add {
+            no_password: false, ..
+        } => "on standard input, or with --new-user-password",
+        UserCommand::Passwd { .. } => "on standard input",
+        _ => return Ok(()),
+    };
+    let option = match (&given.password, &given.password_file) {
+        (Some(_), _) => "--password",
+        (None, Some(_)) => "--password-file",
+        (None, None) => return Ok(()),
+    };
+    if given.user.is_some() || SecuritySettings::from_environment().user.is_some() {
+        return Ok(());
+    }
+    Err(Failure::invalid(format!(
+        "{option} is for the login with --user, and does not set a password; give the new password {remedy}"
+    )))
+}
+
+pub async fn user(client: &Client, command: UserCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        UserCommand::Add {
+            user,
+            no_password,
+            new_user_password,
+        } => {
+            let given = user.expose();
+            let (user, password) = match given.split_once(':') {
+                _ if no_password || new_user_password.is_some() => (given, new_user_password),
+                Some((user, "")) => (user, Some(new_password(user)?)),
+                Some((user, password)) => (user, Some(Secret::new(password))),
+                None => (given, Some(new_password(given)?)),
+            };
+            client.add_user(user, password.as_ref()).await?;
+            output.print(format!("User {user} created"), json!({ "added": user }))
+        }
+        UserCommand::Delete { user } => {
+            client.delete_user(&user).await?;
+            output.print(format!("User {user} deleted"), json!({ "deleted": user }))
+        }
+        UserCommand::Get { user } => {
+            let roles = client.user_roles(&user).await?;
+            let listed = to_line(roles.join(" ").as_bytes());
+            output.print(
+                format!("User: {user}\nRoles: {listed}"),
+                json!({ "user": user, "roles": roles }),
+            )
+        }
+        UserCommand::List => print_names("users", &client.users().await?, output),
+        UserCommand::Passwd { user } => {
+            client.change_password(&user, &new_password(&user)?).await?;
+            output.print("Password updated".to_owned(), json!({ "updated": user }))
+        }
+        UserCommand::GrantRole { user, role } => {
+            client.grant_role(&user, &role).await?;
+            output.print(
+                format!("Role {role} is granted to user {user}"),
+                json!({ "user": user, "granted": role }),
+            )
+        }
+        UserCommand::RevokeRole { user, role } => {
+            client.revoke_role(&user, &role).await?;
+            output.print(
+                format!("Role {role} is revoked from user {user}"),
+                json!({ "user": user, "revoked": role }),
+            )
+        }
+    }
+}
+
+pub async fn role(client: &Client, command: RoleCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        RoleCommand::Add { role } => {
+            client.add_role(&role).await?;
+            output.print(format!("Role {role} created"), json!({ "added": role }))
+        }
+        RoleCommand::Delete { role } => {
+            client.delete_role(&role).await?;
+            output.print(format!("Role {role} deleted"), json!({ "deleted": role }))
+        }
+        RoleCommand::Get { role } => {
+            let permissions = client.role_permissions(&role).await?;
+            let mut lines = vec![format!("Role {role}")];
+            lines.extend(permissions.iter().map(describe));
+            let permissions: Vec<_> = permissions.iter().map(to_json).collect();
+            output.print(
+                lines.join("\n"),
+                json!({ "role": role, "permissions": permissions }),
+            )
+        }
+        RoleCommand::List => print_names("roles", &client.roles().await?, output),
+        RoleCommand::GrantPermission { role, access, keys } => {
+            let permission = permission(access, keys)?;
+            client.grant_permission(&role, &permission).await?;
+            crate::views::paths::warn_if_field(Some(client), &permission.key, output).await;
+            output.print(format!("Role {role} updated"), json!({ "updated": role }))
+        }
+        RoleCommand::RevokePermission { role, keys } => {
+            let Permission { key, range_end, .. } = permission(Access::ReadWrite, keys)?;
+            client.revoke_permission(&role, key, range_end).await?;
+            output.print(format!("Role {role} updated"), json!({ "updated": role }))
+        }
+    }
+}
+
+fn print_names(field: &str, names: &[String], output: &mut Output) -> Result<(), Failure> {
+    if output.is_json() {
+        return Ok(output.json(&json!({ field: names }))?);
+    }
+    Ok(names
+        .iter()
+        .try_for_each(|name| output.line(&to_line(name.as_bytes())))?)
+}
+
+fn permission(access: Access, keys: PermissionKeys) -> Result<Permission, Failure> {
+    let mut permission = Permission::prefix(access, &keys.key);
+    match keys.end {
+        Some(end) => permission.range_end = end.into(),
+        None if keys.prefix => {}
+        None if keys.from_key => permission.range_end = UNBOUNDED.into(),
+        None if keys.key.is_empty() => {
+            return Err(Failure::invalid(
+                "the key is empty; add --prefix to select all keys".to_owned(),
+            ));
+        }
+        None => permission.range_end = Bytes::new(),
+    }
+    Ok(permission)
+}
+
+fn access_name(access: Access) -> &'static str {
+    match access {
+        Access::Read => "read",
+        Access::Write => "write",
+        Access::ReadWrite => "readwrite",
+    }
+}
+
+fn describe(permission: &Permission) -> String {
+    let (access, key) = (access_name(permission.access), to_line(&permission.key));
+    match (&permission.key[..], &permission.range_end[..]) {
+        (b"" | UNBOUNDED, UNBOUNDED) => format!("{access}: all keys"),
+        (_, UNBOUNDED) => format!("{access}: all keys from {key}"),
+        (_, b"") => format!("{access}: key {key}"),
+        (start, _) if *permission == Permission::prefix(permission.access, start) => {
+            format!("{access}: prefix {key}")
+        }
+        (_, end) => format!("{access}: range [{key}, {})", to_line(end)),
+    }
+}
+
+fn to_json(permission: &Permission) -> serde_json::Value {
+    let mut json = json!({ "access": access_name(permission.access) });
+    for (field, key) in [("key", &permission.key), ("range_end", &permission.range_end)] {
+        json[field] = to_text(key).0.into();
+        if std::str::from_utf8(key).is_err() {
+            json[format!("{field}_encoding")] = "base64".into();
+        }
+    }
+    json
+}

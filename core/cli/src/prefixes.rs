@@ -1,0 +1,29 @@
+//! Checks of the keys and prefixes that several commands take.
+
+use cfgstore_client::RESERVED_PREFIX;
+use cfgstore_common::namespace::{Namespace, Writers};
+
+use crate::failure::Failure;
+
+/// Returns whether a prefix ends inside a word, so that `/shop/prod` also covers `/shop/production/`. One that
+/// ends in any separator is deliberate.
+pub fn is_open_ended(prefix: &str) -> bool {
+    prefix.ends_with(char::is_alphanumeric)
+}
+
+/// Fails if `prefix` covers cfgstore's reserved keys.
+pub fn check_prefix(operation: &str, prefix: &str) -> Result<(), Failure> {
+    if !RESERVED_PREFIX.starts_with(prefix.as_bytes()) {
+        return Ok(());
+    }
+    let reserved = String::from_utf8_lossy(RESERVED_PREFIX);
+    Err(Failure::invalid(format!(
+        "{operation} with the prefix {prefix:?} would include cfgstore's own keys under {reserved}; use a longer \
+         prefix"
+    )))
+}
+
+/// No client may write these keys, so a copy would fail at the first of them.
+pub fn is_server_key(key: &[u8]) -> bool {
+    Namespace::of(key).is_some_and(|namespace| namespace.writers == Writers::Server)
+}

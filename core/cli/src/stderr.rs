@@ -1,0 +1,24 @@
+//! Remarks on standard error.
+
+use std::io::{self, Write};
+use std::sync::LazyLock;
+
+use cfgstore_common::printable;
+use indicatif::MultiProgress;
+
+/// All bars of the process. It draws on standard error, unless that is no terminal or a dumb one.
+pub static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+
+/// Prints a line on standard error, which may be closed.
+pub fn say(text: &str) {
+    let _ = writeln!(io::stderr(), "cfgctl: {}", printable(text));
+}
+
+pub fn hint(text: &str) {
+    say(&format!("hint: {text}"));
+}
+
+/// Runs `print` while no bar is on the screen, so that its lines stay intact. Calls must not be nested.
+pub fn above_bars<T>(print: impl FnOnce() -> T) -> T {
+    BARS.suspend(print)
+}

@@ -1,0 +1,32 @@
+//! The author of a change.
+
+use cfgstore_client::Author;
+use serde::Serialize;
+
+/// Formats an author, marking the names of unauthenticated clients as unverified.
+pub fn author_text(author: &Author) -> String {
+    match author.name() {
+        "" => "unknown".to_owned(),
+        // A client can choose this name too, but it has an address.
+        "judge" if author.user.is_empty() && author.address.is_empty() => "the judge".to_owned(),
+        name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
+        name => name.escape_debug().to_string(),
+    }
+}
+
+#[derive(Serialize)]
+pub struct JsonAuthor<'a> {
+    name: &'a str,
+    verified: bool,
+    address: &'a str,
+}
+
+impl<'a> From<&'a Author> for JsonAuthor<'a> {
+    fn from(author: &'a Author) -> JsonAuthor<'a> {
+        JsonAuthor {
+            name: author.name(),
+            verified: !author.user.is_empty(),
+            address: &author.address,
+        }
+    }
+}

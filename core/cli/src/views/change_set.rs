@@ -1,0 +1,11 @@
+//! Change sets as text and as JSON.
+
+pub mod json;
+mod release_json;
+pub mod text;
+
+use cfgstore_client::ChangeSet;
+
+fn state_name(set: &ChangeSet) -> String {
+    set.state.as_str_name().to_lowercase()
+}

@@ -1,0 +1,181 @@
+//! Change sets as text. What users have written is escaped, so that it cannot imitate a line with an approval.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use cfgstore_client::paths::json;
+use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange};
+use cfgstore_common::printable;
+use cfgstore_documents::{Format, Value, diff};
+
+use crate::output::Output;
+use crate::time::utc;
+use crate::value::to_line;
+use crate::views::author::author_text;
+use crate::views::rules::{rule_line, violation_line};
+use crate::views::show::{Style, shown_bytes};
+
+/// Each row searches three documents.
+const MAX_CONFLICT_ROWS: usize = 100;
+
+fn status(set: &ChangeSet) -> String {
+    if set.state == ChangeSetState::Releasing {
+        return format!("releasing, {}", position(set));
+    }
+    let mut rules = set.requirements.iter();
+    let obstacle = match () {
+        () if set
+            .reviews
+            .iter()
+            .any(|it| it.kind == NotificationKind::Emergency) =>
+        {
+            " in an emergency"
+        }
+        () if set.conflicts > 0 => ", in conflict",
+        () if set.violations.count > 0 => ", violates a schema",
+        () if rules.any(|it| it.approved_by.len() < it.rule.approvals as usize) => ", needs approval",
+        () if set.requirements.iter().any(|it| it.rule.approvals > 0) => ", approved",
+        () => "",
+    };
+    super::state_name(set) + obstacle
+}
+
+pub fn heading(set: &ChangeSet) -> String {
+    match set.state {
+        ChangeSetState::Published => format!("change set {}: published as revision {}", set.id, set.revision),
+        _ => format!("change set {}: {}", set.id, status(set)),
+    }
+}
+
+pub fn keys_text(set: &ChangeSet) -> String {
+    match set.keys {
+        1 => to_line(&set.prefix),
+        count => format!("{}* ({count} keys)", to_line(&set.prefix)),
+    }
+}
+
+/// Returns the first line of the description, which is not escaped.
+pub fn title(set: &ChangeSet) -> String {
+    set.description.lines().next().unwrap_or_default().to_owned()
+}
+
+pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
+    let rows = sets.iter().map(|set| {
+        [
+            set.id.to_string(),
+            status(set),
+            utc(set.time_unix_ms),
+            author_text(&set.author),
+            keys_text(set),
+            title(set),
+        ]
+    });
+    output.table("", rows)
+}
+
+pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io::Result<()> {
+    output.line(&heading(set))?;
+    for line in set.description.lines() {
+        output.line(&format!("> {}", printable(line)))?;
+    }
+    let step = |name: &str, time_unix_ms, author, comment: &str| {
+        [
+            name.to_owned(),
+            utc(time_unix_ms),
+            author_text(author),
+            comment.to_owned(),
+        ]
+    };
+    let reviews = set
+        .reviews
+        .iter()
+        .map(|it| step(it.kind.name(), it.time_unix_ms, &it.author, &it.comment));
+    let proposal = step("proposed", set.time_unix_ms, &set.author, "");
+    output.table("", [proposal].into_iter().chain(reviews))?;
+    for requirement in &set.requirements {
+        let mut line = rule_line(&requirement.rule);
+        if !requirement.approved_by.is_empty() {
+            line += &format!("; approved by {}", printable(&requirement.approved_by.join(", ")));
+        }
+        output.line(&line)?;
+    }
+    output.line("")?;
+    // A reviewer must see all that is approved.
+    let style = Style::of_stdout().unabridged();
+    for difference in &set.differences {
+        let change = &difference.change;
+        style.change(output, change)?;
+        if change.before == change.after {
+            output.line("    the value stays the same")?;
+        }
+        let is_json = |value: Option<&[u8]>| value.map(|value| Format::Json.parse(value).is_ok());
+        if is_json(change.before.as_deref()) == Some(true) && is_json(change.after.as_deref()) == Some(false)
+        {
+            output.line("    warning: the new value is not JSON, so programs read it as a string")?;
+        }
+    }
+    for warning in warnings {
+        output.line(&format!("warning: {warning}"))?;
+    }
+    violations(set).iter().try_for_each(|line| output.line(line))?;
+    conflicts(set, output)
+}
+
+pub fn violations(set: &ChangeSet) -> Vec<String> {
+    let listed = set.violations.list.iter();
+    let more = set.violations.count.saturating_sub(listed.len() as u64);
+    listed
+        .map(|it| format!("violation in {}: {}", to_line(&it.key), violation_line(it)))
+        .chain((more > 0).then(|| format!("and {more} more violations")))
+        .collect()
+}
+
+/// Prints the three values of each key that has changed since the proposal.
+pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+    for ProposedChange { change, current, .. } in set.differences.iter().filter(|it| it.conflict) {
+        output.line(&format!("conflict in {}:", to_line(&change.key)))?;
+        let sides = [&change.before, current, &change.after].map(Option::as_deref);
+        let row = |name: &str, values: [Option<&[u8]>; 3]| {
+            let [base, current, proposed] = values.map(|it| it.map_or("(absent)".to_owned(), shown_bytes));
+            [name.to_owned(), base, current, proposed]
+        };
+        let mut rows = vec![["PATH", "BASE", "CURRENT", "PROPOSED"].map(str::to_owned)];
+        let paths = differing_paths(sides);
+        if paths.is_empty() {
+            rows.push(row("(value)", sides));
+        }
+        for path in paths.iter().take(MAX_CONFLICT_ROWS) {
+            rows.push(match path.as_str() {
+                "" => row("(value)", sides),
+                path => row(path, sides.map(|side| json::find(side?, path.as_bytes()))),
+            });
+        }
+        let is_cut = rows.iter().flatten().any(|cell| cell.ends_with('…'));
+        output.table("    ", rows)?;
+        if is_cut || paths.len() > MAX_CONFLICT_ROWS {
+            output.line("    this is an excerpt; --json prints the whole values")?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns nothing unless all three values are documents that are not sealed.
+fn differing_paths(sides: [Option<&[u8]>; 3]) -> BTreeSet<String> {
+    let documents = sides.map(|side| Value::of_stored(side?).ok().filter(|value| !value.is_sealed()));
+    let [Some(base), Some(current), Some(proposed)] = &documents else {
+        return BTreeSet::new();
+    };
+    let differences = diff(base, current).into_iter().chain(diff(base, proposed));
+    differences.map(|difference| difference.path).collect()
+}
+
+/// Returns a text such as `step 2 of 4 (10%), paused`.
+pub fn position(set: &ChangeSet) -> String {
+    let Some(release) = &set.release else {
+        return String::new();
+    };
+    let planned = release.plan.as_ref().map_or(0, |plan| plan.steps.len());
+    let target = release.steps.last().map_or("", |step| &step.target);
+    let paused = if release.paused { ", paused" } else { "" };
+    format!("step {} of {planned} ({target}){paused}", release.steps.len())
+}

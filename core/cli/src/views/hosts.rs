@@ -1,0 +1,55 @@
+//! Finds the hosts, and describes one.
+
+use cfgstore_client::fleet::{Fleet, Host};
+use cfgstore_client::{Client, ErrorKind, Range};
+use serde_json::json;
+
+use crate::failure::Failure;
+
+pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
+    Fleet::discover(client, keys)
+        .await
+        .map_err(|error| match error.kind {
+            ErrorKind::Unsupported => {
+                Failure::from(error).explained("etcd and older versions of cfgstore do not track hosts")
+            }
+            _ => error.into(),
+        })
+}
+
+pub fn state(host: &Host, revision: i64) -> &'static str {
+    match () {
+        () if host.is_stopped => "stopped",
+        () if host.is_silent() => "silent",
+        () if host.revision < revision => "behind",
+        () => "current",
+    }
+}
+
+pub fn to_json(host: &Host, revision: i64) -> serde_json::Value {
+    let pools = host
+        .pools
+        .iter()
+        .map(|(name, revision)| json!({ "name": name, "revision": revision }));
+    json!({
+        "name": host.name,
+        "data_dir": host.data_dir,
+        "user": host.user,
+        "version": host.version,
+        "state": state(host, revision),
+        "revision": host.revision,
+        "confirmed_ms_ago": host.confirmed_ago.as_millis() as u64,
+        "reported_ms_ago": host.reported_ago.as_millis() as u64,
+        "labels": host.labels,
+        "pools": Vec::from_iter(pools),
+    })
+}
+
+/// Hosts choose their own names, so these are shortened and must not control the terminal.
+pub fn cell(text: &str) -> String {
+    const MAX_CHARS: usize = 200;
+    if text.is_empty() {
+        return "-".to_owned();
+    }
+    text.escape_debug().take(MAX_CHARS).collect()
+}

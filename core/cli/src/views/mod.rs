@@ -1,0 +1,15 @@
+//! What several commands print, with the reads that it takes.
+
+pub mod author;
+pub mod difference;
+pub mod hints;
+pub mod hosts;
+pub mod leased;
+pub mod rules;
+pub mod show;
+
+pub mod change_set;
+pub mod paths;
+pub mod wait;
+
+pub mod proposal;

@@ -1,0 +1,41 @@
+//! Rules of protection, and violations of schemas.
+
+use cfgstore_client::{ProtectionRule, Violation};
+use cfgstore_common::printable;
+use serde_json::{Value, json};
+
+use crate::value::to_line;
+
+pub fn rule_line(rule: &ProtectionRule) -> String {
+    let (prefix, role) = (to_line(&rule.prefix), &rule.role);
+    let (least, release) = match rule.require_release {
+        true => ("a release", ", and a release"),
+        false => ("a change set", ""),
+    };
+    match rule.approvals {
+        0 => format!("{prefix} needs {least}, but no approval"),
+        1 => format!("{prefix} needs 1 approval by the role {role:?}{release}"),
+        count => format!("{prefix} needs {count} approvals by the role {role:?}{release}"),
+    }
+}
+
+pub fn rule_json(rule: &ProtectionRule) -> Value {
+    json!({
+        "prefix": String::from_utf8_lossy(&rule.prefix),
+        "approvals": rule.approvals,
+        "role": rule.role,
+        "require_release": rule.require_release,
+    })
+}
+
+pub fn violation_line(violation: &Violation) -> String {
+    let subject = match violation.path.as_str() {
+        "" => "the value",
+        path => path,
+    };
+    let line = format!(
+        "{subject} {} (schema of {} at {:?})",
+        violation.message, violation.pattern, violation.schema_path
+    );
+    printable(&line).into_owned()
+}
