@@ -1,134 +1,215 @@
-//! The order of the server's modules, as `lib.rs` declares it.
+//! The order of the modules in the server, the client and `cfgctl`. This test only reads their sources.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The files that import a later module. `Context` owns the state that these tasks and the watches work on.
-const UPWARD: [(&str, &str); 2] = [("context.rs", "tasks"), ("context.rs", "watch")];
 const MAX_CYCLE_MODULES: usize = 4;
-
-struct Modules {
-    /// The group of each module. Blank lines separate the groups.
-    groups: BTreeMap<String, usize>,
-    /// The module of each name that the crate's root exports.
-    exports: BTreeMap<String, String>,
-}
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap()
 }
 
-impl Modules {
-    fn declared() -> Modules {
-        let root = include_str!("../../server/src/lib.rs");
-        let (declaration, word) = (regex(r"(?m)^(?:pub )?mod (\w+);"), regex(r"\w+"));
-        let mut groups = BTreeMap::new();
-        for (group, text) in root.split("\n\n").enumerate() {
-            groups.extend(
-                declaration
-                    .captures_iter(text)
-                    .map(|found| (found[1].to_owned(), group)),
-            );
-        }
-        let mut exports = BTreeMap::new();
-        for export in regex(r"pub use (\w+)::(?:\w+::)*([^;]+);").captures_iter(root) {
-            let names = word.find_iter(&export[2]);
-            exports.extend(names.map(|name| (name.as_str().to_owned(), export[1].to_owned())));
-        }
-        Modules { groups, exports }
-    }
-
-    /// Returns the modules that the code of a file names, without its comments and tests.
-    fn named_by(&self, file: &str, text: &str) -> BTreeSet<String> {
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-        let code = regex(r"(?m)^\s*//.*").replace_all(code, "");
-        let depth = file.split('/').count() - usize::from(file.ends_with("/mod.rs"));
-        let path = regex(&format!(r"\b(?:crate::|(?:super::){{{depth}}})(\w+|\{{[^;]*)"));
-        let rest = regex(r"::(?:\w+|\{[^}]*\})");
-        let paths = path.captures_iter(&code);
-        let firsts: Vec<_> = paths
-            .map(|path| rest.replace_all(&path[1], "").into_owned())
-            .collect();
-        let names = firsts
-            .iter()
-            .flat_map(|names| names.split(['{', '}', ',', ' ', '\n']));
-        let modules = names.map(|name| self.exports.get(name).map_or(name, String::as_str));
-        let others = modules.filter(|name| self.groups.contains_key(*name) && *name != module_of(file));
-        others.map(str::to_owned).collect()
-    }
-
-    /// Returns each file with each module that it imports.
-    fn imports(&self) -> Vec<(String, String)> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
-        let (mut paths, mut imports) = (vec![root.clone()], Vec::new());
-        while let Some(path) = paths.pop() {
-            let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
-            if path.is_dir() {
-                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
-            } else if self.groups.contains_key(module_of(file)) && !file.ends_with("tests.rs") {
-                let named = self.named_by(file, &std::fs::read_to_string(&path).unwrap());
-                imports.extend(named.into_iter().map(|module| (file.to_owned(), module)));
-            }
-        }
-        imports.sort();
-        imports
-    }
+fn read(path: &Path) -> String {
+    std::fs::read_to_string(path).unwrap()
 }
 
-fn module_of(file: &str) -> &str {
-    file.split(['/', '.']).next().unwrap()
+/// Expands `a::{b, c::d}` to `a/b` and `a/c/d`.
+fn expand(tree: &str) -> Vec<String> {
+    let (mut parents, mut paths) = (vec![String::new()], Vec::new());
+    for part in tree.replace("::", "/").split_inclusive(['{', ',', '}']) {
+        let name = part.trim().split(['{', ',', '}', ' ', '\n']).next().unwrap();
+        if part.ends_with('{') {
+            parents.push(name.to_owned());
+        } else if !name.is_empty() {
+            paths.push(parents.concat() + name);
+        }
+        if part.ends_with('}') {
+            parents.pop();
+        }
+    }
+    paths
+}
+
+/// Returns the module directly in `folder` to which a file or an item belongs.
+fn module_in<'a>(folder: &str, path: &'a str) -> Option<&'a str> {
+    path.strip_prefix(folder)?.split(['/', '.']).next()
+}
+
+/// Folders are relative to `src` and end in a slash. The root is the empty folder.
+struct Crate {
+    root: PathBuf,
+    /// The path of each name that the crate's root exports.
+    exports: BTreeMap<String, String>,
+    /// Each file with each item that it names.
+    imports: Vec<(String, String)>,
+}
+
+impl Crate {
+    fn at(root: &str) -> Crate {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(root);
+        let src = root.parent().unwrap().to_owned();
+        let exports = regex(r"pub use ([^;]+);")
+            .captures_iter(&read(&root))
+            .flat_map(|export| expand(&export[1]))
+            .map(|path| (path.rsplit('/').next().unwrap().to_owned(), path))
+            .collect();
+        let imports = Vec::new();
+        let mut found = Crate {
+            root,
+            exports,
+            imports,
+        };
+        let mut paths = vec![src.clone()];
+        while let Some(path) = paths.pop() {
+            let file = path.strip_prefix(&src).unwrap().to_str().unwrap();
+            if path.is_dir() {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else if file.ends_with(".rs") && !file.ends_with("tests.rs") {
+                let named = found.named_by(file, &read(&path)).into_iter();
+                found.imports.extend(named.map(|item| (file.to_owned(), item)));
+            }
+        }
+        found
+    }
+
+    /// Returns the items that the code of a file names, without its comments and tests.
+    fn named_by(&self, file: &str, text: &str) -> Vec<String> {
+        static TREE: LazyLock<Regex> =
+            LazyLock::new(|| regex(r"(?m)^ *//.*|((?:crate|super)::[[:word:]:]*(?:\{[^;]*)?)"));
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let module = file.trim_end_matches(".rs").trim_end_matches("/mod");
+        let resolve = |path: String| {
+            let mut whole = Vec::from_iter(module.split('/'));
+            for name in path.split('/') {
+                match name {
+                    "crate" => whole.clear(),
+                    "super" => drop(whole.pop()),
+                    _ if whole.is_empty() => whole.push(self.exports.get(name).map_or(name, String::as_str)),
+                    _ => whole.push(name),
+                }
+            }
+            whole.join("/")
+        };
+        let trees = TREE.captures_iter(code).filter_map(|found| found.get(1));
+        trees
+            .flat_map(|tree| expand(tree.as_str()))
+            .map(resolve)
+            .collect()
+    }
+
+    /// Returns the group of each module in a folder. Blank lines separate the groups. A function beside the
+    /// declarations counts as a module, because it could hide a cycle.
+    fn groups(&self, folder: &str) -> BTreeMap<String, usize> {
+        let text = match folder {
+            "" => read(&self.root),
+            _ => read(&self.root.with_file_name(folder).join("mod.rs")),
+        };
+        let declaration = regex(r"(?m)^(?:pub\S* )?(?:mod|fn|async fn) (\w+)");
+        let mut groups = BTreeMap::new();
+        for (group, text) in text.split("\n\n").enumerate() {
+            let names = declaration.captures_iter(text);
+            groups.extend(names.map(|found| (found[1].to_owned(), group)));
+        }
+        groups
+    }
+
+    /// Returns the imports between the modules of a folder: the file, its module, and the other module.
+    fn imports_in(&self, folder: &str) -> BTreeSet<(&str, &str, &str)> {
+        (self.imports.iter())
+            .filter_map(|(file, item)| Some((&file[..], module_in(folder, file)?, module_in(folder, item)?)))
+            .filter(|(_, from, to)| from != to)
+            .collect()
+    }
+
+    /// `exceptions` are the files that import a module of their own group or a later one.
+    fn assert_order(&self, folder: &str, exceptions: &[(&str, &str)]) {
+        let groups = self.groups(folder);
+        let upward: Vec<_> = (self.imports_in(folder).into_iter())
+            .filter_map(|(file, from, to)| (groups.get(to)? >= groups.get(from)?).then_some((file, to)))
+            .collect();
+        assert_eq!(
+            upward, exceptions,
+            "move the definition down, or the code that uses it up"
+        );
+    }
+
+    fn assert_small_cycles(&self, folder: &str) {
+        let mut reached =
+            BTreeSet::from_iter(self.imports_in(folder).iter().map(|&(_, from, to)| (from, to)));
+        let names = BTreeSet::from_iter(reached.iter().map(|&(from, _)| from));
+        let names = || names.iter().copied();
+        for via in names() {
+            let before: Vec<_> = names().filter(|from| reached.contains(&(from, via))).collect();
+            let after: Vec<_> = names().filter(|to| reached.contains(&(via, to))).collect();
+            reached.extend(before.iter().flat_map(|from| after.iter().map(|to| (*from, *to))));
+        }
+        let in_cycles: Vec<_> = names().filter(|name| reached.contains(&(name, name))).collect();
+        assert!(in_cycles.len() <= MAX_CYCLE_MODULES, "{folder}{in_cycles:?}");
+    }
+
+    /// Checks the order in `layers`, and the cycles in every folder.
+    fn assert_layers(&self, layers: &[&str]) {
+        for folder in layers {
+            self.assert_order(folder, &[]);
+        }
+        let folders = self
+            .imports
+            .iter()
+            .filter_map(|(file, _)| Some(&file[..=file.rfind('/')?]));
+        for folder in BTreeSet::from_iter(folders) {
+            self.assert_small_cycles(folder);
+        }
+    }
 }
 
 #[test]
-fn modules_import_only_earlier_groups_and_cycles_stay_small() {
-    let modules = Modules::declared();
-    let imports = modules.imports();
-    let imports = || {
-        imports
-            .iter()
-            .map(|(file, module)| (file.as_str(), module.as_str()))
-    };
-    let group = |module: &str| modules.groups[module];
-    let upward: Vec<_> = imports()
-        .filter(|(file, to)| group(to) >= group(module_of(file)))
-        .collect();
-    assert_eq!(
-        upward, UPWARD,
-        "move the definition down, or the code that uses it up"
-    );
-
+fn the_server_keeps_its_order() {
+    let server = Crate::at("server/src/lib.rs");
+    // `Context` owns the state that these tasks and the watches work on.
+    server.assert_order("", &[("context.rs", "tasks"), ("context.rs", "watch")]);
+    server.assert_small_cycles("");
+    let groups = server.groups("");
     for core in ["context", "grpc", "host", "net", "listeners"] {
-        assert!(group(core) < group("features").min(group("zookeeper")), "{core}");
+        assert!(
+            groups[core] < groups["features"].min(groups["zookeeper"]),
+            "{core}"
+        );
     }
+}
 
-    let mut reached: BTreeSet<_> = imports().map(|(file, to)| (module_of(file), to)).collect();
-    let names = || modules.groups.keys().map(String::as_str);
-    for via in names() {
-        let before: Vec<_> = names().filter(|from| reached.contains(&(from, via))).collect();
-        let after: Vec<_> = names().filter(|to| reached.contains(&(via, to))).collect();
-        reached.extend(before.iter().flat_map(|from| after.iter().map(|to| (*from, *to))));
-    }
-    let in_cycles: Vec<_> = names().filter(|name| reached.contains(&(name, name))).collect();
-    assert!(in_cycles.len() <= MAX_CYCLE_MODULES, "{in_cycles:?}");
+#[test]
+fn the_client_keeps_its_order() {
+    Crate::at("client/src/lib.rs").assert_layers(&["", "data/", "settings/", "transport/", "calls/"]);
+}
+
+#[test]
+fn cfgctl_keeps_its_order_and_no_command_imports_another() {
+    let cli = Crate::at("cli/src/main.rs");
+    cli.assert_layers(&["", "views/"]);
+    assert_eq!(cli.imports_in("commands/"), BTreeSet::new());
 }
 
 #[test]
 fn every_form_of_an_import_is_seen() {
-    let modules = Modules::declared();
-    let named = |file, text| Vec::from_iter(modules.named_by(file, text));
+    let server = Crate::at("server/src/lib.rs");
+    let named = |file, text| server.named_by(file, text).join(" ");
     assert_eq!(
-        named("net/a.rs", "use crate::{agent, http::{flags, role}};"),
-        ["agent", "http"]
+        named("net/a.rs", "use crate::{agent, http::{flags, role as r}, sys};"),
+        "agent http/flags http/role sys"
     );
     assert_eq!(
         named("net/a.rs", "let a = super::super::features::start();"),
-        ["features"]
+        "features/start"
     );
     assert_eq!(
         named("net/mod.rs", "use super::zookeeper;\nuse crate::Server;"),
-        ["server", "zookeeper"]
+        "zookeeper server/Server"
     );
-    assert!(named("net/a.rs", "// See crate::agent.\nuse super::role;").is_empty());
+    assert_eq!(
+        named("net/a.rs", "// See crate::agent.\nuse super::role;"),
+        "net/role"
+    );
 }
