@@ -76,7 +76,7 @@ impl Discovery {
             .iter()
             .map(other)
             .collect::<Result<_, Error>>()?;
-        let (prober, settings) = (Prober::new(&settings, links.run_command), Arc::new(settings));
+        let (prober, settings) = (Prober::new(&settings), Arc::new(settings));
         Ok(Arc::new(Discovery {
             registry: Registry::open(settings.clone(), prober),
             own: Catalogue::new(&settings.datacenter),

@@ -63,7 +63,7 @@ struct Target {
 }
 
 impl Prober {
-    pub fn new(settings: &Settings, run_command: RunCommand) -> Arc<Prober> {
+    pub fn new(settings: &Settings) -> Arc<Prober> {
         let usual = || {
             ["127.0.0.0/8", "::1", &settings.address]
                 .into_iter()
@@ -74,7 +74,7 @@ impl Prober {
             networks: settings.check_networks.clone().unwrap_or_else(usual),
             roots: SystemRoots::default(),
             running: Semaphore::new(MAX_RUNNING),
-            run_command,
+            run_command: settings.run_command,
         })
     }
 
@@ -290,7 +290,7 @@ mod tests {
             check_networks: networks.map(|network| vec![network.parse().unwrap()]),
             ..Settings::default()
         };
-        let prober = Prober::new(&settings, |_| unreachable!());
+        let prober = Prober::new(&settings);
         let prepared = prober.prepare(&serde_json::from_str(check).unwrap(), address, 80);
         prepared.err().unwrap_or_default()
     }

@@ -28,6 +28,8 @@ pub struct Settings {
     pub is_member: bool,
     /// A folder of files with registrations.
     pub services_dir: Option<PathBuf>,
+    /// Runs the command of a check, which only these files can have. Dropping the future kills it.
+    pub run_command: fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>,
     /// The networks to which checks may connect, or `None` for loopback and the host's address.
     pub check_networks: Option<Vec<IpNet>>,
     /// The interval at which the recoveries of a flapping instance are published.
@@ -48,6 +50,7 @@ impl Default for Settings {
             data_dir: PathBuf::new(),
             is_member: false,
             services_dir: None,
+            run_command: |_| Box::pin(async { Err(io::ErrorKind::Unsupported.into()) }),
             check_networks: None,
             recovery_interval: Duration::from_secs(10),
             datacenter: "dc1".to_owned(),
@@ -79,8 +82,6 @@ pub struct Links {
     pub leases: Client,
     /// The host's main mirror.
     pub mirror: Arc<dyn Mirror>,
-    /// Runs the command of a check. Dropping the future kills it.
-    pub run_command: fn(&[String]) -> BoxFuture<'static, io::Result<ExitStatus>>,
 }
 
 /// The host's main mirror.

@@ -15,6 +15,7 @@ use cfgstore_replica::{Bootstrap, Member};
 use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
+use futures_util::FutureExt;
 use tokio::sync::{Mutex, Semaphore};
 use tonic::Status;
 
@@ -50,50 +51,53 @@ pub(crate) const INLINE_KEYS: usize = 4_096;
 const LOGIN_BYTES: usize = 2_048;
 
 /// State shared by all services of one server.
-pub(crate) struct Context {
+pub struct Context {
     /// The result of [`Config::transport_warnings`] at startup.
-    pub transport_warnings: Vec<String>,
-    pub certificates: Arc<Certificates>,
+    pub(crate) transport_warnings: Vec<String>,
+    pub(crate) certificates: Arc<Certificates>,
+    /// The replica of the store.
     pub member: Member,
-    pub auth: Authenticator,
-    pub audit: AuditLog,
-    pub hub: Hub,
-    pub tracer: Tracer,
-    pub stop: Stop,
-    pub metrics: Metrics,
-    pub leader_loss: LeaderLoss,
+    pub(crate) auth: Authenticator,
+    pub(crate) audit: AuditLog,
+    pub(crate) hub: Hub,
+    pub(crate) tracer: Tracer,
+    pub(crate) stop: Stop,
+    pub(crate) metrics: Metrics,
+    pub(crate) leader_loss: LeaderLoss,
+    /// The settings, with the ports that the system chose.
     pub config: Config,
-    pub validator: Validator,
-    pub compaction_hashes: CompactionHashes,
+    pub(crate) validator: Validator,
+    pub(crate) compaction_hashes: CompactionHashes,
     /// Threads for work that takes well under a second.
-    pub short_work: Workers,
+    pub(crate) short_work: Workers,
     /// Threads for work that takes seconds.
-    pub long_work: Workers,
+    pub(crate) long_work: Workers,
     /// Builds the watch responses for very large revisions. Each watch of such a revision needs a turn, so these
     /// threads are not shared with other calls.
-    pub watch_work: Workers,
+    pub(crate) watch_work: Workers,
     /// Memory budget for large responses.
-    pub response_budget: MemoryBudget,
+    pub(crate) response_budget: MemoryBudget,
     /// Memory budget for the requests of clients without credentials.
-    pub anonymous_requests: MemoryBudget,
+    pub(crate) anonymous_requests: MemoryBudget,
     /// Limits the number of snapshots being sent.
-    pub snapshots: Arc<Semaphore>,
+    pub(crate) snapshots: Arc<Semaphore>,
     /// Locked while a write compacts history to stay within the quota.
-    pub quota_compaction: Mutex<()>,
+    pub(crate) quota_compaction: Mutex<()>,
     /// Locked from the check of a step that depends on what roles may read until it is applied.
-    pub role_checks: Mutex<()>,
+    pub(crate) role_checks: Mutex<()>,
+    /// The id of this member.
     pub member_id: u64,
 }
 
 /// The result of a command that was applied successfully.
-pub(crate) struct Done {
-    pub outcome: Outcome,
+pub struct Done {
+    pub(crate) outcome: Outcome,
     /// Header of the response.
-    pub header: ResponseHeader,
+    pub(crate) header: ResponseHeader,
 }
 
 impl Context {
-    pub fn new(
+    pub(crate) fn new(
         member: Member,
         config: Config,
         compaction_hashes: CompactionHashes,
@@ -133,12 +137,17 @@ impl Context {
     }
 
     /// Returns the id that clients see in response headers and in the mirror. See [`Member::cluster_id`].
-    pub fn cluster_id(&self) -> u64 {
+    pub(crate) fn cluster_id(&self) -> u64 {
         self.member.cluster_id()
     }
 
+    /// Returns whether this member has been without a leader for several election timeouts.
+    pub fn is_cut_off(&self) -> bool {
+        !self.member.has_leader() && self.leader_loss.lost().now_or_never().is_some()
+    }
+
     /// Returns a response header for `revision`.
-    pub fn header(&self, revision: i64) -> ResponseHeader {
+    pub(crate) fn header(&self, revision: i64) -> ResponseHeader {
         self.header_of_term(revision, self.member.term())
     }
 
@@ -152,13 +161,13 @@ impl Context {
     }
 
     /// Returns a response header for this member's current revision.
-    pub fn current_header(&self) -> ResponseHeader {
+    pub(crate) fn current_header(&self) -> ResponseHeader {
         self.header(self.member.state().revision())
     }
 
     /// Runs a permission check. A refusal is confirmed on a current state, because the right may have been
     /// granted at another member a moment ago.
-    pub async fn permit(&self, check: impl Fn(&State) -> Result<(), Status>) -> Result<(), Status> {
+    pub(crate) async fn permit(&self, check: impl Fn(&State) -> Result<(), Status>) -> Result<(), Status> {
         let checked = check(&self.member.state());
         if !checked.as_ref().is_err_and(errors::is_auth_refusal) {
             return checked;
@@ -169,7 +178,7 @@ impl Context {
 
     /// Returns the state for a read that accepts stale data. If this member knows that its users and roles are
     /// outdated, it catches up first.
-    pub async fn serializable(&self) -> Result<Arc<State>, Status> {
+    pub(crate) async fn serializable(&self) -> Result<Arc<State>, Status> {
         let state = self.member.state();
         if !self.member.is_outdated(state.auth()) {
             return Ok(state);
@@ -181,14 +190,14 @@ impl Context {
 
     /// Like [`serializable`](Context::serializable), for calls that require the root role. The gate's check is
     /// not enough, because a client can delay its request until it has lost the role.
-    pub async fn serializable_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
+    pub(crate) async fn serializable_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
         let state = self.serializable().await?;
         auth::check(&state, caller, |access| access.check_root())?;
         Ok(state)
     }
 
     /// Returns the state for a linearizable read, if `caller` passes `check` in it.
-    pub async fn read(
+    pub(crate) async fn read(
         &self,
         caller: &Caller,
         check: impl FnOnce(&Access<'_>) -> Result<(), AuthError>,
@@ -200,13 +209,13 @@ impl Context {
     }
 
     /// Like [`read`](Context::read), for calls that require the root role.
-    pub async fn read_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
+    pub(crate) async fn read_as_root(&self, caller: &Caller) -> Result<Arc<State>, Status> {
         self.read(caller, |access| access.check_root()).await
     }
 
     /// Builds the response to an applied write, on a worker if it covers many keys. Unlike a read, it waits for the
     /// worker without a timeout, because a rejection would imply that nothing was written.
-    pub async fn build_write_response<T: Send + 'static>(
+    pub(crate) async fn build_write_response<T: Send + 'static>(
         &self,
         keys: usize,
         build: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -218,20 +227,20 @@ impl Context {
     }
 
     /// Returns the limits for commands from clients.
-    pub fn limits(&self) -> CheckLimits {
+    pub(crate) fn limits(&self) -> CheckLimits {
         CheckLimits {
             max_txn_ops: self.config.max_txn_ops,
         }
     }
 
     /// Waits until this member has applied every write that was acknowledged anywhere before the call.
-    pub async fn linearizable(&self) -> Result<(), Status> {
+    pub(crate) async fn linearizable(&self) -> Result<(), Status> {
         self.member.read_barrier().await.map_err(errors::of_read)
     }
 
     /// Checks that `cost_bytes` more bytes fit in the quota, compacting first unless all history is kept. If they
     /// do not fit, raises the alarm, which makes every member reject such writes until it is disarmed.
-    pub async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
+    pub(crate) async fn check_quota(&self, cost_bytes: usize) -> Result<(), Status> {
         if self.fits_quota(&self.member.state(), cost_bytes) {
             return Ok(());
         }

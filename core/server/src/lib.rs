@@ -1,8 +1,9 @@
-//! The server side of cfgstore: everything that a `cfgstored` process runs.
+//! The server side of cfgstore, as a library.
 //!
 //! A [`Server`] runs a member. It serves etcd's gRPC API and `cfgstore.v1` on TCP and on a unix socket, and
 //! publishes the host's mirror. An [`Agent`] provides the same socket and mirror for remote members. The
-//! `cfgstored` binary is a thin wrapper around both, and [`ServerThread`] embeds a member in another program.
+//! program `cfgstored` starts either with a [`Listener`] for each further protocol. [`embedded`] runs a member in the
+//! C library and the Python module, which therefore compile every dependency of this crate.
 //!
 //! # Source layout
 //!
@@ -42,9 +43,8 @@ mod host;
 // Sockets, connections and their limits.
 mod net;
 
-// The gRPC protocol, and local commands that run when keys change.
+// The gRPC protocol.
 mod grpc;
-mod hooks;
 
 // A member's shared state and its one path for commands.
 mod context;
@@ -64,7 +64,7 @@ mod listeners;
 
 // What a member offers beyond etcd's API.
 mod features;
-mod zookeeper;
+pub mod zookeeper;
 
 // The gate, and etcd's services.
 mod service;
@@ -73,29 +73,30 @@ mod service;
 mod agent;
 mod server;
 
-// A member inside an application, and the command line.
+// A member inside an application.
 pub mod embedded;
-mod flags;
 
 use cfgstore_common::duration;
 use cfgstore_proto::rpc;
 
 pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
+pub use config::discovery::cluster_discovery;
 pub use config::{
-    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ListenAddress, MirrorUse, ServicesConfig,
-    TlsConfig, ZooKeeperConfig,
+    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ETCD_API_VERSION, ListenAddress,
+    MirrorUse, ServicesConfig, TlsConfig, ZooKeeperConfig,
 };
+pub use context::Context;
 pub use embedded::thread::ServerThread;
-pub use flags::{Flags, Logging};
 pub use grpc::Channel;
-pub use hooks::{Hook, Hooks, MAX_HOOKS};
+pub use host::data_dir::check_content;
+pub use host::report::host_name;
 pub use listeners::{Host, Listener, Socket, Stream, Urls};
-pub use metrics::{MetricsConfig, Registry};
-pub use net::open_files::raise_open_files_limit;
+pub use metrics::{Collector, MetricsConfig, Registry, Samples, catalog};
+pub use net::budget::{MemoryBudget, Share};
 pub use net::port::Port;
-pub use otlp::OtlpConfig;
-pub use runtime::runtime;
+pub use otlp::{Collector as OtlpCollector, OtlpConfig, Protocol as OtlpProtocol};
+pub use runtime::{runtime, ticks};
 pub use server::Server;
 pub use start_error::StartError;
-pub use trace::WithTraceIds;
+pub use workers::Workers;

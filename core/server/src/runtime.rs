@@ -33,7 +33,7 @@ pub fn runtime() -> io::Result<Runtime> {
 }
 
 /// Returns a timer that ticks immediately and then once per `period`, without a burst after a delay.
-pub(crate) fn ticks(period: Duration) -> Interval {
+pub fn ticks(period: Duration) -> Interval {
     let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks

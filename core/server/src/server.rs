@@ -26,7 +26,6 @@ use crate::start_error::StartError;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::{Tasks, compactor, disk_alarm, free_memory, leader_loss};
 use crate::watch::{self, Hub};
-use crate::zookeeper::ZooKeeperListener;
 use crate::{grpc, zookeeper};
 
 /// A running server: one member, its services and the host's mirror.
@@ -87,13 +86,11 @@ impl Server {
         Server::open(config, listeners).boxed()
     }
 
-    async fn open(mut config: Config, mut listeners: Vec<Box<dyn Listener>>) -> Result<Server, StartError> {
+    async fn open(mut config: Config, listeners: Vec<Box<dyn Listener>>) -> Result<Server, StartError> {
         config.validate()?;
         data_dir::check_no_member_below(&config.data_dir)?;
         let lock = data_dir::open(&config.paths())?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
-        let zookeeper = ZooKeeperListener::default();
-        listeners.push(Box::new(zookeeper.clone()));
         let listeners = Listeners::bind(&mut config, &rules, listeners).await?;
         for warning in config.transport_warnings() {
             tracing::warn!("{warning}");
@@ -128,7 +125,7 @@ impl Server {
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.
         let _ = hub.set(ctx.hub.clone());
-        match Server::serve(&ctx, &rules, listeners, &zookeeper, lock.placed.clone()).await {
+        match Server::serve(&ctx, &rules, listeners, lock.placed.clone()).await {
             Ok((mirror, serving, tasks, urls)) => Ok(Server {
                 data_dir: ctx.config.data_dir.clone(),
                 socket: ctx.config.socket_path(),
@@ -157,7 +154,6 @@ impl Server {
         ctx: &Arc<Context>,
         rules: &Rules,
         mut listeners: Listeners,
-        zookeeper: &ZooKeeperListener,
         lock: Placed,
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
@@ -174,7 +170,7 @@ impl Server {
         // Tasks may write, so none starts before the last step that can fail.
         let mut tasks = Tasks::default();
         let features = features::start(ctx, mirror, &mut tasks);
-        zookeeper::start(ctx, zookeeper, &mut tasks);
+        zookeeper::start(ctx, &mut tasks);
         mirror.register(&ctx.metrics.registry);
         let [remote, local] = [false, true].map(|local| grpc_server(ctx, &features, mirror, local));
         let role = Role::Member(ctx.clone());
@@ -288,6 +284,7 @@ impl Running {
         serving.finish(ctx.config.shutdown_grace).await;
         pushing.finish().await;
         tasks.finish().await;
+        serving.background.abort_all();
         mirror.stop().await;
         if let Err(error) = ctx.member.shutdown().await {
             tracing::warn!(%error, "the member did not shut down cleanly");

@@ -158,13 +158,13 @@ fn advice(program: &str, data_dir: &Path) -> String {
 
 impl StartError {
     /// Rejects the value of a flag.
-    pub(crate) fn config(setting: &'static str, reason: impl Into<String>) -> StartError {
+    pub fn config(setting: &'static str, reason: impl Into<String>) -> StartError {
         let reason = reason.into();
         StartError::Config { setting, reason }
     }
 
     /// Makes the error about an address in use name the flag that has this address.
-    pub(crate) fn caused_by(self, setting: &'static str) -> StartError {
+    pub fn caused_by(self, setting: &'static str) -> StartError {
         match self {
             StartError::AddressInUse { address } => StartError::config(
                 setting,

@@ -5,29 +5,12 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-
-/// Kills a process group. `id` must be the pid of a child that leads the group, or has just been reaped.
-pub(crate) fn kill_group(id: u32) {
-    let Ok(id) = libc::pid_t::try_from(id) else {
-        return;
-    };
-    // SAFETY: sending a signal is memory-safe. The kernel does not reuse the id while the group has a process, nor in
-    // the moment after its last one was reaped.
-    let has_members = unsafe { libc::kill(-id, libc::SIGKILL) } == 0;
-    // The first process of a container inherits the orphans, which would stay as zombies.
-    if has_members && std::process::id() == 1 {
-        // SAFETY: the status may be null.
-        let reap = move || while unsafe { libc::waitpid(-id, std::ptr::null_mut(), 0) } > 0 {};
-        let _ = std::thread::Builder::new().spawn(reap);
-    }
-}
 
 /// Registers a descriptor with the current tokio runtime.
 pub(crate) fn registered(fd: Arc<OwnedFd>, interest: Interest) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
@@ -94,26 +77,6 @@ pub(crate) fn peer_groups(socket: BorrowedFd<'_>) -> io::Result<Vec<u32>> {
 /// Returns the soft limit on open files.
 pub(crate) fn max_open_files() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
-}
-
-/// Raises the soft limit on open files to the hard limit, and returns the previous value.
-pub(crate) fn raise_max_open_files() -> io::Result<u64> {
-    let before = max_open_files();
-    limit_open_files(getrlimit(Resource::Nofile).maximum)?;
-    Ok(before)
-}
-
-fn limit_open_files(soft: Option<u64>) -> io::Result<()> {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = soft;
-    Ok(setrlimit(Resource::Nofile, limit)?)
-}
-
-/// Sets the soft limit on open files for the process that `command` starts.
-pub(crate) fn limit_open_files_of(command: &mut std::process::Command, soft: u64) {
-    // SAFETY: the closure only makes two system calls. It neither allocates nor locks, so it is safe after a
-    // fork.
-    unsafe { command.pre_exec(move || limit_open_files(Some(soft))) };
 }
 
 /// Returns the page size, which is the unit of the sizes in `/proc/self/stat`.

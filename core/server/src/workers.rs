@@ -18,12 +18,12 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Threads for one kind of work.
 #[derive(Clone, Debug)]
-pub(crate) struct Workers {
+pub struct Workers {
     threads: Arc<Semaphore>,
 }
 
 /// Lets long work check whether its call was cancelled.
-pub(crate) struct Cancellation(Weak<()>);
+pub struct Cancellation(Weak<()>);
 
 impl Cancellation {
     /// Returns a token that is already cancelled.

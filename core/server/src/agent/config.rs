@@ -96,10 +96,7 @@ impl AgentConfig {
     }
 
     /// See [`Address::parse_with`].
-    pub(crate) fn parse_members_with(
-        endpoints: &str,
-        tls: &TlsOptions,
-    ) -> Result<Vec<MemberAddress>, StartError> {
+    pub fn parse_members_with(endpoints: &str, tls: &TlsOptions) -> Result<Vec<MemberAddress>, StartError> {
         let refuse = |reason| StartError::config("--endpoints", reason);
         match Address::parse_with(endpoints, tls) {
             Ok(Address::Members(members)) => Ok(members),
@@ -179,7 +176,7 @@ impl AgentConfig {
     }
 
     /// Returns the options for connecting to the members.
-    pub(crate) fn options(&self) -> Options {
+    pub fn options(&self) -> Options {
         Options {
             address: self.upstream.clone(),
             tls: self.tls.clone(),

@@ -53,7 +53,8 @@ impl ListenAddress {
             .collect())
     }
 
-    pub(crate) fn is_tls(&self) -> bool {
+    /// Returns whether the address serves TLS.
+    pub fn is_tls(&self) -> bool {
         matches!(self, Self::TcpTls(_) | Self::UnixTls(_))
     }
 
@@ -68,7 +69,7 @@ impl ListenAddress {
     }
 
     /// Returns the TCP address, or `None` for a unix socket.
-    pub(crate) fn tcp(&self) -> Option<&SocketAddr> {
+    pub fn tcp(&self) -> Option<&SocketAddr> {
         match self {
             Self::Tcp(address) | Self::TcpTls(address) => Some(address),
             Self::Unix(_) | Self::UnixTls(_) => None,
@@ -76,9 +77,7 @@ impl ListenAddress {
     }
 
     /// Parses several URLs and removes duplicate addresses.
-    pub(crate) fn parse_all<'a>(
-        urls: impl IntoIterator<Item = &'a String>,
-    ) -> Result<Vec<ListenAddress>, String> {
+    pub fn parse_all<'a>(urls: impl IntoIterator<Item = &'a String>) -> Result<Vec<ListenAddress>, String> {
         let mut all = Vec::new();
         for url in urls {
             for address in ListenAddress::parse(url)? {

@@ -39,7 +39,7 @@ enum Failure {
 ///
 /// # Errors
 /// Fails if the options are invalid.
-pub(crate) fn discovery(
+pub fn cluster_discovery(
     options: Options,
     token: String,
     name: &str,

@@ -1,7 +1,7 @@
 //! Settings of a server, with their defaults and limits.
 //!
 //! The submodules parse individual settings and find the initial members of a cluster.
-//! [`flags`](crate::flags) builds a [`Config`] from the command line. By default, a server listens on no TCP
+//! `cfgstored` builds a [`Config`] from the command line. By default, a server listens on no TCP
 //! port.
 
 mod address;
@@ -34,7 +34,7 @@ pub use tls::TlsConfig;
 pub use zookeeper::ZooKeeperConfig;
 
 /// The etcd version whose API this server implements. Clients use it to detect features.
-pub(crate) const ETCD_API_VERSION: &str = "3.6.0";
+pub const ETCD_API_VERSION: &str = "3.6.0";
 /// The corresponding cluster version, which all members support.
 pub(crate) const ETCD_CLUSTER_VERSION: &str = "3.6";
 
@@ -359,7 +359,7 @@ impl Config {
     }
 
     /// Returns the size of the memory budget for requests.
-    pub(crate) fn max_pending_bytes(&self) -> usize {
+    pub fn max_pending_bytes(&self) -> usize {
         self.max_pending_request_bytes.max(8 * self.max_wire_bytes())
     }
 

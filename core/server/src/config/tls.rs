@@ -28,7 +28,7 @@ impl TlsConfig {
     }
 
     /// Returns whether a certificate or an authority is configured.
-    pub(crate) fn is_set(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         self.has_certificate() || self.settings.client_identity.is_some() || self.settings.ca_file.is_some()
     }
 
@@ -142,8 +142,8 @@ impl Config {
         self.client_tls.start("client", &self.data_dir, &urls).map(Some)
     }
 
-    /// Like [`Config::start_client_tls`], but the handshakes ask for no client certificate.
-    pub(crate) fn start_browser_tls(
+    /// Loads the certificate for clients, if `urls` need it. The handshakes ask for no client certificate.
+    pub fn start_browser_tls(
         &self,
         setting: &'static str,
         addresses: &[ListenAddress],

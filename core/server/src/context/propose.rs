@@ -24,7 +24,7 @@ impl Context {
 
     /// Like [`propose`](Context::propose), for a command that undoes what the server did for `caller`. It also
     /// succeeds if the caller has lost its rights since.
-    pub async fn propose_cleanup(&self, caller: Caller, command: Command) -> Result<Done, Status> {
+    pub(crate) async fn propose_cleanup(&self, caller: Caller, command: Command) -> Result<Done, Status> {
         let is_permitted = self.member.state().authorize(&caller, &command).is_ok();
         let caller = if is_permitted { caller } else { Caller::internal() };
         self.propose_authorized(self.limits(), &caller, &command).await
@@ -32,7 +32,7 @@ impl Context {
 
     /// Checks the permissions for `command` in advance, so that a refused caller causes no validation, alarm or
     /// log entry. The store checks them again when it applies the command.
-    pub async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+    pub(crate) async fn authorize(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
         self.permit(|state| {
             if auth::check(state, caller, |access| Ok(access.is_root()))? {
                 return Ok(());
@@ -46,7 +46,7 @@ impl Context {
 
     /// Like [`propose`](Context::propose), for a command whose permissions were already checked. Commands that
     /// the server built itself may have other limits.
-    pub async fn propose_authorized(
+    pub(crate) async fn propose_authorized(
         &self,
         limits: CheckLimits,
         caller: &Caller,
@@ -58,7 +58,7 @@ impl Context {
     }
 
     /// Like [`propose_authorized`](Context::propose_authorized). The inner error comes from the store.
-    pub async fn try_propose(
+    pub(crate) async fn try_propose(
         &self,
         limits: CheckLimits,
         caller: &Caller,
@@ -80,7 +80,7 @@ impl Context {
     }
 
     /// Checks a decision of the leader against the schemas, and proposes it in the term of `mandate`.
-    pub async fn propose_as_leader(
+    pub(crate) async fn propose_as_leader(
         &self,
         mandate: Mandate,
         caller: Caller,

@@ -23,6 +23,7 @@ use permissions::Permissions;
 use visitors::{Logins, Port, RoleKeys};
 
 use crate::config::Config;
+use crate::grpc;
 use crate::host::mirror::Mirror;
 use crate::host::report::host_name;
 use crate::host::rules::Rules;
@@ -30,7 +31,6 @@ use crate::metrics::{Collector, Samples, catalog};
 use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::start_error::StartError;
-use crate::{grpc, hooks};
 
 /// Service discovery with what it knows of its clients.
 pub(crate) struct HostServices {
@@ -64,7 +64,6 @@ impl HostServices {
             client,
             leases,
             mirror: Arc::new(mirror.clone()),
-            run_command: |command| hooks::run_silently(command).boxed(),
         };
         let mut settings = config.services.completed(&config.data_dir, host_name(), &urls);
         settings.is_member = is_member;

@@ -95,7 +95,7 @@ fn make_private(paths: &HostPaths) -> Result<(), StartError> {
 
 /// Rejects a path that is not a directory or that contains another store's data. Serving an empty store there
 /// would look like data loss.
-pub(crate) fn check_content(data_dir: &Path) -> Result<(), StartError> {
+pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
     if std::fs::metadata(data_dir).is_ok_and(|found| !found.is_dir()) {
         return Err(StartError::NotADirectory(data_dir.to_path_buf()));
     }

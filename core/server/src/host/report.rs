@@ -14,7 +14,7 @@ pub(crate) const MAX_REPORT_BYTES: usize = 8 << 10;
 pub(crate) const MAX_REPORTED_POOLS: usize = 256;
 
 /// Returns the name of this machine, or an empty string if it is unknown.
-pub(crate) fn host_name() -> String {
+pub fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
     name.unwrap_or_default().trim().to_owned()
 }

@@ -7,11 +7,14 @@ use futures_util::future::BoxFuture;
 use tonic::codegen::http::request;
 use tonic::{Request, Status};
 
+use crate::context::Context;
 use crate::net::caller::Peer;
 use crate::role::Role;
 use crate::rpc::Rpc;
 use crate::workers::Workers;
-use crate::{admission, grpc};
+use crate::{admission, grpc, rpc};
+
+const LOGIN: &str = "/v3/auth/authenticate";
 
 /// Maximum size of a JSON message at an agent, which does not know the limit of its members. It is far below the
 /// agent's limit for gRPC, because a conversion needs many times the size of its input in memory.
@@ -51,7 +54,27 @@ impl Resources for Budgets {
     }
 }
 
+impl grpc::Channel {
+    /// Admits a request for the gateway as one of this connection, if it is a login or has a valid token. The gate
+    /// alone would admit strangers to some calls, and would refuse a watch only inside its stream.
+    pub async fn admit_user(&self, ctx: &Context, head: &mut request::Parts) -> Result<(), Status> {
+        if !names_user(head) {
+            return Err(Status::unauthenticated("the request has no token: log in"));
+        }
+        if head.uri.path() != LOGIN {
+            let of_any_user = rpc::properties("/cfgstore.v1.Access/Identity");
+            let call = admission::admit(ctx, of_any_user, &metadata_of(&head.headers), &self.peer).await?;
+            if let Some(refusal) = &call.refusal {
+                call.audit(&ctx.audit, Some(refusal));
+                return Err(Status::unauthenticated(refusal.message()));
+            }
+        }
+        head.extensions.insert(Peer::clone(&self.peer));
+        Ok(())
+    }
+}
+
 /// Returns whether a request is a login or has a token, valid or not.
 pub(super) fn names_user(head: &request::Parts) -> bool {
-    head.uri.path() == "/v3/auth/authenticate" || admission::token(&metadata_of(&head.headers)).is_some()
+    head.uri.path() == LOGIN || admission::token(&metadata_of(&head.headers)).is_some()
 }

@@ -1,12 +1,9 @@
 //! The protocols that a member or an agent serves, each as one [`Listener`].
 //!
-//! gRPC and HTTP ([`accept`], [`endpoint`]) and ZooKeeper's protocol are built in. The program passes further
+//! gRPC and HTTP ([`accept`], [`endpoint`]) are built in. The program passes further
 //! listeners to the server, so that the libraries which embed a member do not contain them.
 
 mod accept;
-pub(crate) mod console;
-pub(crate) mod consul;
-pub(crate) mod dns;
 mod endpoint;
 mod socket;
 
@@ -49,6 +46,11 @@ pub trait Listener: Send {
     /// that an address in use is reported immediately.
     fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
 
+    /// Returns work that runs from before [`Listener::serve`] until the server has pushed its last metrics.
+    fn start(&mut self, _: &Host) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Serves the bound ports until [`Host::stopped`]. The future is dropped after [`Config::shutdown_grace`].
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()>;
 }
@@ -58,7 +60,7 @@ pub trait Listener: Send {
 pub struct Urls(HashMap<&'static str, Vec<String>>);
 
 impl Urls {
-    /// Returns the addresses of one listener. The built-in ones are `clients`, `http`, `metrics` and `zookeeper`.
+    /// Returns the addresses of one listener. The built-in ones are `clients`, `http` and `metrics`.
     pub fn of(&self, name: &str) -> &[String] {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }
@@ -125,7 +127,7 @@ impl Listeners {
         let addresses = AddressLimits::new(role.config(), max_connections);
         let mut serving = Serving::default();
         role.registry().register(&serving.dropped);
-        for (listener, ports) in self.bound {
+        for (mut listener, ports) in self.bound {
             let open = |port: Port| {
                 let tls = self.tls.clone().filter(|_| port.serves_tls());
                 let (serves_plain_text, is_loopback) = (port.serves_plain_text(), port.is_loopback());
@@ -150,6 +152,9 @@ impl Listeners {
                 mirror: mirror.clone(),
                 services: services.clone(),
             };
+            if let Some(work) = listener.start(&host) {
+                serving.background.spawn(work);
+            }
             serving.tasks.spawn(listener.serve(sockets, host));
         }
         let (discovery, stopped) = (services.discovery.clone(), role.stop().stopped());
@@ -162,6 +167,7 @@ impl Listeners {
 #[derive(Default)]
 pub(crate) struct Serving {
     tasks: JoinSet<()>,
+    pub background: JoinSet<()>,
     files: Vec<UnixSocket>,
     dropped: Arc<Dropped>,
 }

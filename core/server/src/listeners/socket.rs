@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use cfgstore_discovery::{Discovery, Visitors};
+use cfgstore_gateway::Gateway;
 use cfgstore_mirror::Reader;
 use cfgstore_tls::ServerTls;
 use futures_util::FutureExt;
@@ -13,13 +15,18 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::Endpoint;
+use crate::config::Config;
+use crate::context::Context;
 use crate::discovery::HostServices;
 use crate::grpc::Channel;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
+use crate::http;
+use crate::metrics::Registry;
 use crate::net::connection::Connection;
 use crate::net::dropped::{Cause, Dropped};
 use crate::net::listen::Acceptor;
+use crate::net::open_files;
 use crate::net::per_address::AddressLimits;
 use crate::net::slots::ConnectionSlots;
 use crate::role::Role;
@@ -41,6 +48,45 @@ impl Host {
         self.role.stop().stopped()
     }
 
+    /// Returns the settings that govern the listening sockets.
+    pub fn config(&self) -> &Config {
+        self.role.config()
+    }
+
+    /// Returns the number of connections that the TCP ports accept together.
+    pub fn max_connections(&self) -> usize {
+        open_files::max_connections(self.config().max_connections)
+    }
+
+    /// Returns the server's metrics.
+    pub fn registry(&self) -> &Registry {
+        self.role.registry()
+    }
+
+    /// Returns `None` on an agent.
+    pub fn member(&self) -> Option<&Arc<Context>> {
+        match &self.role {
+            Role::Member(ctx) => Some(ctx),
+            Role::Agent(_) => None,
+        }
+    }
+
+    /// Returns whether the store is known to require users.
+    pub fn is_auth_enabled(&self) -> bool {
+        self.role.is_auth_enabled() == Some(true)
+    }
+
+    /// Returns the host's service discovery.
+    pub fn discovery(&self) -> Arc<Discovery> {
+        self.services.discovery.clone()
+    }
+
+    /// Returns what identifies the clients of a connection to discovery, or those without a connection.
+    pub fn visitors(&self, channel: Option<Channel>, protocol: &str) -> Arc<dyn Visitors> {
+        let peer = channel.map(|channel| channel.peer);
+        self.services.visitors(peer.unwrap_or_default(), protocol)
+    }
+
     /// Opens the main mirror. It has every key that the host may read, so the listener must limit what it reveals.
     pub async fn mirror(&self) -> Result<Reader, Status> {
         self.mirror.reader().await
@@ -48,7 +94,7 @@ impl Host {
 }
 
 /// The bytes of an accepted connection.
-pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl Stream for Connection {}
 
@@ -74,6 +120,22 @@ pub(crate) struct Entrance {
 }
 
 impl Socket {
+    /// Returns whether only this host can connect.
+    pub fn is_loopback(&self) -> bool {
+        self.entrance.is_loopback
+    }
+
+    /// Returns the TLS of the socket, which a listener may replace, or `None` for plain text.
+    pub fn tls(&mut self) -> &mut Option<ServerTls> {
+        &mut self.entrance.tls
+    }
+
+    /// Creates a JSON gateway, whose requests must pass [`Channel::admit_user`].
+    pub fn gateway(&self) -> Gateway {
+        let endpoint = &self.entrance.endpoint;
+        http::gateway::new(&endpoint.role, endpoint.grpc.clone())
+    }
+
     /// Accepts connections within the server's limits until it stops, and runs `serve` for each in a task. A port
     /// with an `https` address serves only TLS. The channel's calls have the rights of the token that they carry, and
     /// without one those of a remote client of a member. An agent forwards only the calls of users with a token.

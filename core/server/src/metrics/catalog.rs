@@ -8,7 +8,7 @@ use super::metric::{Kind, Metric, Unit};
 /// Declares metrics as `STATIC: Kind<Unit> "name" [labels] "help";`.
 macro_rules! catalog {
     ($($item:ident: $kind:ident<$unit:ident> $name:literal [$($label:ident),*] $help:literal;)*) => {
-        $(pub(crate) static $item: Metric = Metric {
+        $(#[doc = $help] pub static $item: Metric = Metric {
             name: concat!("cfgstore.", $name),
             kind: Kind::$kind,
             unit: Unit::$unit,

@@ -31,7 +31,7 @@ impl Durations {
 
 /// One entry of the [`catalog`](super::catalog).
 #[derive(Debug)]
-pub(crate) struct Metric {
+pub struct Metric {
     /// The dotted name, as OTLP uses it. The other spellings are derived from it.
     pub name: &'static str,
     pub kind: Kind,
@@ -41,7 +41,7 @@ pub(crate) struct Metric {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// A total since the process started.
     Counter,
     Gauge,
@@ -50,7 +50,7 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unit {
+pub enum Unit {
     Number,
     Seconds,
     Bytes,
@@ -93,7 +93,7 @@ impl Metric {
 
 /// The values of all metrics at one moment, from which every format is rendered.
 #[derive(Debug, Default)]
-pub(crate) struct Samples(Vec<Family>);
+pub struct Samples(Vec<Family>);
 
 /// The series of one metric.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ pub(super) struct Series {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Value {
+pub enum Value {
     Number(f64),
     Histogram(Histogram),
 }

@@ -8,7 +8,7 @@ mod aliases;
 mod body;
 mod call_page;
 pub(crate) mod calls;
-pub(crate) mod catalog;
+pub mod catalog;
 mod combine;
 mod config;
 pub(crate) mod health;
@@ -25,11 +25,11 @@ pub(crate) use call_page::calls as write_calls;
 pub(crate) use calls::Calls;
 pub use config::MetricsConfig;
 use health::Health;
-pub(crate) use metric::{Durations, Samples};
+pub(crate) use metric::Durations;
+pub use metric::Samples;
 pub(crate) use page::Page;
 pub(crate) use push::Pushing;
-pub(crate) use registry::Collector;
-pub use registry::Registry;
+pub use registry::{Collector, Registry};
 
 /// The size of a member's page without `--metrics extensive`.
 const MAX_BASIC_SAMPLES: usize = 1_000;

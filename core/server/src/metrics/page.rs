@@ -8,7 +8,7 @@ use super::metric::{Samples, Value};
 
 /// A page being written. Every name is written once, with all its samples.
 #[derive(Debug, Default)]
-pub(crate) struct Page(String);
+pub struct Page(String);
 
 /// A pair of a label's name and value.
 pub(crate) type Label<'a> = (&'a str, &'a str);

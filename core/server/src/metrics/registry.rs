@@ -14,7 +14,7 @@ use crate::workers::Workers;
 
 /// Reports current values. The methods run on a worker thread, one collection at a time, and may block
 /// briefly. Any client can cause a collection, so they must not reset anything.
-pub(crate) trait Collector: Send + Sync + 'static {
+pub trait Collector: Send + Sync + 'static {
     /// Adds metrics of the [`catalog`].
     fn collect(&self, samples: &mut Samples);
 
@@ -54,7 +54,7 @@ impl Registry {
     }
 
     /// Reports the metrics of `collector` until its last owner drops it.
-    pub(crate) fn register<C: Collector>(&self, collector: &Arc<C>) {
+    pub fn register<C: Collector>(&self, collector: &Arc<C>) {
         let collector: Weak<C> = Arc::downgrade(collector);
         self.collectors.lock().ignore_poison().push(collector);
     }

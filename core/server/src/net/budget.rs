@@ -11,7 +11,7 @@ use crate::errors;
 
 /// A handle to a budget. Clones share the same budget.
 #[derive(Clone, Debug)]
-pub(crate) struct MemoryBudget(Arc<Account>);
+pub struct MemoryBudget(Arc<Account>);
 
 #[derive(Debug)]
 struct Account {
@@ -22,17 +22,18 @@ struct Account {
 
 /// The bytes of a budget that one connection uses.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionBytes(AtomicUsize);
+pub struct ConnectionBytes(AtomicUsize);
 
 /// The bytes of a budget that one call uses. They are released on drop.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub struct Share {
     budget: MemoryBudget,
     connection: Arc<ConnectionBytes>,
     bytes: AtomicUsize,
 }
 
 impl MemoryBudget {
+    /// Creates a budget of `limit` bytes.
     pub fn new(limit: usize) -> MemoryBudget {
         MemoryBudget::with_allowance(limit, 0)
     }
@@ -89,6 +90,7 @@ impl Share {
         Ok(())
     }
 
+    /// Returns the number of bytes that the share holds.
     pub fn held(&self) -> usize {
         self.bytes.load(Relaxed)
     }

@@ -1,7 +1,4 @@
-//! Manages the limit on open files and derives the connection limit from it.
-
-use std::process::Command;
-use std::sync::OnceLock;
+//! Derives the connection limit from the limit on open files.
 
 use crate::net::slots::MAX_EXTRA_CONNECTIONS;
 use crate::sys;
@@ -10,26 +7,6 @@ use crate::sys;
 /// cannot run without them, so clients never get them.
 const RESERVE: u64 = 256;
 const WARN_BELOW_CONNECTIONS: usize = 1_000;
-
-/// The soft limit before it was raised.
-static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
-
-/// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 exists only for
-/// programs that use `select`. An embedded server leaves this decision to the application.
-pub fn raise_open_files_limit() {
-    match sys::raise_max_open_files() {
-        // Only the first call sees the original limit.
-        Ok(before) => drop(ORIGINAL_LIMIT.set(before)),
-        Err(error) => tracing::warn!(%error, "the limit on open files cannot be raised to the hard limit"),
-    }
-}
-
-/// Gives a child process the soft limit that this one was started with.
-pub(crate) fn restore_limit(command: &mut Command) {
-    if let Some(before) = ORIGINAL_LIMIT.get() {
-        sys::limit_open_files_of(command, *before);
-    }
-}
 
 /// Returns the connection limit for each of the two socket kinds: `allowed`, or less if the limit on open
 /// files requires it.

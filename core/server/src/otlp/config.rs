@@ -6,21 +6,24 @@ use std::time::Duration;
 use cfgstore_tls::Connector;
 use hyper::{HeaderMap, Uri};
 
-/// The OpenTelemetry settings of a process, which come from its [`Flags`](crate::Flags). The default sends
+/// The OpenTelemetry settings of a process, which come from its flags. The default sends
 /// nothing.
 #[derive(Clone, Debug, Default)]
 pub struct OtlpConfig {
-    pub(crate) metrics: Option<Collector>,
-    pub(crate) traces: Option<Collector>,
+    /// The receiver of metrics.
+    pub metrics: Option<Collector>,
+    /// The receiver of spans.
+    pub traces: Option<Collector>,
     /// How many of a million calls without a trace context start a trace.
-    pub(crate) traces_per_million: u32,
+    pub traces_per_million: u32,
 }
 
 /// The receiver of one signal.
 #[derive(Clone, Debug)]
-pub(crate) struct Collector {
+pub struct Collector {
     /// An absolute URL without credentials or a query, which is therefore safe to log.
     pub url: Uri,
+    /// How the messages are sent.
     pub protocol: Protocol,
     /// Present if the scheme is `https`.
     pub tls: Option<Connector>,
@@ -34,8 +37,9 @@ pub(crate) struct Collector {
 
 /// The transport of OTLP's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// A POST request of HTTP/1.1.
     Http,
+    /// A call of gRPC.
     Grpc,
 }

@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use prost::Message;
 
-pub use config::OtlpConfig;
-pub(crate) use config::{Collector, Protocol};
+pub use config::{Collector, OtlpConfig, Protocol};
 use messages::{ExportRequest, ExportResponse};
 use transport::Failure;
 

@@ -1,13 +1,12 @@
 //! Distributed tracing: each sampled call becomes a span below the span of its caller.
 //!
 //! The trace context of a [`call`] decides whether it has a [`span`]. While the call runs, its context is the
-//! current one of the client core, so an agent's calls to the members and the [`log`] lines carry it. Finished
+//! current one of the client core, so an agent's calls to the members and the log lines carry it. Finished
 //! spans wait in a [`queue`] for the collector.
 //!
 //! A span never contains a key, a value, a user or an error message.
 
 mod call;
-mod log;
 mod messages;
 mod method;
 mod queue;
@@ -19,7 +18,6 @@ use std::time::Instant;
 
 use cfgstore_client::trace::{self, TraceContext};
 
-pub use log::WithTraceIds;
 pub(crate) use messages::SpanKind;
 use method::Method;
 use queue::Queue;

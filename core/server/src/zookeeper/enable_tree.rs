@@ -14,7 +14,7 @@ const SLICE_KEYS: u32 = 10_000;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// Fails if this member listens with a prefix other than that of the tree. It then serves no session.
-pub(crate) fn check_prefix(ctx: &Context) -> Result<(), StartError> {
+pub fn check_prefix(ctx: &Context) -> Result<(), StartError> {
     let config = &ctx.config.zookeeper;
     match ctx.member.state().tree_prefix() {
         Some(prefix) if config.is_enabled() && prefix != config.prefix.as_bytes() => Err(StartError::config(

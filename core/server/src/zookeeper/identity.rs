@@ -30,7 +30,7 @@ const MAX_CREDENTIALS_BYTES: usize = 4_096;
 
 /// What the client of one connection has proved. Clones are cheap.
 #[derive(Clone)]
-pub(crate) struct Identity {
+pub struct Identity {
     caller: Arc<Caller>,
     ids: Arc<[Id]>,
     ip: Option<IpAddr>,
@@ -38,7 +38,7 @@ pub(crate) struct Identity {
 
 /// The reason why credentials were not added. The connection must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AuthFailure {
+pub enum AuthFailure {
     /// The credentials are wrong. Clients give up their session when they learn this.
     Refused,
     /// This member cannot check them now, so the client should reconnect.
@@ -47,7 +47,7 @@ pub(crate) enum AuthFailure {
 
 impl Identity {
     /// Returns the identity before any login. `subject` is that of a verified certificate.
-    pub fn new(ctx: &Context, connection: &Connection, subject: Option<String>) -> Identity {
+    pub(super) fn new(ctx: &Context, connection: &Connection, subject: Option<String>) -> Identity {
         let (peer, ip) = (connection.peer(), connection.ip());
         // A certificate never falls back to the default user, or deleting its user could widen its rights.
         let user = peer
@@ -70,10 +70,12 @@ impl Identity {
         }
     }
 
+    /// Returns the user and the address.
     pub fn caller(&self) -> &Caller {
         &self.caller
     }
 
+    /// Returns the ids that ACLs name.
     pub fn ids(&self) -> &Arc<[Id]> {
         &self.ids
     }

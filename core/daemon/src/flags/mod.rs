@@ -1,0 +1,406 @@
+//! The command line of `cfgstored`. It accepts etcd's flags, so that existing unit files and scripts work.
+//!
+//! Flags can also come from the environment (`ETCD_NAME` for `--name`) or from a file; see [`sources`]. The
+//! other submodules each handle one group of flags.
+
+mod agent;
+mod auth;
+mod discovery;
+mod etcd_only;
+mod limits;
+mod logs;
+mod metrics;
+mod notifications;
+mod otlp;
+mod peers;
+mod services;
+mod sources;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod values;
+mod zookeeper;
+
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{Address, Options, host};
+use cfgstore_common::duration;
+use cfgstore_server::{AgentConfig, AutoCompaction, Config, ListenAddress, Listener, MirrorUse, StartError};
+use clap::Parser;
+pub use logs::Logging;
+use values::{Switch, listed};
+
+use crate::hooks::Hook;
+use crate::listeners::console::{self, ConsoleListener};
+use crate::listeners::consul;
+use crate::listeners::zookeeper::ZooKeeperListener;
+
+/// Stores and serves configuration for this host or for a cluster.
+///
+/// Without flags, cfgstored serves only this host, with one data directory, one unix socket and one
+/// shared-memory mirror. With --endpoints, it runs as this host's agent for the given members.
+#[derive(Debug, Parser)]
+#[command(name = "cfgstored", version, max_term_width = 100)]
+pub struct Flags {
+    /// Read all flags from this file (in etcd's configuration file format) and ignore other flags
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<String>,
+    /// The etcd flags that were given but have no effect.
+    #[arg(skip)]
+    without_effect: Vec<String>,
+    /// The file from which a server that a client has started took flags.
+    #[arg(skip)]
+    pub autostart_file: Option<PathBuf>,
+    /// Data directory [default: $CFGSTORE_DATA_DIR, else /var/lib/cfgstore if it exists or for root, else per user]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Run as this host's agent for these cfgstore or etcd members (comma-separated http://host:port). The
+    /// data directory then defaults to agents/HASH below the usual default
+    #[arg(long, value_name = "URLS")]
+    endpoints: Option<String>,
+    /// Name of this member
+    #[arg(long, default_value = "default")]
+    name: String,
+    /// Addresses to serve in addition to the socket (comma-separated http[s]://host:port or unix[s]:///path)
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_client_urls: Vec<String>,
+    /// Addresses to advertise to clients [default: the listen addresses]
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    advertise_client_urls: Vec<String>,
+    /// Additional addresses that serve only metrics and health checks
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_metrics_urls: Vec<String>,
+    /// Addresses that serve only HTTP; --listen-client-urls then serves only HTTP/2
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_client_http_urls: Vec<String>,
+    /// Addresses that serve the web console while authentication is enabled: https://host:port, or http:// on
+    /// loopback. Users log in with a password, and need no client certificate
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_console_urls: Vec<String>,
+    /// Origins whose web pages may send requests, or * for all [default: none]
+    #[arg(long, value_delimiter = ',', value_name = "ORIGINS")]
+    cors: Vec<String>,
+    /// Host names accepted in HTTP requests without TLS, or * for all [default: all, but no foreign domain
+    /// names on a loopback address]
+    #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
+    host_whitelist: Vec<String>,
+    /// The host's unix socket [default: cfgstore.sock in the data directory]
+    #[arg(long, value_name = "PATH")]
+    socket: Option<PathBuf>,
+    /// Directory of the shared-memory mirror [default: a private directory under /dev/shm]
+    #[arg(long, value_name = "DIR")]
+    mirror_dir: Option<PathBuf>,
+    /// File from `cfgctl mirror save` that an agent serves until it first reaches a member. It may come from
+    /// another machine [default: $CFGSTORE_SEED]
+    #[arg(long, value_name = "FILE")]
+    seed: Option<PathBuf>,
+    /// Give roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the
+    /// flag for more rules. Other users are then refused, except root and the user of cfgstored
+    #[arg(long, value_name = "RULE")]
+    local_access: Vec<String>,
+    /// Give this host a label, which the step label:NAME=VALUE of a release selects. Repeat the flag, or use
+    /// commas, for up to 32 labels
+    #[arg(long, value_delimiter = ',', value_name = "NAME=VALUE")]
+    label: Vec<String>,
+    #[command(flatten)]
+    agent: agent::AgentFlags,
+
+    /// Maximum size of a request, in bytes
+    #[arg(long, default_value_t = 3 << 19, value_name = "BYTES")]
+    max_request_bytes: usize,
+    /// Maximum number of operations in a transaction
+    #[arg(long, default_value_t = 128, value_name = "COUNT")]
+    max_txn_ops: usize,
+    /// Maximum number of concurrent calls and streams per connection
+    #[arg(long, default_value_t = 16_384, value_name = "COUNT")]
+    max_concurrent_streams: u32,
+    #[command(flatten)]
+    limits: limits::LimitFlags,
+    /// Data size in bytes above which puts are rejected; 0 selects the default of 2 GiB
+    #[arg(
+        long,
+        default_value_t = 0,
+        value_name = "BYTES",
+        allow_negative_numbers = true
+    )]
+    quota_backend_bytes: i64,
+    /// Interval of heartbeats, in milliseconds
+    #[arg(long, default_value_t = 200, value_name = "MS")]
+    heartbeat_interval: u64,
+    /// Time without a heartbeat before an election, in milliseconds
+    #[arg(long, default_value_t = 1_000, value_name = "MS")]
+    election_timeout: u64,
+    /// Log entries between checkpoints, per MiB of state
+    #[arg(long, default_value_t = 20_000, value_name = "COUNT")]
+    snapshot_count: u64,
+    /// Unit of --auto-compaction-retention: periodic (time) or revision
+    #[arg(long, default_value = "periodic", value_name = "MODE")]
+    auto_compaction_mode: String,
+    /// History to keep: a duration such as 24h, or a number of revisions; 0 keeps everything [default: 0;
+    /// with ZooKeeper's clients, or without client URLs and a cluster, the latest 10000 revisions, limited to
+    /// half of the quota and a sixteenth of the disk]
+    #[arg(long, value_name = "RETENTION")]
+    auto_compaction_retention: Option<String>,
+    /// Interval of progress notifications for idle watches
+    #[arg(long, default_value = "10m", value_name = "TIME")]
+    watch_progress_notify_interval: String,
+
+    /// Interval at which idle TCP clients are pinged
+    #[arg(long, default_value = "30s", value_name = "TIME")]
+    grpc_keepalive_interval: String,
+    /// Time that a client has to acknowledge a ping
+    #[arg(long, default_value = "20s", value_name = "TIME")]
+    grpc_keepalive_timeout: String,
+
+    #[command(flatten)]
+    notifications: notifications::NotificationFlags,
+
+    #[command(flatten)]
+    auth: auth::AuthFlags,
+
+    #[command(flatten)]
+    logs: logs::Logs,
+
+    #[command(flatten)]
+    metrics: metrics::MetricsFlags,
+
+    #[command(flatten)]
+    otlp: otlp::OtlpFlags,
+
+    /// Addresses to listen on for other members (comma-separated http[s]://ip:port or unix://path) [default:
+    /// http://localhost:2380 if a cluster is configured]
+    #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
+    listen_peer_urls: Vec<String>,
+    /// Addresses to advertise to other members [default: this member's entry in --initial-cluster, or the
+    /// listen addresses]
+    #[arg(long, value_delimiter = ',', value_name = "URLS", help_heading = "Cluster")]
+    initial_advertise_peer_urls: Vec<String>,
+    /// Initial members of the cluster, such as a=http://10.0.0.1:2380,b=http://10.0.0.2:2380
+    #[arg(long, value_name = "NAME=URL,…", help_heading = "Cluster")]
+    initial_cluster: Option<String>,
+    /// new: create a cluster from --initial-cluster; existing: join a cluster to which this member was added
+    #[arg(long, default_value = "new", value_name = "STATE", help_heading = "Cluster")]
+    initial_cluster_state: String,
+    /// Token that distinguishes clusters created with the same addresses
+    #[arg(
+        long,
+        default_value = "etcd-cluster",
+        value_name = "TOKEN",
+        help_heading = "Cluster"
+    )]
+    initial_cluster_token: String,
+    #[command(flatten)]
+    discovery: discovery::DiscoveryFlags,
+    /// Turn this existing member into a single-member cluster, to recover from the permanent loss of a
+    /// majority. Afterwards, add new members and remove the flag
+    #[arg(long, switch = false, help_heading = "Cluster")]
+    force_new_cluster: bool,
+    /// Refuse changes of the membership that would put the majority at risk
+    #[arg(long, switch = true, help_heading = "Cluster")]
+    strict_reconfig_check: bool,
+    /// Maximum number of learners
+    #[arg(long, default_value_t = 1, value_name = "COUNT", help_heading = "Cluster")]
+    max_learners: usize,
+
+    #[command(flatten)]
+    tls: tls::TlsFlags,
+
+    #[command(flatten)]
+    zookeeper: zookeeper::ZooKeeperFlags,
+
+    #[command(flatten)]
+    services: services::ServiceFlags,
+}
+
+/// etcd's default client address. It ensures that clients can reach a cluster member.
+const DEFAULT_CLIENT_URL: &str = "http://127.0.0.1:2379";
+
+/// An agent's usual limit would leave no connection beside the blocking queries.
+const CONNECTIONS_WITH_CONSUL: usize = 16_384;
+
+impl Flags {
+    /// Returns the logging settings. Fails if a flag is invalid.
+    pub fn logging(&self) -> Result<Logging, StartError> {
+        self.logs.read()
+    }
+
+    /// Returns the etcd flags that were given but have no effect.
+    pub fn without_effect(&self) -> &[String] {
+        &self.without_effect
+    }
+
+    /// Returns the commands to run when keys change. Fails if a flag is invalid.
+    pub fn hooks(&self) -> Result<Vec<Hook>, StartError> {
+        self.notifications.hooks()
+    }
+
+    /// Returns the listeners that the process has besides the built-in ones. Fails if a flag is invalid.
+    pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
+        let mut listeners = self.services.listeners()?;
+        let urls = addresses(console::FLAG, &self.listen_console_urls)?;
+        if !urls.is_empty() {
+            listeners.push(Box::new(ConsoleListener::new(urls)?));
+        }
+        listeners.push(Box::<ZooKeeperListener>::default());
+        Ok(listeners)
+    }
+
+    /// Returns the agent settings, or `None` without `--endpoints`. Fails if a flag is invalid.
+    pub fn agent_config(&self) -> Result<Option<AgentConfig>, StartError> {
+        let Some(endpoints) = &self.endpoints else {
+            return Ok(None);
+        };
+        let tls = self.agent.tls();
+        let (members, socket) = match Address::parse(endpoints) {
+            Ok(socket @ Address::Unix(_)) if self.data_dir.is_some() => (Vec::new(), Some(socket)),
+            _ => (AgentConfig::parse_members_with(endpoints, &tls)?, None),
+        };
+        let of_members = [
+            ("--listen-client-urls", &self.listen_client_urls),
+            ("--advertise-client-urls", &self.advertise_client_urls),
+            ("--listen-client-http-urls", &self.listen_client_http_urls),
+            (console::FLAG, &self.listen_console_urls),
+            ("--listen-peer-urls", &self.listen_peer_urls),
+            ("--listen-zookeeper-urls", &self.zookeeper.listen_zookeeper_urls),
+        ];
+        if let Some((setting, _)) = of_members
+            .into_iter()
+            .find(|(_, urls)| urls.iter().any(|url| !url.is_empty()))
+            .or(self
+                .initial_cluster
+                .is_some()
+                .then_some(("--initial-cluster", &self.listen_peer_urls)))
+        {
+            return Err(StartError::config(
+                setting,
+                "applies only to members, but --endpoints starts an agent, which serves only the host's socket: remove one \
+                         of the two flags",
+            ));
+        }
+        let data_dir = match &self.data_dir {
+            Some(data_dir) => data_dir.clone(),
+            None => {
+                let of_clients = Options {
+                    address: Address::Agent(members.clone()),
+                    ..Options::default()
+                };
+                of_clients.host_paths().data_dir().to_owned()
+            }
+        };
+        let mut config = AgentConfig::new(data_dir, members);
+        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        let mut ports = addresses(consul::FLAG, &self.services.listen_consul_urls)?;
+        if !ports.is_empty() {
+            config.max_connections = CONNECTIONS_WITH_CONSUL;
+        }
+        ports.extend(config.listen_metrics.clone());
+        config.metrics_tls = self.tls.for_agent(&ports)?;
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.metrics = self.metrics.read()?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
+        config.upstream = socket.unwrap_or(config.upstream);
+        config.local_access = self.local_access.clone();
+        config.labels = listed(&self.label);
+        config.tls = tls;
+        config.credentials = self.agent.credentials()?;
+        config.services = self.services.read(&config.options())?;
+        config.give_up_after = self.agent.give_up_after;
+        config.socket = self.socket.clone();
+        config.mirror_dir = self.mirror_dir.clone();
+        let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
+        config.seed = self.seed.clone().or_else(|| given().map(PathBuf::from));
+        Ok(Some(config))
+    }
+
+    /// Returns the member settings. Fails if a flag is invalid.
+    pub fn into_config(self) -> Result<Config, StartError> {
+        let cluster = peers::Cluster::read(&self)?;
+        let refuse = |setting| move |reason| StartError::Config { setting, reason };
+        if self.seed.is_some() {
+            return Err(refuse("--seed")(
+                "is for an agent and requires --endpoints; a member has its own data".to_owned(),
+            ));
+        }
+        self.agent.check_unused()?;
+        let default_dir = self.data_dir.is_none();
+        let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
+        config.name = self.name;
+        config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
+        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;
+        config.cors = listed(&self.cors);
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.client_tls = self.tls.for_clients()?;
+        config.peer_tls = self.tls.for_peers()?;
+        self.limits.set(&mut config)?;
+        config.metrics = self.metrics.read()?;
+        // A server that is configured like etcd uses etcd's defaults.
+        let is_etcd = cluster.is_some() || !config.listen.is_empty();
+        if is_etcd && default_dir {
+            // With the same flags, etcd would keep its data in this directory.
+            cfgstore_server::check_content(Path::new(&format!("{}.etcd", config.name)))?;
+        }
+        if let Some(cluster) = cluster {
+            if config.listen.is_empty() {
+                config.listen =
+                    ListenAddress::parse(DEFAULT_CLIENT_URL).map_err(refuse("--listen-client-urls"))?;
+            }
+            config.listen_peers = cluster.listen.tcp;
+            config.listen_peers_tls = cluster.listen.tls;
+            config.listen_peer_sockets = cluster.listen.unix;
+            config.peer_urls = cluster.advertise;
+            config.bootstrap = cluster.bootstrap;
+            config.mirror_use = MirrorUse::OnDemand;
+        }
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
+        config.force_new_cluster = self.force_new_cluster;
+        // A wrapper script may have added the settings of the cluster.
+        config.refuse_cluster = config.peer_urls.is_empty()
+            && std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some();
+        config.strict_reconfig_check = self.strict_reconfig_check;
+        config.max_learners = self.max_learners;
+        config.advertise_client_urls = self.advertise_client_urls;
+        config.advertise_client_urls.retain(|url| !url.is_empty());
+        config.socket = self.socket;
+        config.local_access = self.local_access;
+        config.labels = listed(&self.label);
+        config.mirror_dir = self.mirror_dir;
+        config.max_request_bytes = self.max_request_bytes;
+        config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
+        config.services = self.services.read(&Options::default())?;
+        config.auth = self.auth.read()?;
+        config.max_txn_ops = self.max_txn_ops;
+        config.max_concurrent_streams = self.max_concurrent_streams;
+        config.quota_backend_bytes = match self.quota_backend_bytes {
+            0 => config.quota_backend_bytes,
+            // As in etcd, a negative value disables the quota.
+            negative if negative < 0 => u64::MAX,
+            bytes => bytes as u64,
+        };
+        config.heartbeat_interval_ms = self.heartbeat_interval;
+        config.election_timeout_ms = self.election_timeout;
+        config.snapshot_count = self.snapshot_count;
+        let retention = self.auto_compaction_retention.as_deref();
+        let asked = AutoCompaction::parse(&self.auto_compaction_mode, retention.unwrap_or("0"))
+            .map_err(refuse("--auto-compaction-retention"))?;
+        if retention.is_some() {
+            config.auto_compaction = asked;
+        } else if is_etcd {
+            config.auto_compaction = AutoCompaction::BoundedWithZooKeeper;
+        }
+        config.watch_progress_notify_interval = duration::parse(&self.watch_progress_notify_interval)
+            .map_err(refuse("--watch-progress-notify-interval"))?;
+        config.grpc_keepalive_interval =
+            duration::parse(&self.grpc_keepalive_interval).map_err(refuse("--grpc-keepalive-interval"))?;
+        config.grpc_keepalive_timeout =
+            duration::parse(&self.grpc_keepalive_timeout).map_err(refuse("--grpc-keepalive-timeout"))?;
+        self.notifications.set(&mut config)?;
+        config.validate()?;
+        Ok(config)
+    }
+}
+
+fn addresses(setting: &'static str, urls: &[String]) -> Result<Vec<ListenAddress>, StartError> {
+    ListenAddress::parse_all(urls.iter().filter(|url| !url.is_empty()))
+        .map_err(|reason| StartError::Config { setting, reason })
+}

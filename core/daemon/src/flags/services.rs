@@ -1,0 +1,171 @@
+//! The flags for service discovery, DNS and Consul's API.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use cfgstore_client::services::{check_name, is_address};
+use cfgstore_client::{Address, Options};
+use cfgstore_common::duration;
+use cfgstore_discovery::{Settings, parse_network};
+use cfgstore_server::{Listener, ServicesConfig, StartError};
+use clap::Args;
+
+use super::addresses;
+use super::values::{given, listed};
+use crate::listeners::consul::{self, ConsulListener};
+use crate::listeners::dns::DnsListener;
+
+const HOST_TTL: std::ops::RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(3_600);
+const MAX_OTHER_DATACENTERS: usize = 32;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Services")]
+pub(super) struct ServiceFlags {
+    /// Name of this host among its instances, unique in the data centre [default: the host name]
+    #[arg(long, value_name = "NAME")]
+    service_host: Option<String>,
+    /// Address of the instances that name none [default: the address that reaches the members, or 127.0.0.1]
+    #[arg(long, value_name = "ADDRESS")]
+    service_address: Option<String>,
+    /// Time after which the instances of this host disappear if it stops renewing its lease
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration::parse)]
+    service_host_ttl: Duration,
+    /// Folder of JSON, YAML and TOML files with instances. Only these may have checks that run commands
+    #[arg(long, value_name = "DIR")]
+    services_dir: Option<PathBuf>,
+    /// Networks to which checks may connect, such as 10.0.0.0/8 [default: loopback and --service-address]
+    #[arg(long, value_delimiter = ',', value_name = "NETWORKS")]
+    service_check_networks: Option<Vec<String>>,
+    /// Shortest interval at which the recoveries of a flapping instance are published; 0 sets no limit
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = duration::parse)]
+    service_recovery_interval: Duration,
+    /// Name of this data centre
+    #[arg(long, default_value = "dc1", value_name = "NAME")]
+    datacenter: String,
+    /// Another data centre and its members. Repeat the flag in the order of a fallback
+    #[arg(long, value_name = "NAME=URLS")]
+    other_datacenter: Vec<String>,
+    /// Addresses that answer DNS questions about services over UDP and TCP, such as udp://127.0.0.1:8600
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    listen_dns_urls: Vec<String>,
+    /// Domains under which DNS has the services
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "cfgstore,consul",
+        value_name = "DOMAINS"
+    )]
+    dns_domains: Vec<String>,
+    /// Addresses that serve Consul's HTTP API, such as http://127.0.0.1:8500
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    pub listen_consul_urls: Vec<String>,
+    /// Prefix that turns Consul's key into a key of the store
+    #[arg(long, default_value = "/", value_name = "PREFIX")]
+    consul_prefix: String,
+    /// Role of DNS clients and of Consul's clients without a token, while authentication is enabled or the host has
+    /// --local-access rules [default: none, so they are then refused]
+    #[arg(long, value_name = "ROLE")]
+    service_role: Option<String>,
+}
+
+impl ServiceFlags {
+    /// `login` has the TLS settings and credentials for the other data centres.
+    pub fn read(&self, login: &Options) -> Result<ServicesConfig, StartError> {
+        let host = given(&self.service_host).unwrap_or_default();
+        if !host.is_empty() {
+            check_name("the name", host)
+                .map_err(|error| StartError::config("--service-host", error.message))?;
+        }
+        let address = given(&self.service_address).unwrap_or_default();
+        if !address.is_empty() && !is_address(address) {
+            let reason =
+                format!("{address:?} is not valid: use an IP address or a host name, without a port");
+            return Err(StartError::config("--service-address", reason));
+        }
+        if !HOST_TTL.contains(&self.service_host_ttl) {
+            return Err(StartError::config(
+                "--service-host-ttl",
+                "must be between 2s and 1h",
+            ));
+        }
+        let network = |text: String| {
+            let reason = format!("{text:?} is not valid: use an address, or a network such as 10.0.0.0/8");
+            parse_network(&text).ok_or_else(|| StartError::config("--service-check-networks", reason))
+        };
+        let networks = |texts: &Vec<String>| listed(texts).into_iter().map(network).collect();
+        let settings = Settings {
+            host: host.to_owned(),
+            address: address.to_owned(),
+            host_ttl: self.service_host_ttl,
+            services_dir: self.services_dir.clone(),
+            run_command: |command| Box::pin(crate::hooks::run_silently(command)),
+            check_networks: self.service_check_networks.as_ref().map(networks).transpose()?,
+            recovery_interval: self.service_recovery_interval,
+            datacenter: datacenter(&self.datacenter)
+                .map_err(|reason| StartError::config("--datacenter", reason))?,
+            other_datacenters: self
+                .others(login)
+                .map_err(|reason| StartError::config("--other-datacenter", reason))?,
+            ..Settings::default()
+        };
+        let role = given(&self.service_role).map(str::to_owned);
+        Ok(ServicesConfig { settings, role })
+    }
+
+    fn others(&self, login: &Options) -> Result<Vec<(String, Options)>, String> {
+        let mut others = Vec::<(String, Options)>::new();
+        for text in listed(&self.other_datacenter) {
+            let syntax = || format!("{text:?} is not valid: use NAME=http://HOST:PORT[,http://HOST:PORT…]");
+            let (name, urls) = text.split_once('=').ok_or_else(syntax)?;
+            let (name, address) = (datacenter(name)?, Address::parse_with(urls, &login.tls));
+            let address @ Address::Members(_) = address.map_err(|error| error.message)? else {
+                return Err(syntax());
+            };
+            if name.eq_ignore_ascii_case(&self.datacenter) || others.iter().any(|(other, _)| *other == name) {
+                return Err(format!(
+                    "two data centres have the name {name}; --datacenter names this one"
+                ));
+            }
+            if others.len() == MAX_OTHER_DATACENTERS {
+                return Err(format!("names more than {MAX_OTHER_DATACENTERS} data centres"));
+            }
+            let options = Options {
+                address,
+                autostart: false,
+                ..login.clone()
+            };
+            others.push((name, options));
+        }
+        Ok(others)
+    }
+
+    pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
+        let mut listeners = Vec::<Box<dyn Listener>>::new();
+        let urls = listed(&self.listen_dns_urls);
+        if !urls.is_empty() {
+            let domains = self
+                .dns_domains
+                .iter()
+                .map(|domain| cfgstore_dns::parse_domain(domain));
+            let domains: Result<_, _> = domains.collect();
+            let domains = domains.map_err(|reason| StartError::config("--dns-domains", reason))?;
+            listeners.push(Box::new(DnsListener::new(&urls, domains)?));
+        }
+        let urls = addresses(consul::FLAG, &self.listen_consul_urls)?;
+        if !urls.is_empty() {
+            listeners.push(Box::new(ConsulListener::new(urls, &self.consul_prefix)?));
+        }
+        Ok(listeners)
+    }
+}
+
+/// The name must be one label in DNS.
+fn datacenter(name: &str) -> Result<String, String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    match (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) {
+        true => Ok(name.to_ascii_lowercase()),
+        false => Err(format!(
+            "{name:?} is not valid: use 1 to 63 letters, digits, - and _"
+        )),
+    }
+}

@@ -1,0 +1,506 @@
+//! Collects flags with the same precedence as etcd. A configuration file overrides all other sources. Without
+//! one, the environment supplies the flags that the command line omits. A server that a client starts has no
+//! command line of the user's, so it also takes the flags of a file in its data directory.
+
+use std::any::TypeId;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::Secret;
+use cfgstore_client::autostart::STARTED_BY_CLIENT;
+use cfgstore_documents::{Value, parse_yaml_as_text};
+use cfgstore_server::ETCD_API_VERSION;
+use clap::error::ErrorKind;
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
+
+use super::{Flags, etcd_only};
+
+/// Prefix of environment variables: `ETCD_DATA_DIR` sets `--data-dir`.
+const ENVIRONMENT_PREFIX: &str = "ETCD_";
+
+/// Flags that the environment does not set, because scripts use such variables for clients.
+const AGENT_ONLY: [&str; 8] = [
+    "endpoints",
+    "cacert",
+    "cert",
+    "key",
+    "server-name",
+    "insecure-skip-tls-verify",
+    "user",
+    "password-file",
+];
+const CONFIG_FILE: &str = "config-file";
+/// The file with the flags of a server that a client starts.
+const AUTOSTART_FILE: &str = "cfgstored.yaml";
+/// With another value of these flags, the client would not find its server.
+const CHOSEN_BY_CLIENT: [&str; 3] = ["data-dir", "endpoints", "socket"];
+/// etcd's section for its v3 discovery.
+const DISCOVERY: &str = "discovery-config";
+/// Configuration files are small, so a larger file was probably given by mistake.
+const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
+
+impl Flags {
+    /// Parses the flags of this process. The output of `--help` and `--version` is also returned as an error.
+    pub fn from_process(version: &str) -> Result<Flags, clap::Error> {
+        Flags::read(std::env::args_os().collect(), std::env::vars_os().collect()).map_err(|error| {
+            if error.kind() != ErrorKind::DisplayVersion {
+                return error;
+            }
+            // Existing scripts search for the `etcd Version` line.
+            let version: &str = format!("{version}\netcd Version: {ETCD_API_VERSION}").leak();
+            let shown = command()
+                .version(version)
+                .try_get_matches_from(["cfgstored", "--version"]);
+            shown.err().unwrap_or(error)
+        })
+    }
+
+    /// Parses a command line (starting with the program name) and an environment.
+    pub(super) fn read(
+        arguments: Vec<OsString>,
+        environment: Vec<(OsString, OsString)>,
+    ) -> Result<Flags, clap::Error> {
+        let arguments = arguments.into_iter().map(normalized).collect();
+        let arguments = with_environment(arguments, &environment);
+        let matches = command().try_get_matches_from(&arguments)?;
+        let given = matches
+            .get_one::<String>("config_file")
+            .filter(|path| !path.is_empty());
+        let is_autostart = given.is_none() && environment.iter().any(|(name, _)| name == STARTED_BY_CLIENT);
+        let found = is_autostart.then(|| autostart_file(&matches)).flatten();
+        let matches = match (given, &found) {
+            (Some(path), _) => from_file(Path::new(path), arguments.first())?,
+            (None, Some(path)) => with_autostart_file(path, arguments).map_err(|reason| {
+                clap::Error::raw(
+                    ErrorKind::ValueValidation,
+                    format!("{}: {reason}\n", path.display()),
+                )
+            })?,
+            (None, None) => matches,
+        };
+        let mut flags = Flags::from_arg_matches(&matches)?;
+        flags.autostart_file = found;
+        let unused = etcd_only::check(&matches)
+            .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
+        flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
+        Ok(flags)
+    }
+}
+
+fn command() -> clap::Command {
+    etcd_only::add_to(Flags::command().args_override_self(true))
+}
+
+/// Normalizes a flag to two dashes and its current name. Go also accepts a single dash.
+fn normalized(argument: OsString) -> OsString {
+    let Some(text) = argument.to_str() else {
+        return argument;
+    };
+    let name = text.strip_prefix("--").or_else(|| text.strip_prefix('-'));
+    match name {
+        // Leave one-letter flags and negative numbers unchanged.
+        Some(name) if name.len() > 1 && !name.starts_with(|c: char| c.is_ascii_digit()) => {
+            format!("--{}", current_name(name)).into()
+        }
+        _ => argument,
+    }
+}
+
+/// Returns the name of a flag in the latest etcd. Older versions prefix many flags with `experimental-`.
+fn current_name(name: &str) -> &str {
+    name.strip_prefix("experimental-").unwrap_or(name)
+}
+
+fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
+    let command = command();
+    let names = command
+        .get_arguments()
+        .filter(|argument| is_wanted(argument))
+        .flat_map(|argument| argument.get_long_and_visible_aliases().unwrap_or_default());
+    names.map(str::to_owned).collect()
+}
+
+/// Appends the flags from the environment that the command line does not set.
+fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
+    let given: BTreeSet<String> = arguments
+        .iter()
+        .filter_map(|argument| argument.to_str()?.strip_prefix("--"))
+        .map(|flag| flag.split_once('=').map_or(flag, |(name, _)| name).to_owned())
+        .collect();
+    let known = long_names(|_| true);
+    let mut found: Vec<String> = Vec::new();
+    for (variable, value) in environment {
+        let (Some(variable), Some(value)) = (variable.to_str(), value.to_str()) else {
+            continue;
+        };
+        let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
+            continue;
+        };
+        let name = name.to_ascii_lowercase().replace('_', "-");
+        let name = current_name(&name).to_owned();
+        // Other programs use this prefix too, as in ETCD_ENDPOINTS, ETCD_UNSUPPORTED_ARCH and container link
+        // variables.
+        if !AGENT_ONLY.contains(&name.as_str())
+            && known.contains(&name)
+            && !given.contains(&name)
+            && !value.is_empty()
+        {
+            found.push(format!("--{name}={value}"));
+        }
+    }
+    found.sort();
+    arguments.extend(found.into_iter().map(OsString::from));
+    arguments
+}
+
+/// Parses a configuration file in etcd's format, ignoring the command line.
+fn from_file(path: &Path, program: Option<&OsString>) -> Result<ArgMatches, clap::Error> {
+    let refuse = |reason: String| {
+        let text = format!("--{CONFIG_FILE} {}: {reason}", path.display());
+        command().error(ErrorKind::ValueValidation, text)
+    };
+    let file = File::open(path).map_err(|error| refuse(error.to_string()))?;
+    let flags = read(file).map_err(refuse)?;
+    let program = program.cloned().unwrap_or_default();
+    let arguments = std::iter::once(program).chain(flags.into_iter().map(OsString::from));
+    command()
+        .try_get_matches_from(arguments)
+        // clap's message about a flag also applies to the corresponding line in the file.
+        .map_err(|error| refuse(error.to_string().trim_start_matches("error: ").to_owned()))
+}
+
+/// Returns the file of a server that a client has started. The name of an agent's directory changes with its
+/// members, so the directory above it counts too.
+fn autostart_file(matches: &ArgMatches) -> Option<PathBuf> {
+    let levels = if matches.contains_id("endpoints") { 2 } else { 1 };
+    let directories = matches.get_one::<PathBuf>("data_dir")?.ancestors().take(levels);
+    directories
+        .map(|dir| dir.join(AUTOSTART_FILE))
+        .find(|file| file.symlink_metadata().is_ok())
+}
+
+/// Parses the flags of the file, and then the client's command line.
+fn with_autostart_file(path: &Path, mut arguments: Vec<OsString>) -> Result<ArgMatches, String> {
+    // A flag can run a command, and a group may share the directory.
+    let user = cfgstore_os::effective_user_id();
+    let untrusted = || {
+        format!(
+            "must be a file of root or of user {user} that others cannot write, and no link; use chown and chmod go-w"
+        )
+    };
+    let opened = File::options()
+        .read(true)
+        .custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK)
+        .open(path);
+    let file = opened.map_err(|error| match error.raw_os_error() {
+        Some(libc::ELOOP) => untrusted(),
+        _ => error.to_string(),
+    })?;
+    let found = file.metadata().map_err(|error| error.to_string())?;
+    if !found.is_file() || ![0, user].contains(&found.uid()) || found.mode() & 0o022 != 0 {
+        return Err(untrusted());
+    }
+    let flags = read(file)?;
+    let is_set = |name: &&str| flags.iter().any(|flag| flag.starts_with(&format!("--{name}=")));
+    if let Some(name) = CHOSEN_BY_CLIENT.into_iter().find(is_set) {
+        return Err(format!(
+            "the client that starts the server chooses {name}; remove it here"
+        ));
+    }
+    arguments.splice(1..1, flags.into_iter().map(OsString::from));
+    // The client quotes only the end of the log, so the cause must not be followed by the usage.
+    command().try_get_matches_from(arguments).map_err(|error| {
+        let text = error.to_string();
+        text.lines()
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("error: ")
+            .to_owned()
+    })
+}
+
+fn read(file: File) -> Result<Vec<String>, String> {
+    // A pipe or a device does not tell its size, so the read itself is bounded.
+    let mut bytes = Vec::new();
+    file.take(MAX_CONFIG_FILE_BYTES + 1)
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
+    if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
+        return Err(format!(
+            "is longer than the limit of {MAX_CONFIG_FILE_BYTES} bytes"
+        ));
+    }
+    parse(&bytes)
+}
+
+/// Converts the entries of a file to flags, skipping entries without a value.
+fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
+    let map = match parse_yaml_as_text(bytes).map_err(|error| error.to_string())? {
+        Value::Null => return Ok(Vec::new()),
+        Value::Object(map) => map,
+        _ => return Err("must be one YAML map from flag names, without dashes, to values".to_owned()),
+    };
+    let mut entries = Vec::new();
+    for (name, value) in map {
+        match value {
+            Value::Object(section) => add_section(&name, section, &mut entries)?,
+            value => entries.push((name, value)),
+        }
+    }
+    let text_flags = long_names(takes_text);
+    let mut flags = Vec::new();
+    for (name, value) in &entries {
+        let name = current_name(name);
+        flags.extend(flag(name, value, text_flags.contains(name))?);
+    }
+    Ok(flags)
+}
+
+fn add_section(
+    name: &str,
+    section: Vec<(String, Value)>,
+    entries: &mut Vec<(String, Value)>,
+) -> Result<(), String> {
+    for (key, value) in section {
+        match value {
+            // The discovery section has subsections for the client, TLS and the user.
+            Value::Object(inner) if name == DISCOVERY => add_section(name, inner, entries)?,
+            value => {
+                let name = in_section(name, &key)
+                    .ok_or_else(|| format!("has a map under {name:?}, where a value is expected"))?;
+                entries.push((name, value));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the flag for a key in one of etcd's sections, or `None` for an unknown section.
+fn in_section(section: &str, key: &str) -> Option<String> {
+    let is_allow_list = key.starts_with("allowed-");
+    Some(match section {
+        "client-transport-security" if is_allow_list => format!("client-cert-{key}"),
+        "client-transport-security" => key.to_owned(),
+        "peer-transport-security" if is_allow_list => format!("peer-cert-{key}"),
+        "peer-transport-security" => format!("peer-{key}"),
+        "socket-options" => format!("socket-{key}"),
+        DISCOVERY if key == "username" => "discovery-user".to_owned(),
+        DISCOVERY => format!("discovery-{key}"),
+        _ => return None,
+    })
+}
+
+/// Flags that take a duration. In a file, etcd reads a number there as nanoseconds.
+const DURATIONS: [&str; 5] = [
+    "discovery-dial-timeout",
+    "discovery-request-timeout",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-timeout",
+    "watch-progress-notify-interval",
+];
+
+/// Flags that are given once for each value. Others take a list as one value, separated by commas.
+const REPEATED: [&str; 3] = ["on-change", "local-access", "other-datacenter"];
+
+/// Returns whether `007` or `True` is text for a flag. Times, and the hidden flags that only etcd implements,
+/// are strings for clap alone.
+fn takes_text(argument: &Arg) -> bool {
+    let texts = [
+        TypeId::of::<String>(),
+        TypeId::of::<PathBuf>(),
+        TypeId::of::<Secret>(),
+    ];
+    let value_names = argument.get_value_names().unwrap_or_default();
+    texts
+        .iter()
+        .any(|text| argument.get_value_parser().type_id() == *text)
+        && !argument.is_hide_set()
+        && !value_names
+            .iter()
+            .any(|name| name == "TIME" || name == "RETENTION")
+}
+
+/// Converts YAML's spellings of an integer or a boolean to that of the command line.
+fn respelled(name: &str, text: &str) -> String {
+    let integer = match text.split_at_checked(2) {
+        Some(("0x", digits)) => i64::from_str_radix(digits, 16),
+        Some(("0o", digits)) => i64::from_str_radix(digits, 8),
+        _ => text.parse(),
+    };
+    match integer {
+        Ok(number) if DURATIONS.contains(&name) => format!("{number}ns"),
+        Ok(number) => number.to_string(),
+        Err(_) if matches!(text, "True" | "TRUE" | "False" | "FALSE") => text.to_ascii_lowercase(),
+        Err(_) => text.to_owned(),
+    }
+}
+
+fn flag(name: &str, value: &Value, takes_text: bool) -> Result<Vec<String>, String> {
+    let scalar = |value: &Value| match value {
+        Value::String(text) if takes_text => Ok(text.clone()),
+        Value::String(text) => Ok(respelled(name, text)),
+        Value::Null => Ok(String::new()),
+        _ => Err(format!("{name:?} is neither a value nor a list of values")),
+    };
+    let mut values = match value {
+        Value::Array(list) => list.iter().map(scalar).collect::<Result<Vec<_>, _>>()?,
+        other => vec![scalar(other)?],
+    };
+    if !REPEATED.contains(&name) {
+        values = vec![values.join(",")];
+    }
+    if name == CONFIG_FILE {
+        return Err(format!("names another file under {CONFIG_FILE:?}"));
+    }
+    let values = values.iter().filter(|value| !value.is_empty());
+    Ok(values.map(|value| format!("--{name}={value}")).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_become_flags() {
+        let text = "
+name: 'a'
+data-dir:
+snapshot-count: 10000
+grpc-keepalive-interval: 7200000000000
+experimental-max-learners: 2
+strict-reconfig-check: false
+log-outputs: [stderr]
+cors:
+client-transport-security:
+  cert-file:
+  client-cert-auth: false
+peer-transport-security:
+  key-file: /k
+  allowed-cn: [a, b]
+socket-options:
+  reuse-port: false
+discovery-config:
+  token: t
+  client:
+    endpoints: ['http://a:1', 'http://b:1']
+    dial-timeout: 2000000000
+    secure: {insecure-transport: true}
+    auth: {username: u}
+";
+        let expected = [
+            "--name=a",
+            "--snapshot-count=10000",
+            "--grpc-keepalive-interval=7200000000000ns",
+            "--max-learners=2",
+            "--strict-reconfig-check=false",
+            "--log-outputs=stderr",
+            "--client-cert-auth=false",
+            "--peer-key-file=/k",
+            "--peer-cert-allowed-cn=a,b",
+            "--socket-reuse-port=false",
+            "--discovery-token=t",
+            "--discovery-endpoints=http://a:1,http://b:1",
+            "--discovery-dial-timeout=2000000000ns",
+            "--discovery-insecure-transport=true",
+            "--discovery-user=u",
+        ];
+        assert_eq!(parse(text.as_bytes()).unwrap(), expected);
+        assert_eq!(parse(b"").unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn a_scalar_keeps_its_text_where_the_flag_takes_text() {
+        for (line, flag) in [
+            ("name: 007", "--name=007"),
+            ("name: True", "--name=True"),
+            ("data-dir: 010", "--data-dir=010"),
+            ("initial-cluster-token: 0x10", "--initial-cluster-token=0x10"),
+            ("discovery-token: 1e5", "--discovery-token=1e5"),
+            ("discovery-password: +1", "--discovery-password=+1"),
+            ("cors: [01, 02]", "--cors=01,02"),
+            ("snapshot-count: 0x10", "--snapshot-count=16"),
+            ("max-txn-ops: 010", "--max-txn-ops=10"),
+            ("auto-compaction-retention: 0o10", "--auto-compaction-retention=8"),
+            ("grpc-keepalive-timeout: 0x10", "--grpc-keepalive-timeout=16ns"),
+            ("pre-vote: True", "--pre-vote=true"),
+            ("auto-tls: FALSE", "--auto-tls=false"),
+        ] {
+            assert_eq!(parse(line.as_bytes()).unwrap(), [flag]);
+        }
+    }
+
+    #[test]
+    fn a_file_is_read_like_a_document() {
+        let text = "\u{feff}client-transport-security: &tls\r\n  key-file:\t/k\r\npeer-transport-security:\r\n  <<: *tls\r\n";
+        let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf16] {
+            assert_eq!(parse(bytes).unwrap(), ["--key-file=/k", "--peer-key-file=/k"]);
+        }
+    }
+
+    #[test]
+    fn endless_files_and_aliases_are_refused() {
+        let error = from_file(Path::new("/dev/zero"), None).unwrap_err().to_string();
+        assert!(error.contains("longer than the limit"), "{error}");
+        let bomb = (1..60).fold("a0: &a0 [1]\n".to_owned(), |text, i| {
+            text + &format!("a{i}: &a{i} [*a{0}, *a{0}]\n", i - 1)
+        });
+        assert!(
+            parse(bomb.as_bytes())
+                .unwrap_err()
+                .contains("expand to more than")
+        );
+    }
+
+    #[test]
+    fn names_are_those_of_the_newest_etcd() {
+        for (given, expected) in [
+            ("-name=x", "--name=x"),
+            ("-experimental-max-learners", "--max-learners"),
+            ("--experimental-max-learners=2", "--max-learners=2"),
+            ("-h", "-h"),
+            ("-100", "-100"),
+            ("--", "--"),
+            ("x", "x"),
+        ] {
+            assert_eq!(normalized(given.into()), expected);
+        }
+    }
+
+    #[test]
+    fn other_files_are_refused() {
+        for (text, reason) in [
+            ("- a", "one YAML map"),
+            ("a: {b: c}", "where a value is expected"),
+            ("a: [[b]]", "neither a value"),
+            ("a: 'b", "not YAML"),
+            ("config-file: x", "another file"),
+            ("{[a]: b}", "can't be a name"),
+        ] {
+            let error = parse(text.as_bytes()).unwrap_err();
+            assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn the_command_line_overrides_the_environment() {
+        let arguments = ["cfgstored", "--name", "line"].map(OsString::from).to_vec();
+        let environment = [
+            ("ETCD_NAME", "env"),
+            ("ETCD_DATA_DIR", "/e"),
+            ("ETCD_ENDPOINTS", "x"),
+            ("ETCD_CORS", ""),
+            ("ETCD_EXPERIMENTAL_MAX_LEARNERS", "3"),
+        ]
+        .map(|(name, value)| (name.into(), value.into()));
+        let all = with_environment(arguments, &environment);
+        assert_eq!(
+            all,
+            ["cfgstored", "--name", "line", "--data-dir=/e", "--max-learners=3"].map(OsString::from)
+        );
+    }
+}

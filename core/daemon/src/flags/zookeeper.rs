@@ -1,0 +1,62 @@
+//! The flags for ZooKeeper's clients.
+
+use cfgstore_common::duration;
+use cfgstore_server::{StartError, ZooKeeperConfig};
+use cfgstore_store::Secret;
+use clap::Args;
+
+use super::addresses;
+use super::values::given;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "ZooKeeper")]
+pub(super) struct ZooKeeperFlags {
+    /// Addresses that serve ZooKeeper's protocol: http://host:port without TLS, https://host:port with TLS
+    #[arg(long, value_delimiter = ',', value_name = "URLS")]
+    pub listen_zookeeper_urls: Vec<String>,
+    /// Prefix that replaces the first / of a path to form its key; it cannot be changed later
+    #[arg(long, default_value = "/", value_name = "PREFIX")]
+    zookeeper_prefix: String,
+    /// Shortest timeout that a session gets
+    #[arg(long, default_value = "4s", value_name = "TIME")]
+    zookeeper_min_session_timeout: String,
+    /// Longest timeout that a session gets
+    #[arg(long, default_value = "40s", value_name = "TIME")]
+    zookeeper_max_session_timeout: String,
+    /// Digest id that passes every ACL; roles still apply
+    #[arg(long, value_name = "NAME:HASH")]
+    zookeeper_super_digest: Option<String>,
+    /// User of clients that do not log in [default: none, so they have no rights if authentication is enabled]
+    #[arg(long, value_name = "NAME")]
+    zookeeper_user: Option<String>,
+    /// Interval at which unused container and TTL nodes are deleted
+    #[arg(long, default_value = "1m", value_name = "TIME")]
+    zookeeper_reap_interval: String,
+    /// Maximum size of a client's packet, up to --max-request-bytes [default: 1048575]
+    #[arg(long, value_name = "BYTES")]
+    zookeeper_max_packet_bytes: Option<usize>,
+}
+
+impl ZooKeeperFlags {
+    pub fn read(&self, max_request_bytes: usize) -> Result<ZooKeeperConfig, StartError> {
+        let time =
+            |setting, text| duration::parse(text).map_err(|reason| StartError::Config { setting, reason });
+        let usual_packet_bytes = ZooKeeperConfig::default().max_packet_bytes.min(max_request_bytes);
+        Ok(ZooKeeperConfig {
+            listen: addresses("--listen-zookeeper-urls", &self.listen_zookeeper_urls)?,
+            prefix: self.zookeeper_prefix.clone(),
+            min_session_timeout: time(
+                "--zookeeper-min-session-timeout",
+                &self.zookeeper_min_session_timeout,
+            )?,
+            max_session_timeout: time(
+                "--zookeeper-max-session-timeout",
+                &self.zookeeper_max_session_timeout,
+            )?,
+            super_digest: given(&self.zookeeper_super_digest).map(|id| Secret::new(id.as_bytes())),
+            user: given(&self.zookeeper_user).map(str::to_owned),
+            reap_interval: time("--zookeeper-reap-interval", &self.zookeeper_reap_interval)?,
+            max_packet_bytes: self.zookeeper_max_packet_bytes.unwrap_or(usual_packet_bytes),
+        })
+    }
+}

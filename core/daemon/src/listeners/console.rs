@@ -1,0 +1,147 @@
+//! The web console of a member, at `--listen-console-urls`.
+//!
+//! A call has the rights of its token and no others. The listener has no unix socket, on which a process would
+//! count as its user, and its TLS asks for no certificate.
+
+use std::sync::Arc;
+
+use cfgstore_console::{Console, Entrance, Login, Page, Transport};
+use cfgstore_gateway::Gateway;
+use cfgstore_server::{Channel, Config, Host, ListenAddress, Listener, Port, Socket, StartError, Stream};
+use cfgstore_tls::ServerTls;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::Response;
+use tonic::codegen::http::request::Parts;
+
+pub(crate) const FLAG: &str = "--listen-console-urls";
+
+const NO_USERS: &str = "a member serves the console only while authentication is enabled: add users and run \
+     `cfgctl auth enable`, or use `cfgctl ui`";
+
+pub(crate) struct ConsoleListener {
+    urls: Vec<ListenAddress>,
+    page: Arc<Page>,
+    tls: Option<ServerTls>,
+}
+
+impl ConsoleListener {
+    /// Fails if passwords would cross a network in plain text, or if the program has no page.
+    pub fn new(urls: Vec<ListenAddress>) -> Result<ConsoleListener, StartError> {
+        for url in &urls {
+            let problem = match url {
+                ListenAddress::TcpTls(_) => continue,
+                ListenAddress::Tcp(address) if address.ip().is_loopback() => continue,
+                ListenAddress::Tcp(_) => "would receive passwords in plain text",
+                ListenAddress::Unix(_) | ListenAddress::UnixTls(_) => "cannot be opened by a browser",
+            };
+            let reason = format!("{url} {problem}: use https://, or http:// with a loopback address");
+            return Err(StartError::config(FLAG, reason));
+        }
+        let page = Arc::new(Page::load().map_err(|error| StartError::config(FLAG, error.to_string()))?);
+        Ok(ConsoleListener {
+            urls,
+            page,
+            tls: None,
+        })
+    }
+}
+
+impl Listener for ConsoleListener {
+    fn name(&self) -> &'static str {
+        "console"
+    }
+
+    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+        Box::pin(async move {
+            self.tls = config.start_browser_tls(FLAG, &self.urls)?;
+            let ports = Port::bind_all(&mut self.urls).await;
+            ports.map_err(|error| error.caused_by(FLAG))
+        })
+    }
+
+    fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
+        if !host.is_auth_enabled() {
+            tracing::warn!(target: "cfgstore_server::listeners::console", "{NO_USERS}");
+        }
+        let serve = |mut socket: Socket| {
+            let tls = socket.tls();
+            *tls = tls.take().and(self.tls.clone());
+            let transport = match tls {
+                Some(_) => Transport::Tls,
+                None => Transport::Loopback {
+                    other_hosts: host.config().host_whitelist.clone(),
+                },
+            };
+            let site = Arc::new(Site {
+                host: host.clone(),
+                gateway: socket.gateway(),
+                page: self.page.clone(),
+                transport,
+            });
+            socket.serve(move |stream, channel| {
+                Visitor {
+                    site: site.clone(),
+                    channel,
+                }
+                .serve(stream)
+            })
+        };
+        join_all(sockets.into_iter().map(serve)).map(drop).boxed()
+    }
+}
+
+/// What the connections of one port share.
+struct Site {
+    host: Host,
+    gateway: Gateway,
+    page: Arc<Page>,
+    transport: Transport,
+}
+
+/// One connection.
+struct Visitor {
+    site: Arc<Site>,
+    channel: Channel,
+}
+
+impl Visitor {
+    async fn serve(self, stream: Box<dyn Stream>) {
+        let Site {
+            host,
+            page,
+            transport,
+            ..
+        } = &*self.site;
+        let console = Console {
+            page,
+            entrance: &self,
+            transport,
+            head_timeout: host.config().header_timeout,
+        };
+        console.serve(Box::new(stream), host.stopped().boxed()).await;
+    }
+}
+
+impl Entrance for Visitor {
+    fn login(&self) -> Login {
+        Login::Password
+    }
+
+    fn call<'a>(
+        &'a self,
+        mut head: Parts,
+        body: &'a mut Body,
+    ) -> BoxFuture<'a, Result<Response<Body>, Status>> {
+        Box::pin(async move {
+            if !self.site.host.is_auth_enabled() {
+                return Err(Status::failed_precondition(NO_USERS));
+            }
+            let ctx = self.site.host.member().expect("an agent refuses the flag");
+            self.channel.admit_user(ctx, &mut head).await?;
+            Ok(self.site.gateway.respond(&head, body).await)
+        })
+    }
+}

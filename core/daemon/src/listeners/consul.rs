@@ -1,0 +1,87 @@
+//! Consul's HTTP API, at `--listen-consul-urls`.
+
+use cfgstore_consul::{Consul, Settings};
+use cfgstore_server::{Config, Host, ListenAddress, Listener, Port, Socket, StartError};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+
+pub(crate) const FLAG: &str = "--listen-consul-urls";
+
+pub(crate) struct ConsulListener {
+    urls: Vec<ListenAddress>,
+    prefix: String,
+}
+
+impl ConsulListener {
+    pub fn new(urls: Vec<ListenAddress>, prefix: &str) -> Result<ConsulListener, StartError> {
+        if let Some(url) = urls.iter().find(|url| url.tcp().is_none()) {
+            return Err(StartError::config(
+                FLAG,
+                format!("{url} is not a port: use http:// or https://"),
+            ));
+        }
+        if ["/_cfgstore/", cfgstore_client::services::PREFIX]
+            .iter()
+            .any(|own| prefix.starts_with(own))
+        {
+            let reason = "lies among cfgstore's own keys: choose a prefix such as /consul/";
+            return Err(StartError::config("--consul-prefix", reason));
+        }
+        let prefix = prefix.to_owned();
+        Ok(ConsulListener { urls, prefix })
+    }
+}
+
+impl Listener for ConsulListener {
+    fn name(&self) -> &'static str {
+        "consul"
+    }
+
+    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+        Box::pin(async move {
+            if self.urls.iter().any(ListenAddress::is_tls) && !config.client_tls.is_set() {
+                return Err(StartError::config(
+                    FLAG,
+                    "has an https:// address: set --cert-file and --key-file",
+                ));
+            }
+            let ports = Port::bind_all(&mut self.urls).await;
+            ports.map_err(|error| error.caused_by(FLAG))
+        })
+    }
+
+    fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
+        let config = host.config();
+        let is_loopback = sockets.iter().all(Socket::is_loopback);
+        if !is_loopback && !host.is_auth_enabled() {
+            tracing::warn!(
+                target: "cfgstore_server::listeners::consul",
+                "{FLAG} serves other hosts, which can read and change all data while authentication is off: listen on \
+                 127.0.0.1, or run `cfgctl auth enable`"
+            );
+        }
+        let settings = Settings {
+            prefix: self.prefix,
+            is_loopback,
+            other_hosts: config.host_whitelist.clone(),
+            head_timeout: config.header_timeout,
+        };
+        let consul = Consul::new(settings, host.discovery());
+        consul.fit_into(host.max_connections());
+        let serve = |socket: Socket| {
+            let (consul, host) = (consul.clone(), host.clone());
+            socket.serve(move |stream, channel| {
+                let (consul, stopped) = (consul.clone(), host.stopped().boxed());
+                let visitors = host.visitors(Some(channel), "consul");
+                async move { consul.serve(stream, visitors, stopped).await }
+            })
+        };
+        let serving = join_all(Vec::from_iter(sockets.into_iter().map(serve)));
+        Box::pin(async move {
+            tokio::select! {
+                _ = serving => {}
+                () = consul.run() => {}
+            }
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! DNS for services, over UDP and TCP at `--listen-dns-urls`.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+
+use cfgstore_dns::{Dns, Settings};
+use cfgstore_server::{Config, Host, ListenAddress, Listener, Port, Socket, StartError};
+use futures_util::future::{BoxFuture, join_all};
+use tokio::net::UdpSocket;
+
+pub(crate) const FLAG: &str = "--listen-dns-urls";
+
+/// A port that the system chose for UDP may be taken for TCP.
+const ATTEMPTS_WITH_PORT_0: usize = 16;
+
+pub(crate) struct DnsListener {
+    addresses: Vec<SocketAddr>,
+    settings: Settings,
+    udp: Vec<UdpSocket>,
+}
+
+impl DnsListener {
+    pub fn new(urls: &[String], domains: Vec<String>) -> Result<DnsListener, StartError> {
+        let mut addresses = Vec::new();
+        for url in urls {
+            let refusal = || {
+                StartError::config(
+                    FLAG,
+                    format!("{url:?} is not valid: use udp://IP:PORT, which also serves TCP"),
+                )
+            };
+            let address = url.strip_prefix("udp://").ok_or_else(refusal)?;
+            let parsed = ListenAddress::parse(&format!("http://{address}")).map_err(|_| refusal())?;
+            addresses.extend(parsed.iter().filter_map(|address| address.tcp().copied()));
+        }
+        Ok(DnsListener {
+            addresses,
+            settings: Settings { domains },
+            udp: Vec::new(),
+        })
+    }
+}
+
+async fn bind_both(address: SocketAddr) -> Result<(UdpSocket, Vec<Port>), StartError> {
+    let failed = |source: std::io::Error| {
+        let address = format!("udp://{address}");
+        match source.kind() {
+            ErrorKind::AddrInUse => StartError::AddressInUse { address },
+            _ => StartError::Listen { address, source },
+        }
+    };
+    let udp = UdpSocket::bind(address).await.map_err(failed)?;
+    let bound = udp.local_addr().map_err(failed)?;
+    Ok((udp, Port::bind_all(&mut vec![ListenAddress::Tcp(bound)]).await?))
+}
+
+impl Listener for DnsListener {
+    fn name(&self) -> &'static str {
+        "dns"
+    }
+
+    fn url(&self, address: &ListenAddress) -> String {
+        address.to_string().replacen("http", "udp", 1)
+    }
+
+    fn bind<'a>(&'a mut self, _: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+        Box::pin(async move {
+            let mut ports = Vec::new();
+            for address in &self.addresses {
+                let mut bound = bind_both(*address).await;
+                for _ in 1..ATTEMPTS_WITH_PORT_0 {
+                    if bound.is_err() && address.port() == 0 {
+                        bound = bind_both(*address).await;
+                    }
+                }
+                let (udp, tcp) = bound.map_err(|error| error.caused_by(FLAG))?;
+                self.udp.push(udp);
+                ports.extend(tcp);
+            }
+            Ok(ports)
+        })
+    }
+
+    fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
+        let DnsListener { settings, udp, .. } = *self;
+        let dns = Dns::new(settings, host.discovery(), host.visitors(None, "dns"));
+        Box::pin(async move {
+            let over_udp = udp.into_iter().map(|socket| dns.serve_udp(socket));
+            let over_tcp = sockets.into_iter().map(|socket| {
+                let dns = dns.clone();
+                socket.serve(move |stream, _| {
+                    let dns = dns.clone();
+                    async move { dns.serve_tcp(stream).await }
+                })
+            });
+            // A question changes nothing, so the stop need not wait for it.
+            tokio::select! {
+                _ = async { tokio::join!(join_all(over_udp), join_all(over_tcp)) } => {}
+                () = host.stopped() => {}
+            }
+        })
+    }
+}

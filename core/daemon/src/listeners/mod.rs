@@ -1,0 +1,6 @@
+//! The protocols that the program adds to a member or an agent.
+
+pub(crate) mod console;
+pub(crate) mod consul;
+pub(crate) mod dns;
+pub(crate) mod zookeeper;
