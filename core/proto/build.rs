@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use prost::Message;
+use prost_build::{Config, Service, ServiceGenerator};
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
 const FILES: [&str; 18] = [
@@ -29,6 +30,20 @@ const FILES: [&str; 18] = [
 
 const ROOT: &str = "proto";
 
+/// Generates a server only for the protocol between members, and for the services that the client's tests imitate.
+/// `core/server` dispatches its calls by itself.
+struct Services;
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, service: Service, code: &mut String) {
+        let is_imitated = ["Agent", "History", "Watch"].contains(&service.name.as_str());
+        tonic_prost_build::configure()
+            .build_server(is_imitated || service.package == "cfgstore.peer.v1")
+            .service_generator()
+            .generate(service, code);
+    }
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={ROOT}");
     let files = FILES.map(|file| Path::new(ROOT).join(file));
@@ -40,9 +55,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         file.source_code_info = None;
     }
     std::fs::write(out.join("descriptors.bin"), embedded.encode_to_vec())?;
-    tonic_prost_build::configure()
+    Config::new()
+        .service_generator(Box::new(Services))
         // Keys and values share the buffer they arrived in instead of being copied out of it.
-        .bytes(".")
+        .bytes(["."])
         .compile_fds(descriptors)?;
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use cfgstore_store::codec::{self, LeaseView, RecordView, RuleItem};
 use cfgstore_store::{Ancestor, AuthItem, LoadError, RecordMeta, StateHeader, StateLoader, Store};
-use sha2::{Digest, Sha256};
+use ring::digest;
 
 use crate::TRAILER_BYTES;
 use crate::auth::{self, BUCKET_AUTH, BUCKET_ROLES, BUCKET_USERS};
@@ -509,7 +509,7 @@ impl Numbering {
 }
 
 fn matches_trailer(file: &File, content_bytes: u64) -> std::io::Result<bool> {
-    let mut hash = Sha256::new();
+    let mut hash = digest::Context::new(&digest::SHA256);
     let mut buffer = vec![0; 1 << 20];
     let mut offset = 0;
     while offset < content_bytes {
@@ -522,7 +522,7 @@ fn matches_trailer(file: &File, content_bytes: u64) -> std::io::Result<bool> {
     }
     let mut trailer = [0; TRAILER_BYTES as usize];
     file.read_exact_at(&mut trailer, content_bytes)?;
-    Ok(hash.finalize().as_slice() == trailer)
+    Ok(hash.finish().as_ref() == trailer)
 }
 
 #[cfg(test)]

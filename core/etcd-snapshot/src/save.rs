@@ -4,8 +4,8 @@ use std::io::{self, Write};
 
 use cfgstore_store::State;
 use cfgstore_store::codec::{self, LeaseView};
+use ring::digest;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use crate::auth;
 use crate::bolt::write::{Layout, PAGE_BYTES, Pages, Tree};
@@ -51,11 +51,11 @@ impl EtcdSnapshot {
     pub fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut hashed = Hashed {
             out,
-            hash: Sha256::new(),
+            hash: digest::Context::new(&digest::SHA256),
         };
         self.write_database(&mut hashed)?;
-        let hash = hashed.hash.finalize();
-        out.write_all(&hash)
+        let hash = hashed.hash.finish();
+        out.write_all(hash.as_ref())
     }
 
     /// Writes the database without its checksum.
@@ -72,7 +72,7 @@ impl EtcdSnapshot {
 
 struct Hashed<'a> {
     out: &'a mut dyn Write,
-    hash: Sha256,
+    hash: digest::Context,
 }
 
 impl Write for Hashed<'_> {

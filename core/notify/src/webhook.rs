@@ -1,9 +1,8 @@
 //! Builds and signs webhook requests. docs/notifications.md describes them for receivers.
 
-use hmac::{Hmac, Mac};
+use ring::hmac;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use sha2::Sha256;
 
 use crate::event::Event;
 use crate::message::{Author, Change, Message};
@@ -130,16 +129,11 @@ fn change_body(change: &Change, values: bool) -> ChangeBody<'_> {
 /// Returns the value of [`SIGNATURE_HEADER`]: `t=SECONDS,v1=HEX`, where `HEX` is the HMAC-SHA256 of
 /// `SECONDS.BODY` and `SECONDS` is the decimal Unix time. It proves that the body is authentic and recent.
 pub fn signature(secret: &str, unix_secs: i64, body: &[u8]) -> String {
-    let mut mac = Hmac::<Sha256>::new_from_slice(secret.as_bytes()).expect("HMAC takes keys of any length");
+    let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()));
     mac.update(unix_secs.to_string().as_bytes());
     mac.update(b".");
     mac.update(body);
-    let hex: String = mac
-        .finalize()
-        .into_bytes()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hex = String::from_iter(mac.sign().as_ref().iter().map(|byte| format!("{byte:02x}")));
     format!("t={unix_secs},v1={hex}")
 }
 

@@ -8,7 +8,7 @@
 //! `bytes` fields are [`bytes::Bytes`] that share the buffer of their message. Copy a field before storing it
 //! for long, or it keeps the whole buffer alive.
 //!
-//! Each service `X` generates the modules `x_client` and `x_server`.
+//! Each service `X` generates the module `x_client`. `build.rs` says which also have `x_server`.
 
 // Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]

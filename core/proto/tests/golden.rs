@@ -413,15 +413,17 @@ fn agent_hold() {
 
 #[test]
 fn service_names_are_those_of_etcd() {
-    assert_eq!(pb::kv_server::SERVICE_NAME, "etcdserverpb.KV");
-    assert_eq!(pb::watch_server::SERVICE_NAME, "etcdserverpb.Watch");
-    assert_eq!(pb::lease_server::SERVICE_NAME, "etcdserverpb.Lease");
-    assert_eq!(pb::cluster_server::SERVICE_NAME, "etcdserverpb.Cluster");
-    assert_eq!(pb::maintenance_server::SERVICE_NAME, "etcdserverpb.Maintenance");
-    assert_eq!(pb::auth_server::SERVICE_NAME, "etcdserverpb.Auth");
-    assert_eq!(v3lockpb::lock_server::SERVICE_NAME, "v3lockpb.Lock");
-    assert_eq!(
-        v3electionpb::election_server::SERVICE_NAME,
-        "v3electionpb.Election"
-    );
+    let pool = prost_reflect::DescriptorPool::decode(cfgstore_proto::FILE_DESCRIPTOR_SET).unwrap();
+    for name in [
+        "etcdserverpb.KV",
+        "etcdserverpb.Watch",
+        "etcdserverpb.Lease",
+        "etcdserverpb.Cluster",
+        "etcdserverpb.Maintenance",
+        "etcdserverpb.Auth",
+        "v3lockpb.Lock",
+        "v3electionpb.Election",
+    ] {
+        assert!(pool.get_service_by_name(name).is_some(), "{name}");
+    }
 }

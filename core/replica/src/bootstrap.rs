@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sha1::{Digest, Sha1};
+use ring::digest;
 use tokio::time::Instant;
 
 use crate::MemberConfig;
@@ -49,13 +49,11 @@ pub(crate) struct InitialCluster {
 
 /// Derives an id as etcd does: the first 8 bytes of a SHA-1 digest, big-endian.
 fn id_of(parts: impl Iterator<Item = impl AsRef<[u8]>>) -> u64 {
-    let mut hash = Sha1::new();
-    parts.for_each(|part| hash.update(part));
-    let digest = hash.finalize();
-    digest
-        .iter()
-        .take(8)
-        .fold(0, |id, byte| id << 8 | u64::from(*byte))
+    let mut hash = digest::Context::new(&digest::SHA1_FOR_LEGACY_USE_ONLY);
+    parts.for_each(|part| hash.update(part.as_ref()));
+    let digest = hash.finish();
+    let first = digest.as_ref().iter().take(8);
+    first.fold(0, |id, byte| id << 8 | u64::from(*byte))
 }
 
 /// Returns the id that etcd assigns to an initial member.
