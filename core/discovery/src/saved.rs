@@ -1,9 +1,9 @@
 //! The folder `registrations-1` in the data directory: a JSON file for each instance, and the host's lease.
 //! Another format gets another folder, so that an older release never misreads it.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -128,14 +128,5 @@ fn write(folder: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
         DirBuilder::new().mode(0o700).create(folder)?;
         File::open(folder.join(".."))?.sync_all()?;
     }
-    let new = path.with_extension("new");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(new, path)
+    cfgstore_os::replace_file(path, content, 0o600)
 }

@@ -8,7 +8,7 @@ mod poll;
 mod process;
 
 pub use accounts::{User, effective_user_id, group_id, group_name};
-pub use files::{free_bytes, is_out_of_space, try_lock, unlock};
+pub use files::{free_bytes, is_out_of_space, replace_file, try_lock, unlock};
 pub use poll::{Epoll, Event, is_readable};
 pub use process::{block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child};
 

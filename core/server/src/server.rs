@@ -271,26 +271,18 @@ fn grpc_server(ctx: &Arc<Context>, features: &Arc<Features>, mirror: &Mirror, lo
 }
 
 impl Running {
-    async fn end(self) {
-        let Running {
-            ctx,
-            mirror,
-            mut serving,
-            pushing,
-            tasks,
-            _lock,
-        } = self;
-        ctx.stop.stop();
-        serving.finish(ctx.config.shutdown_grace).await;
-        pushing.finish().await;
-        tasks.finish().await;
-        serving.background.abort_all();
-        mirror.stop().await;
-        if let Err(error) = ctx.member.shutdown().await {
+    async fn end(mut self) {
+        self.ctx.stop.stop();
+        self.serving.finish(self.ctx.config.shutdown_grace).await;
+        self.pushing.finish().await;
+        self.tasks.finish().await;
+        self.serving.background.abort_all();
+        self.mirror.stop().await;
+        if let Err(error) = self.ctx.member.shutdown().await {
             tracing::warn!(%error, "the member did not shut down cleanly");
         }
-        ctx.tracer.flush().await;
+        self.ctx.tracer.flush().await;
         // Remove the socket files last, just before the data directory is unlocked.
-        drop(serving);
+        drop(self.serving);
     }
 }

@@ -150,6 +150,39 @@ pub struct NotificationProgress {
     pub forget: Vec<u64>,
 }
 
+impl Put {
+    /// Sets a key without a lease.
+    pub fn new(key: Bytes, value: Bytes) -> Put {
+        Put {
+            key,
+            value,
+            ..Put::default()
+        }
+    }
+}
+
+impl DeleteRange {
+    /// Deletes one key.
+    pub fn single(key: Bytes) -> DeleteRange {
+        DeleteRange {
+            key,
+            ..DeleteRange::default()
+        }
+    }
+}
+
+impl Compare {
+    /// Requires that one key has the value of `target`.
+    pub fn equal(key: Bytes, target: CompareTarget) -> Compare {
+        Compare {
+            key,
+            range_end: Bytes::new(),
+            result: CompareResult::Equal,
+            target,
+        }
+    }
+}
+
 impl Txn {
     /// A withdrawal deletes a running step and puts only the state of a change set. It must work in a full store.
     fn is_withdrawal(&self) -> bool {

@@ -1,9 +1,7 @@
 //! Creates certificates with ECDSA P-256 keys.
 
-use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::ops::Range;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -304,21 +302,7 @@ fn since_epoch(time: SystemTime) -> Duration {
 }
 
 fn replace(path: &Path, content: &str, mode: u32) -> Result<(), IssueError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let write = || {
-        // A leftover could have a wider mode. If it cannot be removed, creating the file fails.
-        let _ = std::fs::remove_file(&temporary);
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temporary)?;
-        file.write_all(content.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)
-    };
-    write().map_err(|source| IssueError::Write {
+    cfgstore_os::replace_file(path, content.as_bytes(), mode).map_err(|source| IssueError::Write {
         path: path.to_owned(),
         source,
     })

@@ -1,7 +1,7 @@
 //! Saves the progress of a hook in the data directory.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -54,17 +54,13 @@ pub(super) async fn save(path: &Path, position: &Position) {
 
 /// Replaces the file atomically. If a power loss removed it, the hook would be treated as new.
 fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    let written = path.with_extension("new");
     // Sync the data directory too, because the hooks directory may be new.
     let dirs: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
     std::fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(dirs[0])?;
-    let mut file = File::create(&written)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&written, path)?;
+    cfgstore_os::replace_file(path, text.as_bytes(), 0o666)?;
     dirs.into_iter()
         .try_for_each(|directory| File::open(directory)?.sync_all())
 }

@@ -286,28 +286,16 @@ impl Drop for Agent {
 }
 
 impl Running {
-    async fn end(self) {
-        let Running {
-            monitor,
-            tracer,
-            give_up: _,
-            guard,
-            mirror_thread,
-            reporting,
-            mut serving,
-            pushing,
-            grace,
-            _lock,
-        } = self;
-        monitor.stop.stop();
-        guard.abort();
-        serving.finish(grace).await;
-        pushing.finish().await;
-        reporting.finish().await;
-        mirror_thread.stop().await;
-        tracer.flush().await;
+    async fn end(mut self) {
+        self.monitor.stop.stop();
+        self.guard.abort();
+        self.serving.finish(self.grace).await;
+        self.pushing.finish().await;
+        self.reporting.finish().await;
+        self.mirror_thread.stop().await;
+        self.tracer.flush().await;
         // Remove the socket while the directory is still locked. Afterwards, the path may belong to the next
         // process.
-        drop(serving);
+        drop(self.serving);
     }
 }

@@ -32,6 +32,9 @@ pub(crate) use deadline::CALL_TIMEOUT;
 use deadline::Deadline;
 pub(crate) use request::Request;
 
+/// The result of a service's method.
+pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
+
 /// Completes when a call has failed or its response can start.
 pub(crate) type Responding<'a> = BoxFuture<'a, Result<Response<Body>, Status>>;
 

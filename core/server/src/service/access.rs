@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -21,10 +21,7 @@ pub(super) struct AccessService(pub Arc<Context>);
 
 /// The gRPC methods.
 impl AccessService {
-    pub async fn identity(
-        &self,
-        request: Request<pb::IdentityRequest>,
-    ) -> Result<Response<pb::IdentityResponse>, Status> {
+    pub async fn identity(&self, request: Request<pb::IdentityRequest>) -> Reply<pb::IdentityResponse> {
         // A console must also open while there is no leader, to show what is wrong.
         if self.0.member.has_leader() {
             let _ = self.0.linearizable().await;
@@ -49,7 +46,7 @@ impl AccessService {
     pub async fn watch(
         &self,
         request: Request<pb::WatchAccessRequest>,
-    ) -> Result<Response<Streaming<pb::WatchAccessResponse>>, Status> {
+    ) -> Reply<Streaming<pb::WatchAccessResponse>> {
         let call = request.call();
         let mut roles = request.into_inner().roles;
         if roles.len() > MAX_ROLES || roles.iter().map(String::len).sum::<usize>() > MAX_ROLES_BYTES {

@@ -14,7 +14,7 @@ use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
 use crate::errors::mismatch;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 use crate::host::hold::{self, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
@@ -30,10 +30,7 @@ pub(super) struct AgentService {
 
 /// The gRPC methods.
 impl AgentService {
-    pub async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<Response<pb::StatusResponse>, Status> {
+    pub async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
         let access = match request.peer.local.clone().unwrap_or(LocalAccess::Group) {
             LocalAccess::Group if self.ctx.member.state().auth().is_enabled() => LocalAccess::Refused,
             access => access,
@@ -58,10 +55,7 @@ impl AgentService {
         Ok(Response::new(status))
     }
 
-    pub async fn hold(
-        &self,
-        request: Request<Streaming<pb::HoldRequest>>,
-    ) -> Result<Response<HoldResponses>, Status> {
+    pub async fn hold(&self, request: Request<Streaming<pb::HoldRequest>>) -> Reply<HoldResponses> {
         let holder = MemberHolder {
             ctx: self.ctx.clone(),
             call: request.call(),

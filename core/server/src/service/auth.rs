@@ -12,8 +12,8 @@ use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
 use crate::features::change_sets;
-use crate::grpc::Request;
 use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
 
 pub(super) struct Auth(pub Arc<Context>);
 
@@ -85,7 +85,7 @@ impl Auth {
     pub async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
-    ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+    ) -> Reply<pb::AuthEnableResponse> {
         let header = self.change(&request, AuthCommand::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
@@ -93,15 +93,12 @@ impl Auth {
     pub async fn auth_disable(
         &self,
         request: Request<pb::AuthDisableRequest>,
-    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+    ) -> Reply<pb::AuthDisableResponse> {
         let header = self.change(&request, AuthCommand::Disable).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
-    pub async fn auth_status(
-        &self,
-        _: Request<pb::AuthStatusRequest>,
-    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+    pub async fn auth_status(&self, _: Request<pb::AuthStatusRequest>) -> Reply<pb::AuthStatusResponse> {
         self.0.linearizable().await?;
         let state = self.0.member.state();
         Ok(Response::new(pb::AuthStatusResponse {
@@ -114,7 +111,7 @@ impl Auth {
     pub async fn authenticate(
         &self,
         request: Request<pb::AuthenticateRequest>,
-    ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+    ) -> Reply<pb::AuthenticateResponse> {
         let call = request.call();
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         let token = admission::log_in(&self.0, &call, name, password).await?;
@@ -122,10 +119,7 @@ impl Auth {
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
     }
 
-    pub async fn user_add(
-        &self,
-        request: Request<pb::AuthUserAddRequest>,
-    ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+    pub async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Reply<pb::AuthUserAddResponse> {
         let pb::AuthUserAddRequest {
             name,
             password,
@@ -144,10 +138,7 @@ impl Auth {
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
-    pub async fn user_get(
-        &self,
-        request: Request<pb::AuthUserGetRequest>,
-    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+    pub async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Reply<pb::AuthUserGetResponse> {
         let (caller, name) = (request.caller(), &request.get_ref().name);
         let is_own = caller.roles.is_none() && caller.user.as_ref() == Some(name);
         let state = self
@@ -170,7 +161,7 @@ impl Auth {
     pub async fn user_list(
         &self,
         request: Request<pb::AuthUserListRequest>,
-    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+    ) -> Reply<pb::AuthUserListResponse> {
         let state = self.0.read_as_root(&request.caller()).await?;
         Ok(Response::new(pb::AuthUserListResponse {
             header: Some(self.0.header(state.revision())),
@@ -181,7 +172,7 @@ impl Auth {
     pub async fn user_delete(
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+    ) -> Reply<pb::AuthUserDeleteResponse> {
         let name = request.get_ref().name.clone();
         let header = self.change(&request, AuthCommand::UserDelete { name }).await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
@@ -190,7 +181,7 @@ impl Auth {
     pub async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+    ) -> Reply<pb::AuthUserChangePasswordResponse> {
         let pb::AuthUserChangePasswordRequest {
             name,
             password,
@@ -210,7 +201,7 @@ impl Auth {
     pub async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+    ) -> Reply<pb::AuthUserGrantRoleResponse> {
         let pb::AuthUserGrantRoleRequest { user: name, role } = request.get_ref().clone();
         let header = self
             .change(&request, AuthCommand::UserGrantRole { name, role })
@@ -221,7 +212,7 @@ impl Auth {
     pub async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+    ) -> Reply<pb::AuthUserRevokeRoleResponse> {
         let pb::AuthUserRevokeRoleRequest { name, role } = request.get_ref().clone();
         let header = self
             .change(&request, AuthCommand::UserRevokeRole { name, role })
@@ -229,19 +220,13 @@ impl Auth {
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
-    pub async fn role_add(
-        &self,
-        request: Request<pb::AuthRoleAddRequest>,
-    ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+    pub async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Reply<pb::AuthRoleAddResponse> {
         let role = request.get_ref().name.clone();
         let header = self.change(&request, AuthCommand::RoleAdd { role }).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
-    pub async fn role_get(
-        &self,
-        request: Request<pb::AuthRoleGetRequest>,
-    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+    pub async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Reply<pb::AuthRoleGetResponse> {
         let (caller, name) = (request.caller(), &request.get_ref().role);
         let check = |access: &Access<'_>| {
             if access.has_role(name) {
@@ -270,7 +255,7 @@ impl Auth {
     pub async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,
-    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+    ) -> Reply<pb::AuthRoleListResponse> {
         let state = self.0.read_as_root(&request.caller()).await?;
         Ok(Response::new(pb::AuthRoleListResponse {
             header: Some(self.0.header(state.revision())),
@@ -281,7 +266,7 @@ impl Auth {
     pub async fn role_delete(
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+    ) -> Reply<pb::AuthRoleDeleteResponse> {
         let role = request.get_ref().role.clone();
         let header = self.change(&request, AuthCommand::RoleDelete { role }).await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
@@ -290,7 +275,7 @@ impl Auth {
     pub async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+    ) -> Reply<pb::AuthRoleGrantPermissionResponse> {
         let pb::AuthRoleGrantPermissionRequest { name: role, perm } = request.get_ref().clone();
         let permission = from_wire(perm)?;
         let header = self
@@ -302,7 +287,7 @@ impl Auth {
     pub async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+    ) -> Reply<pb::AuthRoleRevokePermissionResponse> {
         let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.get_ref().clone();
         let header = self
             .change(

@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 
 pub(super) struct Cluster(pub Arc<Context>);
 
@@ -99,7 +99,7 @@ impl Cluster {
     pub async fn member_list(
         &self,
         request: Request<pb::MemberListRequest>,
-    ) -> Result<Response<pb::MemberListResponse>, Status> {
+    ) -> Reply<pb::MemberListResponse> {
         if request.into_inner().linearizable {
             self.0.linearizable().await?;
         }
@@ -116,10 +116,7 @@ impl Cluster {
         Ok(response)
     }
 
-    pub async fn member_add(
-        &self,
-        request: Request<pb::MemberAddRequest>,
-    ) -> Result<Response<pb::MemberAddResponse>, Status> {
+    pub async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Reply<pb::MemberAddResponse> {
         let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
         self.authorize(&request, |_| format!("member at {}", urls.join(",")))
             .await?;
@@ -140,7 +137,7 @@ impl Cluster {
     pub async fn member_remove(
         &self,
         request: Request<pb::MemberRemoveRequest>,
-    ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
+    ) -> Reply<pb::MemberRemoveResponse> {
         self.authorize(&request, |request| format!("member {:x}", request.id))
             .await?;
         self.0
@@ -157,7 +154,7 @@ impl Cluster {
     pub async fn member_update(
         &self,
         request: Request<pb::MemberUpdateRequest>,
-    ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
+    ) -> Reply<pb::MemberUpdateResponse> {
         let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
         self.authorize(&request, |request| {
             format!("member {:x} at {}", request.id, urls.join(","))
@@ -178,7 +175,7 @@ impl Cluster {
     pub async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
-    ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
+    ) -> Reply<pb::MemberPromoteResponse> {
         self.authorize(&request, |request| format!("member {:x}", request.id))
             .await?;
         self.0

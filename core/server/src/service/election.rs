@@ -5,8 +5,7 @@ use std::sync::Arc;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_proto::v3electionpb as pb;
 use cfgstore_store::{
-    Access, Caller, Command, Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn,
-    TxnOp,
+    Access, Caller, Command, Compare, CompareTarget, DeleteRange, KeyRange, Outcome, Put, Txn, TxnOp,
 };
 use tonic::{Response, Status};
 
@@ -17,7 +16,7 @@ use crate::context::{Context, Done};
 use crate::convert;
 use crate::errors;
 use crate::errors::mismatch;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 use crate::service::lock_queue;
 use crate::service::session;
 
@@ -44,12 +43,10 @@ async fn if_leading(
     op: TxnOp,
 ) -> Result<(bool, ResponseHeader), Status> {
     let txn = Txn {
-        compare: vec![Compare {
-            key: leader.key.clone(),
-            range_end: bytes::Bytes::new(),
-            result: CompareResult::Equal,
-            target: CompareTarget::Create(leader.rev),
-        }],
+        compare: vec![Compare::equal(
+            leader.key.clone(),
+            CompareTarget::Create(leader.rev),
+        )],
         success: vec![op],
         failure: Vec::new(),
     };
@@ -81,10 +78,7 @@ async fn proclaim(
 
 /// The gRPC methods.
 impl Elections {
-    pub async fn campaign(
-        &self,
-        request: Request<pb::CampaignRequest>,
-    ) -> Result<Response<pb::CampaignResponse>, Status> {
+    pub async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Reply<pb::CampaignResponse> {
         let (call, caller) = (request.call(), request.caller());
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
         let guard = lock_queue::guard(&self.0, call, &name, lease)
@@ -107,10 +101,7 @@ impl Elections {
         lock_queue::join(self.0.clone(), caller, guard, name, lease, Some(value), respond).await
     }
 
-    pub async fn proclaim(
-        &self,
-        request: Request<pb::ProclaimRequest>,
-    ) -> Result<Response<pb::ProclaimResponse>, Status> {
+    pub async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Reply<pb::ProclaimResponse> {
         let caller = request.caller();
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let mut leader = leader.ok_or_else(missing_leader)?;
@@ -124,10 +115,7 @@ impl Elections {
         Ok(Response::new(pb::ProclaimResponse { header: Some(header) }))
     }
 
-    pub async fn leader(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> Result<Response<pb::LeaderResponse>, Status> {
+    pub async fn leader(&self, request: Request<pb::LeaderRequest>) -> Reply<pb::LeaderResponse> {
         let (start, end) = lock_queue::range_of(&request.get_ref().name);
         let check = |access: &Access<'_>| access.check_read(KeyRange::new(&start, &end));
         let state = self
@@ -144,7 +132,7 @@ impl Elections {
         }))
     }
 
-    pub async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Observed>, Status> {
+    pub async fn observe(&self, request: Request<pb::LeaderRequest>) -> Reply<Observed> {
         self.0.linearizable().await?;
         let (start, end) = lock_queue::range_of(&request.get_ref().name);
         let guard = Guard::for_reading(&self.0, request.call(), &start, &end)
@@ -154,16 +142,10 @@ impl Elections {
         Ok(Response::new(guard.stream(leaders)))
     }
 
-    pub async fn resign(
-        &self,
-        request: Request<pb::ResignRequest>,
-    ) -> Result<Response<pb::ResignResponse>, Status> {
+    pub async fn resign(&self, request: Request<pb::ResignRequest>) -> Reply<pb::ResignResponse> {
         let caller = request.caller();
         let leader = request.into_inner().leader.ok_or_else(missing_leader)?;
-        let delete = TxnOp::DeleteRange(DeleteRange {
-            key: leader.key.clone(),
-            ..Default::default()
-        });
+        let delete = TxnOp::DeleteRange(DeleteRange::single(leader.key.clone()));
         // Resigning without being the leader is not an error.
         let (_, header) = if_leading(&self.0, caller, &leader, delete).await?;
         Ok(Response::new(pb::ResignResponse { header: Some(header) }))

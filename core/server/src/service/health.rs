@@ -10,7 +10,7 @@ use pb::health_check_response::ServingStatus;
 use tonic::{Response, Status};
 
 use crate::context::Context;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 
 pub(super) struct Health(pub Arc<Context>);
 
@@ -22,10 +22,7 @@ fn response(status: ServingStatus) -> pb::HealthCheckResponse {
 
 /// The gRPC methods.
 impl Health {
-    pub async fn check(
-        &self,
-        request: Request<pb::HealthCheckRequest>,
-    ) -> Result<Response<pb::HealthCheckResponse>, Status> {
+    pub async fn check(&self, request: Request<pb::HealthCheckRequest>) -> Reply<pb::HealthCheckResponse> {
         if request.get_ref().service.is_empty() {
             Ok(Response::new(response(ServingStatus::Serving)))
         } else {
@@ -33,10 +30,7 @@ impl Health {
         }
     }
 
-    pub async fn list(
-        &self,
-        _: Request<pb::HealthListRequest>,
-    ) -> Result<Response<pb::HealthListResponse>, Status> {
+    pub async fn list(&self, _: Request<pb::HealthListRequest>) -> Reply<pb::HealthListResponse> {
         let statuses = HashMap::from([(String::new(), response(ServingStatus::Serving))]);
         Ok(Response::new(pb::HealthListResponse { statuses }))
     }
@@ -44,7 +38,7 @@ impl Health {
     pub async fn watch(
         &self,
         request: Request<pb::HealthCheckRequest>,
-    ) -> Result<Response<Streaming<pb::HealthCheckResponse>>, Status> {
+    ) -> Reply<Streaming<pb::HealthCheckResponse>> {
         let (now, then) = if request.get_ref().service.is_empty() {
             (ServingStatus::Serving, ServingStatus::NotServing)
         } else {

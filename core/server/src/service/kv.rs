@@ -16,8 +16,8 @@ use crate::context::{Context, Done, PUT_COST_BYTES};
 use crate::convert;
 use crate::errors;
 use crate::errors::mismatch;
-use crate::grpc::Request;
 use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::service::expiring;
 
@@ -58,7 +58,7 @@ impl Kv {
     }
 
     /// Executes a read-only transaction on this member's state.
-    async fn read_txn(&self, call: &Call, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn read_txn(&self, call: &Call, txn: Txn) -> Reply<pb::TxnResponse> {
         let command = Command::Txn(txn);
         cfgstore_store::check(&command, &self.ctx.limits()).map_err(errors::of_command)?;
         let Command::Txn(txn) = command else {
@@ -78,7 +78,7 @@ impl Kv {
         .await
     }
 
-    async fn write_txn(&self, call: &Call, txn: Txn) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn write_txn(&self, call: &Call, txn: Txn) -> Reply<pb::TxnResponse> {
         let command = Command::Txn(txn);
         self.authorize(call, &command).await?;
         let Command::Txn(txn) = command else {
@@ -162,10 +162,7 @@ fn is_serializable(txn: &pb::TxnRequest) -> bool {
 
 /// The gRPC methods.
 impl Kv {
-    pub async fn range(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<pb::RangeResponse>, Status> {
+    pub async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
         let (call, request) = (request.call, request.message);
         if request.key.is_empty() {
             return Err(errors::empty_key());
@@ -189,10 +186,7 @@ impl Kv {
         .await
     }
 
-    pub async fn range_stream(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<RangeStream>, Status> {
+    pub async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Reply<RangeStream> {
         let (call, request) = (request.call, request.message);
         if request.key.is_empty() {
             return Err(errors::empty_key());
@@ -216,7 +210,7 @@ impl Kv {
         Ok(Response::new(guard.stream(pieces)))
     }
 
-    pub async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+    pub async fn put(&self, request: Request<pb::PutRequest>) -> Reply<pb::PutResponse> {
         let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let cost = PUT_COST_BYTES + request.key.len() + request.value.len();
@@ -236,7 +230,7 @@ impl Kv {
     pub async fn delete_range(
         &self,
         request: Request<pb::DeleteRangeRequest>,
-    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+    ) -> Reply<pb::DeleteRangeResponse> {
         let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         let command = Command::DeleteRange(convert::delete_range(request));
@@ -250,7 +244,7 @@ impl Kv {
         self.ctx.build_write_response(keys, response).await
     }
 
-    pub async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+    pub async fn txn(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
         let (call, request) = (request.call, request.message);
         self.check_size(&request)?;
         // Clients verify a token with an empty transaction, which as in etcd needs no leader.
@@ -265,10 +259,7 @@ impl Kv {
         self.read_txn(&call, txn).await
     }
 
-    pub async fn compact(
-        &self,
-        request: Request<pb::CompactionRequest>,
-    ) -> Result<Response<pb::CompactionResponse>, Status> {
+    pub async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {
         let caller = request.caller();
         request.describe(|request| format!("revision {}", request.revision));
         // `physical` asks to wait until the space is freed. It is ignored, because compaction in memory is

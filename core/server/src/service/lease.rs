@@ -14,7 +14,7 @@ use crate::context::{Context, Done};
 use crate::errors;
 use crate::errors::mismatch;
 use crate::grpc::unread::bounded;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 use crate::service::session;
 
 /// Maximum number of renewals of one stream that share a call to the leader.
@@ -105,7 +105,7 @@ impl Leases {
     pub async fn lease_grant(
         &self,
         request: Request<pb::LeaseGrantRequest>,
-    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+    ) -> Reply<pb::LeaseGrantResponse> {
         let caller = request.caller();
         let request = request.into_inner();
         let Done { outcome, header } = session::grant(&self.0, caller, request.id, request.ttl).await?;
@@ -123,7 +123,7 @@ impl Leases {
     pub async fn lease_revoke(
         &self,
         request: Request<pb::LeaseRevokeRequest>,
-    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+    ) -> Reply<pb::LeaseRevokeResponse> {
         let caller = request.caller();
         let command = Command::LeaseRevoke(LeaseRevoke {
             id: request.into_inner().id,
@@ -135,7 +135,7 @@ impl Leases {
     pub async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Streaming<pb::LeaseKeepAliveResponse>>, Status> {
+    ) -> Reply<Streaming<pb::LeaseKeepAliveResponse>> {
         let renewals = Renewals {
             ctx: self.0.clone(),
             call: request.call(),
@@ -157,7 +157,7 @@ impl Leases {
     pub async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+    ) -> Reply<pb::LeaseTimeToLiveResponse> {
         let caller = request.caller();
         let request = request.into_inner();
         self.0.linearizable().await?;
@@ -198,7 +198,7 @@ impl Leases {
     pub async fn lease_leases(
         &self,
         request: Request<pb::LeaseLeasesRequest>,
-    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+    ) -> Reply<pb::LeaseLeasesResponse> {
         let caller = request.caller();
         self.0.linearizable().await?;
         let state = self.0.member.state();

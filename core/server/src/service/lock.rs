@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use cfgstore_proto::v3lockpb as pb;
 use cfgstore_store::{Command, DeleteRange};
-use tonic::{Response, Status};
+use tonic::Response;
 
 use crate::context::{Context, Done};
 use crate::errors;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 use crate::service::lock_queue;
 use crate::service::session;
 
@@ -16,10 +16,7 @@ pub(super) struct Locks(pub Arc<Context>);
 
 /// The gRPC methods.
 impl Locks {
-    pub async fn lock(
-        &self,
-        request: Request<pb::LockRequest>,
-    ) -> Result<Response<pb::LockResponse>, Status> {
+    pub async fn lock(&self, request: Request<pb::LockRequest>) -> Reply<pb::LockResponse> {
         let (call, caller) = (request.call(), request.caller());
         let pb::LockRequest { name, lease } = request.into_inner();
         let guard = lock_queue::guard(&self.0, call, &name, lease)
@@ -45,15 +42,9 @@ impl Locks {
         .await
     }
 
-    pub async fn unlock(
-        &self,
-        request: Request<pb::UnlockRequest>,
-    ) -> Result<Response<pb::UnlockResponse>, Status> {
+    pub async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Reply<pb::UnlockResponse> {
         let caller = request.caller();
-        let delete = DeleteRange {
-            key: request.into_inner().key,
-            ..Default::default()
-        };
+        let delete = DeleteRange::single(request.into_inner().key);
         let deleted = self.0.propose(caller, Command::DeleteRange(delete)).await;
         let Done { header, .. } = deleted.map_err(errors::without_code)?;
         Ok(Response::new(pb::UnlockResponse { header: Some(header) }))

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
-    Caller, Command, Compare, CompareResult, CompareTarget, KeyRange, Outcome, Put, Record, State, Txn,
-    TxnOp, TxnOpOutcome, prefix_range_end,
+    Caller, Command, Compare, CompareTarget, KeyRange, Outcome, Put, Record, State, Txn, TxnOp, TxnOpOutcome,
+    prefix_range_end,
 };
 use tokio::sync::oneshot;
 use tonic::{Response, Status};
@@ -97,7 +97,7 @@ pub(crate) async fn enqueue(
     ctx.check_quota(PUT_COST_BYTES + key.len() + first.value.len())
         .await?;
     let txn = Txn {
-        compare: vec![is_equal(&key, CompareTarget::Create(0))],
+        compare: vec![Compare::equal(key.clone(), CompareTarget::Create(0))],
         success: vec![TxnOp::Put(first)],
         failure: vec![TxnOp::Put(again)],
     };
@@ -152,15 +152,6 @@ pub(crate) async fn join<T: Send + 'static>(
     }));
     let result = waiting.await.unwrap_or_else(|_| Err(errors::stopped()));
     result.map(Response::new).map_err(errors::without_code)
-}
-
-fn is_equal(key: &Bytes, target: CompareTarget) -> Compare {
-    Compare {
-        key: key.clone(),
-        range_end: Bytes::new(),
-        result: CompareResult::Equal,
-        target,
-    }
 }
 
 /// Waits until the entry is first in the queue, and returns the revision at which that was observed.
@@ -252,11 +243,13 @@ pub(crate) fn is_live(state: &State, key: &[u8], create_revision: i64) -> bool {
 /// Removes the entry, unless it no longer exists or belongs to another call.
 pub(crate) async fn withdraw(ctx: &Context, caller: Caller, entry: &QueueEntry) -> Result<(), Status> {
     let txn = Txn {
-        compare: vec![is_equal(&entry.key, CompareTarget::Mod(entry.mod_revision))],
-        success: vec![TxnOp::DeleteRange(cfgstore_store::DeleteRange {
-            key: entry.key.clone(),
-            ..Default::default()
-        })],
+        compare: vec![Compare::equal(
+            entry.key.clone(),
+            CompareTarget::Mod(entry.mod_revision),
+        )],
+        success: vec![TxnOp::DeleteRange(cfgstore_store::DeleteRange::single(
+            entry.key.clone(),
+        ))],
         failure: Vec::new(),
     };
     let is_taken = |record: &Record| record.mod_revision() == entry.mod_revision;

@@ -16,7 +16,7 @@ use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::context::{Context, Done};
 use crate::errors;
 use crate::errors::mismatch;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 use crate::tasks::compaction_hashes::CompactionHash;
 use crate::tasks::hash_kv::{KvHash, hash_kv, hash_of_compaction};
 
@@ -85,10 +85,7 @@ impl Maintenance {
 
 /// The gRPC methods.
 impl Maintenance {
-    pub async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<Response<pb::StatusResponse>, Status> {
+    pub async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
         let status = self.0.member.status();
         let mut errors = Vec::new();
         if status.leader_id.is_none() {
@@ -129,10 +126,7 @@ impl Maintenance {
         Ok(response)
     }
 
-    pub async fn alarm(
-        &self,
-        request: Request<pb::AlarmRequest>,
-    ) -> Result<Response<pb::AlarmResponse>, Status> {
+    pub async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Reply<pb::AlarmResponse> {
         let caller = request.caller();
         if request.get_ref().action != i32::from(AlarmAction::Get) {
             request.describe(|request| {
@@ -195,20 +189,14 @@ impl Maintenance {
 
     /// Does nothing, because no file becomes fragmented. The log frees its space when a snapshot covers it,
     /// and the checkpoint is rebuilt automatically when it grows too large.
-    pub async fn defragment(
-        &self,
-        _: Request<pb::DefragmentRequest>,
-    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+    pub async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
         // etcd's response has no header.
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
 
     /// Hashes the state in cfgstore's own encoding. The result is comparable between members, but not with
     /// etcd.
-    pub async fn hash(
-        &self,
-        request: Request<pb::HashRequest>,
-    ) -> Result<Response<pb::HashResponse>, Status> {
+    pub async fn hash(&self, request: Request<pb::HashRequest>) -> Reply<pb::HashResponse> {
         let state = self.0.serializable_as_root(&request.caller()).await?;
         let header = self.0.header(state.revision());
         let hash = self.0.long_work.run_cancellable(move |call| {
@@ -248,10 +236,7 @@ impl Maintenance {
         }))
     }
 
-    pub async fn hash_kv(
-        &self,
-        request: Request<pb::HashKvRequest>,
-    ) -> Result<Response<pb::HashKvResponse>, Status> {
+    pub async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Reply<pb::HashKvResponse> {
         let revision = request.get_ref().revision;
         let state = self.0.serializable_as_root(&request.caller()).await?;
         let header = self.0.header(state.revision());
@@ -271,7 +256,7 @@ impl Maintenance {
     pub async fn snapshot(
         &self,
         request: Request<pb::SnapshotRequest>,
-    ) -> Result<Response<Streaming<pb::SnapshotResponse>>, Status> {
+    ) -> Reply<Streaming<pb::SnapshotResponse>> {
         let guard = Guard::new(&self.0, request.call(), |access| access.check_root()).await?;
         Ok(snapshot::start(&self.0).await?.map(|pieces| guard.stream(pieces)))
     }
@@ -279,7 +264,7 @@ impl Maintenance {
     pub async fn move_leader(
         &self,
         request: Request<pb::MoveLeaderRequest>,
-    ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
+    ) -> Reply<pb::MoveLeaderResponse> {
         request.describe(|request| format!("member {:x}", request.target_id));
         self.0.serializable_as_root(&request.caller()).await?;
         let target = request.into_inner().target_id;
@@ -297,10 +282,7 @@ impl Maintenance {
         Ok(Response::new(pb::MoveLeaderResponse::default()))
     }
 
-    pub async fn downgrade(
-        &self,
-        request: Request<pb::DowngradeRequest>,
-    ) -> Result<Response<pb::DowngradeResponse>, Status> {
+    pub async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Reply<pb::DowngradeResponse> {
         let request = request.into_inner();
         Err(match DowngradeAction::try_from(request.action) {
             // No downgrade is ever in progress. As in etcd, cancelling still succeeds.

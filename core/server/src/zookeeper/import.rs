@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 
 /// Bounds the time for which a batch occupies the applier.
 const MAX_BATCH_NODES: usize = 1000;
@@ -23,10 +23,7 @@ pub(crate) struct ImportService(pub Arc<Context>);
 
 /// The gRPC methods.
 impl ImportService {
-    pub async fn import(
-        &self,
-        request: Request<pb::ImportNodesRequest>,
-    ) -> Result<Response<pb::ImportNodesResponse>, Status> {
+    pub async fn import(&self, request: Request<pb::ImportNodesRequest>) -> Reply<pb::ImportNodesResponse> {
         let caller = request.caller();
         request.describe(|batch| {
             let mode = if batch.overwrite { ", overwriting" } else { "" };
@@ -64,10 +61,7 @@ impl ImportService {
         Ok(Response::new(pb::ImportNodesResponse { conflict }))
     }
 
-    pub async fn list(
-        &self,
-        request: Request<pb::ListNodesRequest>,
-    ) -> Result<Response<pb::ListNodesResponse>, Status> {
+    pub async fn list(&self, request: Request<pb::ListNodesRequest>) -> Reply<pb::ListNodesResponse> {
         let state = self.0.read_as_root(&request.caller()).await?;
         if !is_valid_path(&request.get_ref().path) {
             return Err(Status::invalid_argument(

@@ -8,9 +8,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{
-    Compare, CompareResult, CompareTarget, DeleteRange, KeyRange, Put, Record, State, TxnOp,
-};
+use cfgstore_store::{Compare, CompareTarget, DeleteRange, KeyRange, Put, Record, State, TxnOp};
 use prost::Message;
 
 use crate::context::PUT_COST_BYTES;
@@ -84,15 +82,8 @@ pub fn cost_bytes(set: &pb::ChangeSet, entries: &[u8]) -> usize {
 /// Puts a key, or deletes it.
 pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
     match value {
-        Some(value) => TxnOp::Put(Put {
-            key,
-            value,
-            ..Put::default()
-        }),
-        None => TxnOp::DeleteRange(DeleteRange {
-            key,
-            ..DeleteRange::default()
-        }),
+        Some(value) => TxnOp::Put(Put::new(key, value)),
+        None => TxnOp::DeleteRange(DeleteRange::single(key)),
     }
 }
 
@@ -104,12 +95,7 @@ pub fn put_state(set: pb::ChangeSet) -> TxnOp {
 
 /// Requires a key's revision, where 0 means that the key does not exist.
 pub fn unchanged(key: Bytes, mod_revision: i64) -> Compare {
-    Compare {
-        key,
-        range_end: Bytes::new(),
-        result: CompareResult::Equal,
-        target: CompareTarget::Mod(mod_revision),
-    }
+    Compare::equal(key, CompareTarget::Mod(mod_revision))
 }
 
 /// Requires that no change set has this id or a higher one.

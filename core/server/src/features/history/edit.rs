@@ -152,22 +152,16 @@ pub(crate) fn apply(state: &State, request: &pb::ApplyRequest) -> Result<Edit, S
             .check_client_write(KeyRange::Single(&key))
             .map_err(errors::of_command)?;
         let present = state.get(&key);
-        compare.push(Compare {
-            key: key.clone(),
-            range_end: Bytes::new(),
-            result: CompareResult::Equal,
-            // Revision 0 requires that the key does not exist.
-            target: CompareTarget::Mod(present.map_or(0, Record::mod_revision)),
-        });
+        // Revision 0 requires that the key does not exist.
+        compare.push(Compare::equal(
+            key.clone(),
+            CompareTarget::Mod(present.map_or(0, Record::mod_revision)),
+        ));
         if has_value(present, value) {
             continue;
         }
         changes.push(put(&key, value, present));
-        success.push(TxnOp::Put(Put {
-            key,
-            value: value.clone(),
-            ..Put::default()
-        }));
+        success.push(TxnOp::Put(Put::new(key, value.clone())));
     }
     check_unchanged(&changes, request.if_unchanged_since)?;
     let txn = Txn {

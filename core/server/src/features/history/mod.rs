@@ -17,9 +17,9 @@ use crate::admission::Guard;
 use crate::auth;
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::Request;
 use crate::grpc::unread::MAX_RESPONSE_BYTES;
 use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
 use changes::ChangeStream;
@@ -125,7 +125,7 @@ impl HistoryService {
         peer: &Peer,
         dry_run: bool,
         plan: impl Fn(&State) -> Result<Edit, Status> + Send + Sync + 'static,
-    ) -> Result<Response<pb::ApplyResponse>, Status> {
+    ) -> Reply<pb::ApplyResponse> {
         const ATTEMPTS: usize = 10;
         let plan = Arc::new(plan);
         for _ in 0..ATTEMPTS {
@@ -173,10 +173,7 @@ impl HistoryService {
 
 /// The gRPC methods.
 impl HistoryService {
-    pub async fn changes(
-        &self,
-        request: Request<pb::ChangesRequest>,
-    ) -> Result<Response<ChangeStream>, Status> {
+    pub async fn changes(&self, request: Request<pb::ChangesRequest>) -> Reply<ChangeStream> {
         let call = request.call();
         let request = request.into_inner();
         if request.key.is_empty() {
@@ -193,7 +190,7 @@ impl HistoryService {
         Ok(response.map(|changes| guard.stream(changes)))
     }
 
-    pub async fn at(&self, request: Request<pb::AtRequest>) -> Result<Response<pb::AtResponse>, Status> {
+    pub async fn at(&self, request: Request<pb::AtRequest>) -> Reply<pb::AtResponse> {
         let caller = request.caller();
         let pb::AtRequest {
             key,
@@ -217,10 +214,7 @@ impl HistoryService {
         self.ctx.short_work.run(read).await?
     }
 
-    pub async fn apply(
-        &self,
-        request: Request<pb::ApplyRequest>,
-    ) -> Result<Response<pb::ApplyResponse>, Status> {
+    pub async fn apply(&self, request: Request<pb::ApplyRequest>) -> Reply<pb::ApplyResponse> {
         let (caller, peer) = (request.caller(), request.peer.clone());
         let request = request.into_inner();
         if request.entries.len() > MAX_ENTRIES {
@@ -240,10 +234,7 @@ impl HistoryService {
         response.await
     }
 
-    pub async fn rollback(
-        &self,
-        request: Request<pb::RollbackRequest>,
-    ) -> Result<Response<pb::ApplyResponse>, Status> {
+    pub async fn rollback(&self, request: Request<pb::RollbackRequest>) -> Reply<pb::ApplyResponse> {
         let (caller, peer) = (request.caller(), request.peer.clone());
         let request = request.into_inner();
         if request.key.is_empty() {
@@ -261,7 +252,7 @@ impl HistoryService {
     pub async fn set_retention(
         &self,
         request: Request<pb::SetRetentionRequest>,
-    ) -> Result<Response<pb::SetRetentionResponse>, Status> {
+    ) -> Reply<pb::SetRetentionResponse> {
         let caller = request.caller();
         let pb::SetRetentionRequest { retention, remove } = request.get_ref().clone();
         let Some(rule) = retention else {
@@ -286,7 +277,7 @@ impl HistoryService {
     pub async fn list_retention(
         &self,
         request: Request<pb::ListRetentionRequest>,
-    ) -> Result<Response<pb::ListRetentionResponse>, Status> {
+    ) -> Reply<pb::ListRetentionResponse> {
         self.ctx.linearizable().await?;
         let state = self.ctx.member.state();
         let rule = |(prefix, rule): (&[u8], &Retention)| pb::Retention {

@@ -24,7 +24,7 @@ use crate::auth;
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::unread::bounded;
-use crate::grpc::{Request, Streaming};
+use crate::grpc::{Reply, Request, Streaming};
 use crate::host::mirror::Mirror;
 use crate::host::pools::series::last_step;
 use crate::host::report::HostIdentity;
@@ -74,7 +74,7 @@ impl Hosts {
     pub async fn report(
         self: &Arc<Self>,
         request: Request<Streaming<pb::HostReport>>,
-    ) -> Result<Response<Streaming<pb::ReportPrompt>>, Status> {
+    ) -> Reply<Streaming<pb::ReportPrompt>> {
         let call = request.call();
         // A process under a local access rule must not speak for its agent.
         if call.caller.roles.is_some() {
@@ -95,10 +95,7 @@ impl Hosts {
         Ok(Response::new(guard.stream(prompts.boxed())))
     }
 
-    pub async fn list(
-        &self,
-        request: Request<pb::ListHostsRequest>,
-    ) -> Result<Response<pb::HostsResponse>, Status> {
+    pub async fn list(&self, request: Request<pb::ListHostsRequest>) -> Reply<pb::HostsResponse> {
         self.ctx.serializable_as_root(&request.call().caller).await?;
         if let Some(own) = self.own_entry(Instant::now()) {
             self.count(&own);
@@ -107,10 +104,7 @@ impl Hosts {
         self.respond(traffic, |entry| Some(entry.report.clone())).await
     }
 
-    pub async fn check(
-        &self,
-        request: Request<pb::CheckHostsRequest>,
-    ) -> Result<Response<pb::HostsResponse>, Status> {
+    pub async fn check(&self, request: Request<pb::CheckHostsRequest>) -> Reply<pb::HostsResponse> {
         let call = request.call();
         let pb::CheckHostsRequest {
             key,
@@ -191,7 +185,7 @@ impl Hosts {
         &self,
         traffic: Option<pb::Traffic>,
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
-    ) -> Result<Response<pb::HostsResponse>, Status> {
+    ) -> Reply<pb::HostsResponse> {
         let (ctx, now) = (&self.ctx, Instant::now());
         let (entries, is_settled) = (self.entries(now), self.is_settled(now));
         let missing = self.table.lock().ignore_poison().missing(now);

@@ -8,13 +8,13 @@ use cfgstore_client::browse::{Listing, Next, Search, Span, Spans};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, KeyRange, MAX_KEY_BYTES, Range, RangeOutcome, State};
 use tokio::sync::Semaphore;
-use tonic::{Response, Status};
+use tonic::Status;
 
 use crate::auth;
 use crate::context::Context;
 use crate::errors;
-use crate::grpc::Request;
 use crate::grpc::unread::bounded;
+use crate::grpc::{Reply, Request};
 use crate::workers::Workers;
 
 /// Maximum number of searches that run or wait for a thread.
@@ -63,10 +63,7 @@ pub(super) fn start(ctx: &Arc<Context>) -> KeysService {
 
 /// The gRPC methods.
 impl KeysService {
-    pub async fn list(
-        &self,
-        request: Request<pb::ListKeysRequest>,
-    ) -> Result<Response<pb::ListKeysResponse>, Status> {
+    pub async fn list(&self, request: Request<pb::ListKeysRequest>) -> Reply<pb::ListKeysResponse> {
         let (call, request) = (request.call(), request.into_inner());
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));
@@ -75,10 +72,7 @@ impl KeysService {
         bounded(pb::ListKeysResponse { header, ..page }, true)
     }
 
-    pub async fn search(
-        &self,
-        request: Request<pb::SearchKeysRequest>,
-    ) -> Result<Response<pb::SearchKeysResponse>, Status> {
+    pub async fn search(&self, request: Request<pb::SearchKeysRequest>) -> Reply<pb::SearchKeysResponse> {
         let (call, request) = (request.call(), request.into_inner());
         let state = self.ctx.read(&call.caller, |_| Ok(())).await?;
         let header = Some(self.ctx.header(state.revision()));

@@ -19,7 +19,7 @@ use tonic::{Response, Status};
 use super::history::messages_between;
 use super::{Notifier, events};
 use crate::auth;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 
 /// Time limit for resending dead letters in one call. The remaining ones need another call.
 const RETRY_FOR: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ impl Notifier {
     pub async fn set(
         &self,
         request: Request<pb::SetNotificationRequest>,
-    ) -> Result<Response<pb::SetNotificationResponse>, Status> {
+    ) -> Reply<pb::SetNotificationResponse> {
         let caller = request.caller();
         let rule = from_wire(request.get_ref().notification.clone().unwrap_or_default())?;
         let keys = auth::keys_text(KeyRange::new(&rule.key, &rule.range_end));
@@ -64,7 +64,7 @@ impl Notifier {
     pub async fn remove(
         &self,
         request: Request<pb::RemoveNotificationRequest>,
-    ) -> Result<Response<pb::RemoveNotificationResponse>, Status> {
+    ) -> Reply<pb::RemoveNotificationResponse> {
         let caller = request.caller();
         request.describe(|request| format!("rule {}", request.name));
         let name = request.into_inner().name;
@@ -76,7 +76,7 @@ impl Notifier {
     pub async fn list(
         &self,
         request: Request<pb::ListNotificationsRequest>,
-    ) -> Result<Response<pb::ListNotificationsResponse>, Status> {
+    ) -> Reply<pb::ListNotificationsResponse> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let notifications = state.notifications().map(|(name, known)| {
             let stats = self.stats.of(name);
@@ -104,7 +104,7 @@ impl Notifier {
     pub async fn dead_letters(
         &self,
         request: Request<pb::DeadLettersRequest>,
-    ) -> Result<Response<pb::DeadLettersResponse>, Status> {
+    ) -> Reply<pb::DeadLettersResponse> {
         let state = self.ctx.read_as_root(&request.caller()).await?;
         let wanted = request.into_inner().name;
         if !wanted.is_empty() {
@@ -132,7 +132,7 @@ impl Notifier {
     pub async fn retry_dead_letters(
         &self,
         request: Request<pb::RetryDeadLettersRequest>,
-    ) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {
+    ) -> Reply<pb::RetryDeadLettersResponse> {
         let caller = request.caller();
         request.describe(|request| format!("rule {}", request.name));
         let request = request.into_inner();
@@ -176,7 +176,7 @@ impl Notifier {
         found.map(|(_, rule)| rule.clone()).ok_or_else(missing)
     }
 
-    fn retried(&self, name: &str, delivered: u64) -> Result<Response<pb::RetryDeadLettersResponse>, Status> {
+    fn retried(&self, name: &str, delivered: u64) -> Reply<pb::RetryDeadLettersResponse> {
         let left = self.find(name)?.dead_letters.len() as u64;
         Ok(Response::new(pb::RetryDeadLettersResponse { delivered, left }))
     }

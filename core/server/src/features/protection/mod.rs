@@ -12,7 +12,7 @@ use tonic::{Response, Status};
 
 use super::fields;
 use crate::context::{Context, PUT_COST_BYTES};
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 use crate::{auth, errors};
 
 const MAX_APPROVALS: u32 = 5;
@@ -70,10 +70,7 @@ fn check(rule: &Protection, auth: &Auth) -> Result<(), Status> {
 
 /// The gRPC methods.
 impl ProtectionService {
-    pub async fn set(
-        &self,
-        request: Request<pb::SetProtectionRequest>,
-    ) -> Result<Response<pb::SetProtectionResponse>, Status> {
+    pub async fn set(&self, request: Request<pb::SetProtectionRequest>) -> Reply<pb::SetProtectionResponse> {
         let pb::ProtectionRule {
             prefix,
             approvals,
@@ -98,11 +95,7 @@ impl ProtectionService {
             )?;
         }
         if !state.protections().contains(&rule) {
-            let put = Put {
-                key: Protection::key(&rule.prefix),
-                value: rule.value(),
-                ..Put::default()
-            };
+            let put = Put::new(Protection::key(&rule.prefix), rule.value());
             // The store checks this again, but a command raises the feature level even if it fails.
             let checked = move || state.check_new_protection(&put.key, &put.value).map(|()| put);
             let put = self
@@ -123,7 +116,7 @@ impl ProtectionService {
     pub async fn remove(
         &self,
         request: Request<pb::RemoveProtectionRequest>,
-    ) -> Result<Response<pb::RemoveProtectionResponse>, Status> {
+    ) -> Reply<pb::RemoveProtectionResponse> {
         let prefix = &request.get_ref().prefix;
         let shown = auth::keys_text(KeyRange::Single(prefix));
         request.describe(|_| format!("prefix {shown}"));
@@ -133,10 +126,7 @@ impl ProtectionService {
                 "cfgstore: there is no protection rule for the prefix {shown}"
             )));
         }
-        let delete = DeleteRange {
-            key: Protection::key(prefix),
-            ..DeleteRange::default()
-        };
+        let delete = DeleteRange::single(Protection::key(prefix));
         self.write(request.caller(), TxnOp::DeleteRange(delete), false)
             .await?;
         Ok(Response::new(pb::RemoveProtectionResponse {}))
@@ -145,7 +135,7 @@ impl ProtectionService {
     pub async fn list(
         &self,
         request: Request<pb::ListProtectionRequest>,
-    ) -> Result<Response<pb::ListProtectionResponse>, Status> {
+    ) -> Reply<pb::ListProtectionResponse> {
         self.0.linearizable().await?;
         let (state, caller) = (self.0.member.state(), request.caller());
         let list = move || {

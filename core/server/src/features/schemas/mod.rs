@@ -13,7 +13,7 @@ use super::fields;
 use crate::auth;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
-use crate::grpc::Request;
+use crate::grpc::{Reply, Request};
 use crate::violations;
 use crate::workers::Cancellation;
 
@@ -111,10 +111,7 @@ impl SchemaService {
 
 /// The gRPC methods.
 impl SchemaService {
-    pub async fn bind(
-        &self,
-        request: Request<pb::BindSchemaRequest>,
-    ) -> Result<Response<pb::BindSchemaResponse>, Status> {
+    pub async fn bind(&self, request: Request<pb::BindSchemaRequest>) -> Reply<pb::BindSchemaResponse> {
         let caller = request.caller();
         let pb::BindSchemaRequest { schema, dry_run } = request.get_ref().clone();
         let schema = schema.ok_or_else(|| invalid("no schema is given"))?;
@@ -124,10 +121,7 @@ impl SchemaService {
         Ok(Response::new(pb::BindSchemaResponse { warnings }))
     }
 
-    pub async fn unbind(
-        &self,
-        request: Request<pb::UnbindSchemaRequest>,
-    ) -> Result<Response<pb::UnbindSchemaResponse>, Status> {
+    pub async fn unbind(&self, request: Request<pb::UnbindSchemaRequest>) -> Reply<pb::UnbindSchemaResponse> {
         let caller = request.caller();
         let pattern = pattern(&request.get_ref().pattern)?;
         request.describe(|_| format!("pattern {pattern}"));
@@ -141,10 +135,7 @@ impl SchemaService {
         Ok(Response::new(pb::UnbindSchemaResponse {}))
     }
 
-    pub async fn list(
-        &self,
-        request: Request<pb::ListSchemasRequest>,
-    ) -> Result<Response<pb::ListSchemasResponse>, Status> {
+    pub async fn list(&self, request: Request<pb::ListSchemasRequest>) -> Reply<pb::ListSchemasResponse> {
         self.0.linearizable().await?;
         let state = self.0.member.state();
         let list = move || {
@@ -166,10 +157,7 @@ impl SchemaService {
         self.0.short_work.run(list).await?
     }
 
-    pub async fn check(
-        &self,
-        request: Request<pb::CheckValueRequest>,
-    ) -> Result<Response<pb::CheckValueResponse>, Status> {
+    pub async fn check(&self, request: Request<pb::CheckValueRequest>) -> Reply<pb::CheckValueResponse> {
         let caller = request.caller();
         let pb::CheckValueRequest { key, value } = request.into_inner();
         if key.is_empty() {
