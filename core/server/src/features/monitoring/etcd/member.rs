@@ -30,85 +30,39 @@ pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stat
         "server_go_version",
         "none",
     );
-    let mut flag = |name, help, on: bool| page.gauge(name, help, u8::from(on));
-    flag(
-        "etcd_server_has_leader",
-        "Whether this member knows a leader.",
-        status.leader_id.is_some(),
-    );
-    flag(
-        "etcd_server_is_leader",
-        "Whether this member is the leader.",
-        status.is_leader,
-    );
-    flag(
-        "etcd_server_is_learner",
-        "Whether this member is a learner.",
-        status.is_learner,
-    );
-    let mut counter = |name, help, value: u64| page.counter(name, help, value);
-    counter(
-        "etcd_server_leader_changes_seen_total",
-        "Number of leader changes seen.",
-        stats.leader_changes.load(Relaxed),
-    );
-    counter(
-        "etcd_server_proposals_failed_total",
-        "Number of failed proposals.",
-        stats.proposals_failed.load(Relaxed),
-    );
-    counter(
-        "etcd_server_slow_apply_total",
-        "Number of log entries that were slow to apply.",
-        stats.slow_applies.load(Relaxed),
-    );
-    counter(
-        "etcd_server_slow_read_indexes_total",
-        "Number of slow read index requests.",
-        stats.read_indexes_slow.load(Relaxed),
-    );
-    counter(
-        "etcd_server_read_indexes_failed_total",
-        "Number of failed read index requests.",
-        stats.read_indexes_failed.load(Relaxed),
-    );
-    counter(
-        "etcd_server_heartbeat_send_failures_total",
-        "Number of heartbeats that this member sent late.",
-        stats.heartbeat_send_failures.load(Relaxed),
-    );
-    counter(
-        "etcd_server_learner_promote_successes",
-        "Number of learners promoted while this member was the leader.",
-        stats.learner_promotions.load(Relaxed),
-    );
-    // These are gauges in etcd too, despite their names.
-    let mut gauge = |name, help, value: u64| page.gauge(name, help, value);
-    gauge(
-        "etcd_server_proposals_committed_total",
-        "Index of the last entry committed.",
-        status.committed_index,
-    );
-    gauge(
-        "etcd_server_proposals_applied_total",
-        "Index of the last entry applied.",
-        status.applied_index,
-    );
-    gauge(
-        "etcd_server_proposals_pending",
-        "Number of pending proposals.",
-        stats.proposals_pending.load(Relaxed),
-    );
-    gauge(
-        "etcd_server_quota_backend_bytes",
-        "Data size in bytes above which puts are rejected.",
-        ctx.config.quota_backend_bytes,
-    );
-    gauge(
-        "etcd_server_snapshot_apply_in_progress_total",
-        "Number of snapshots being installed.",
-        stats.snapshot_installs_in_progress.load(Relaxed),
-    );
+    table! { page:
+        gauge "etcd_server_has_leader" = u8::from(status.leader_id.is_some()),
+            "Whether this member knows a leader.";
+        gauge "etcd_server_is_leader" = u8::from(status.is_leader),
+            "Whether this member is the leader.";
+        gauge "etcd_server_is_learner" = u8::from(status.is_learner),
+            "Whether this member is a learner.";
+        counter "etcd_server_leader_changes_seen_total" = stats.leader_changes.load(Relaxed),
+            "Number of leader changes seen.";
+        counter "etcd_server_proposals_failed_total" = stats.proposals_failed.load(Relaxed),
+            "Number of failed proposals.";
+        counter "etcd_server_slow_apply_total" = stats.slow_applies.load(Relaxed),
+            "Number of log entries that were slow to apply.";
+        counter "etcd_server_slow_read_indexes_total" = stats.read_indexes_slow.load(Relaxed),
+            "Number of slow read index requests.";
+        counter "etcd_server_read_indexes_failed_total" = stats.read_indexes_failed.load(Relaxed),
+            "Number of failed read index requests.";
+        counter "etcd_server_heartbeat_send_failures_total" = stats.heartbeat_send_failures.load(Relaxed),
+            "Number of heartbeats that this member sent late.";
+        counter "etcd_server_learner_promote_successes" = stats.learner_promotions.load(Relaxed),
+            "Number of learners promoted while this member was the leader.";
+        // These are gauges in etcd too, despite their names.
+        gauge "etcd_server_proposals_committed_total" = status.committed_index,
+            "Index of the last entry committed.";
+        gauge "etcd_server_proposals_applied_total" = status.applied_index,
+            "Index of the last entry applied.";
+        gauge "etcd_server_proposals_pending" = stats.proposals_pending.load(Relaxed),
+            "Number of pending proposals.";
+        gauge "etcd_server_quota_backend_bytes" = ctx.config.quota_backend_bytes,
+            "Data size in bytes above which puts are rejected.";
+        gauge "etcd_server_snapshot_apply_in_progress_total" = stats.snapshot_installs_in_progress.load(Relaxed),
+            "Number of snapshots being installed.";
+    }
     let name = "etcd_server_learner_promote_failures";
     page.family(
         name,
@@ -150,21 +104,14 @@ pub(super) fn features(page: &mut Page) {
 }
 
 pub(super) fn leases(page: &mut Page, stats: &Counters) {
-    page.counter(
-        "etcd_debugging_lease_granted_total",
-        "Number of leases granted.",
-        stats.leases_granted.load(Relaxed),
-    );
-    page.counter(
-        "etcd_debugging_lease_revoked_total",
-        "Number of leases revoked or expired.",
-        stats.leases_revoked.load(Relaxed),
-    );
-    page.counter(
-        "etcd_debugging_lease_renewed_total",
-        "Number of lease renewals handled as the leader.",
-        stats.leases_renewed.load(Relaxed),
-    );
+    table! { page:
+        counter "etcd_debugging_lease_granted_total" = stats.leases_granted.load(Relaxed),
+            "Number of leases granted.";
+        counter "etcd_debugging_lease_revoked_total" = stats.leases_revoked.load(Relaxed),
+            "Number of leases revoked or expired.";
+        counter "etcd_debugging_lease_renewed_total" = stats.leases_renewed.load(Relaxed),
+            "Number of lease renewals handled as the leader.";
+    }
     // etcd uses the first name, and Datadog's check also knows the second.
     for name in [
         "etcd_debugging_server_lease_expired_total",
@@ -176,57 +123,43 @@ pub(super) fn leases(page: &mut Page, stats: &Counters) {
             stats.leases_expired.load(Relaxed),
         );
     }
-    page.histogram(
-        "etcd_debugging_lease_ttl_total",
-        "TTLs of the granted leases in seconds.",
-        &stats.lease_ttl.read(),
-    );
+    table! { page:
+        histogram "etcd_debugging_lease_ttl_total" = &stats.lease_ttl.read(),
+            "TTLs of the granted leases in seconds.";
+    }
 }
 
 pub(super) fn disk(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
-    let mut histogram = |name, help, histogram: &Histogram| page.histogram(name, help, histogram);
-    histogram(
-        "etcd_disk_wal_fsync_duration_seconds",
-        "Latency of writing and syncing the write-ahead log.",
-        &stats.wal_fsync.read(),
-    );
-    histogram(
-        "etcd_disk_backend_commit_duration_seconds",
-        "Time for which applying a log entry delays the next one.",
-        &stats.backend_commit.read(),
-    );
+    table! { page:
+        histogram "etcd_disk_wal_fsync_duration_seconds" = &stats.wal_fsync.read(),
+            "Latency of writing and syncing the write-ahead log.";
+        histogram "etcd_disk_backend_commit_duration_seconds" = &stats.backend_commit.read(),
+            "Time for which applying a log entry delays the next one.";
+    }
     for name in [
         "etcd_disk_backend_snapshot_duration_seconds",
         "etcd_snap_db_save_total_duration_seconds",
         "etcd_snap_db_fsync_duration_seconds",
         "etcd_snap_fsync_duration_seconds",
     ] {
-        histogram(
+        page.histogram(
             name,
             "Duration of writing and syncing a snapshot file.",
             &stats.snapshot_save.read(),
         );
     }
-    // The log is written and synced in one step, which is timed as the sync.
-    histogram(
-        "etcd_disk_wal_write_duration_seconds",
-        "Always empty; writes are included in the fsync latency.",
-        &Histogram::default(),
-    );
-    histogram(
-        "etcd_disk_backend_defrag_duration_seconds",
-        "Latency of Defragment calls.",
-        &durations(ctx, MAINTENANCE, "Defragment", true),
-    );
+    table! { page:
+        // The log is written and synced in one step, which is timed as the sync.
+        histogram "etcd_disk_wal_write_duration_seconds" = &Histogram::default(),
+            "Always empty; writes are included in the fsync latency.";
+        histogram "etcd_disk_backend_defrag_duration_seconds" = &durations(ctx, MAINTENANCE, "Defragment", true),
+            "Latency of Defragment calls.";
+    }
     let defragment = ctx.metrics.calls.of(&format!("{MAINTENANCE}Defragment"));
-    page.gauge(
-        "etcd_disk_defrag_inflight",
-        "Whether a Defragment call is in progress.",
-        u8::from(defragment.is_some_and(|counts| counts.open() > 0)),
-    );
-    page.gauge(
-        "etcd_disk_wal_write_bytes_total",
-        "Bytes written to the log.",
-        status.log_bytes_written,
-    );
+    table! { page:
+        gauge "etcd_disk_defrag_inflight" = u8::from(defragment.is_some_and(|counts| counts.open() > 0)),
+            "Whether a Defragment call is in progress.";
+        gauge "etcd_disk_wal_write_bytes_total" = status.log_bytes_written,
+            "Bytes written to the log.";
+    }
 }
