@@ -30,7 +30,7 @@ use clap::{Args, Parser, Subcommand};
 pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
-pub use change_sets::{ChangeSetCommand, Propose, ProtectCommand};
+pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};

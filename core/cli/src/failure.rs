@@ -41,22 +41,11 @@ const HOW_TO_PROPOSE: &str = "to propose a change, add --propose --comment TEXT 
 
 impl Failure {
     pub fn new(message: &str) -> Failure {
-        Failure {
-            code: OTHER,
-            kind: "Internal",
-            message: message.to_owned(),
-            maybe_committed: false,
-            silent: false,
-            hint: None,
-        }
+        Error::new(ErrorKind::Internal, message).into()
     }
 
     pub fn invalid(message: String) -> Failure {
-        Failure {
-            code: 2,
-            kind: ErrorKind::InvalidArgument.name(),
-            ..Failure::new(&message)
-        }
+        Error::new(ErrorKind::InvalidArgument, message).into()
     }
 
     /// Prepends context to the message.
@@ -76,20 +65,12 @@ impl Failure {
 
     pub fn not_found(key: &str) -> Failure {
         let message = format!("key {key:?} does not exist");
-        Failure {
-            code: 1,
-            kind: ErrorKind::NotFound.name(),
-            ..Failure::new(&message)
-        }
+        Error::new(ErrorKind::NotFound, message).into()
     }
 
     /// A server is unreachable or unhealthy.
     pub fn unreachable(message: String) -> Failure {
-        Failure {
-            code: 3,
-            kind: ErrorKind::Unavailable.name(),
-            ..Failure::new(&message)
-        }
+        Error::new(ErrorKind::Unavailable, message).into()
     }
 
     /// A write succeeded, but `--wait` could not confirm it on every host, or an import could not confirm
@@ -122,20 +103,12 @@ impl Failure {
 
     /// A value failed `schema check`.
     pub fn schema_violation(message: String) -> Failure {
-        Failure {
-            code: 2,
-            kind: ErrorKind::SchemaViolation.name(),
-            ..Failure::new(&message)
-        }
+        Error::new(ErrorKind::SchemaViolation, message).into()
     }
 
     /// A lease does not exist.
     pub fn no_lease(message: String) -> Failure {
-        Failure {
-            code: 1,
-            kind: ErrorKind::NotFound.name(),
-            ..Failure::new(&message)
-        }
+        Error::new(ErrorKind::NotFound, message).into()
     }
 
     /// Converts a lock error. A timeout gets the exit code for a lock that was not acquired.
@@ -225,10 +198,7 @@ impl From<SnapshotError> for Failure {
             SnapshotError::Io { .. } | SnapshotError::Foreign { .. } | SnapshotError::HashMissing { .. } => {
                 Failure::invalid(error.to_string())
             }
-            _ => Failure {
-                kind: ErrorKind::Corrupt.name(),
-                ..Failure::new(&error.to_string())
-            },
+            _ => Error::new(ErrorKind::Corrupt, error.to_string()).into(),
         }
     }
 }

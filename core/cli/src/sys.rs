@@ -4,12 +4,18 @@ pub mod host;
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+
+/// Creates a file for writing. It fails if the name exists, even as a link.
+pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
+    File::options().write(true).create_new(true).mode(mode).open(path)
+}
 
 /// Syncs the directory that contains `path`, which makes the file's name durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {

@@ -2,105 +2,58 @@
 
 use std::fmt;
 
+use crate::kinds::kinds;
 use crate::violations::Violations;
 
-/// Category of an error, shared by C, PHP and Python. The numbers are part of the C ABI.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[repr(u8)]
-pub enum ErrorKind {
-    /// The key does not exist.
-    NotFound = 1,
-    /// A key is not at the expected revision.
-    Conflict = 2,
-    /// The request is invalid. Retrying will not help.
-    InvalidArgument = 3,
-    /// A key, value or request is over a limit.
-    TooLarge = 4,
-    /// No server could be reached, or it cannot serve now.
-    Unavailable = 5,
-    /// The deadline expired.
-    Timeout = 6,
-    /// The caller lacks permission.
-    Denied = 7,
-    /// The requested history is no longer available.
-    Compacted = 8,
-    /// The lock is no longer held.
-    LockLost = 9,
-    /// A quota, memory or disk is full.
-    Exhausted = 10,
-    /// Data is damaged.
-    Corrupt = 11,
-    /// The host has no copy of the configuration yet.
-    NotSynced = 12,
-    /// The server or the client's mode does not support the operation.
-    Unsupported = 13,
-    /// The caller canceled the call.
-    Canceled = 14,
-    /// A bug in cfgstore.
-    Internal = 15,
-    /// A value could not be encrypted or decrypted.
-    Sealed = 16,
-    /// A value violates its schema.
-    SchemaViolation = 17,
-    /// The store needs a user and the caller named none, or it does not accept the user's password.
-    Unauthenticated = 18,
-    /// The TLS handshake failed, for example because one side does not trust the other's certificate.
-    Tls = 19,
-    /// The key changes only through a change set, or a change set lacks approvals. Nothing was written.
-    Protected = 20,
+kinds! {
+    /// Category of an error, shared by C, PHP and Python. The numbers are part of the C ABI.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    #[repr(u8)]
+    pub enum ErrorKind {
+        /// The key does not exist.
+        NotFound = 1,
+        /// A key is not at the expected revision.
+        Conflict = 2,
+        /// The request is invalid. Retrying will not help.
+        InvalidArgument = 3,
+        /// A key, value or request is over a limit.
+        TooLarge = 4,
+        /// No server could be reached, or it cannot serve now.
+        Unavailable = 5,
+        /// The deadline expired.
+        Timeout = 6,
+        /// The caller lacks permission.
+        Denied = 7,
+        /// The requested history is no longer available.
+        Compacted = 8,
+        /// The lock is no longer held.
+        LockLost = 9,
+        /// A quota, memory or disk is full.
+        Exhausted = 10,
+        /// Data is damaged.
+        Corrupt = 11,
+        /// The host has no copy of the configuration yet.
+        NotSynced = 12,
+        /// The server or the client's mode does not support the operation.
+        Unsupported = 13,
+        /// The caller canceled the call.
+        Canceled = 14,
+        /// A bug in cfgstore.
+        Internal = 15,
+        /// A value could not be encrypted or decrypted.
+        Sealed = 16,
+        /// A value violates its schema.
+        SchemaViolation = 17,
+        /// The store needs a user and the caller named none, or it does not accept the user's password.
+        Unauthenticated = 18,
+        /// The TLS handshake failed, for example because one side does not trust the other's certificate.
+        Tls = 19,
+        /// The key changes only through a change set, or a change set lacks approvals. Nothing was written.
+        Protected = 20,
+    }
 }
 
 impl ErrorKind {
-    /// All kinds, in numeric order.
-    pub const ALL: [ErrorKind; 20] = [
-        ErrorKind::NotFound,
-        ErrorKind::Conflict,
-        ErrorKind::InvalidArgument,
-        ErrorKind::TooLarge,
-        ErrorKind::Unavailable,
-        ErrorKind::Timeout,
-        ErrorKind::Denied,
-        ErrorKind::Compacted,
-        ErrorKind::LockLost,
-        ErrorKind::Exhausted,
-        ErrorKind::Corrupt,
-        ErrorKind::NotSynced,
-        ErrorKind::Unsupported,
-        ErrorKind::Canceled,
-        ErrorKind::Internal,
-        ErrorKind::Sealed,
-        ErrorKind::SchemaViolation,
-        ErrorKind::Unauthenticated,
-        ErrorKind::Tls,
-        ErrorKind::Protected,
-    ];
-
-    /// Returns the variant's name.
-    pub fn name(self) -> &'static str {
-        match self {
-            ErrorKind::NotFound => "NotFound",
-            ErrorKind::Conflict => "Conflict",
-            ErrorKind::InvalidArgument => "InvalidArgument",
-            ErrorKind::TooLarge => "TooLarge",
-            ErrorKind::Unavailable => "Unavailable",
-            ErrorKind::Timeout => "Timeout",
-            ErrorKind::Denied => "Denied",
-            ErrorKind::Compacted => "Compacted",
-            ErrorKind::LockLost => "LockLost",
-            ErrorKind::Exhausted => "Exhausted",
-            ErrorKind::Corrupt => "Corrupt",
-            ErrorKind::NotSynced => "NotSynced",
-            ErrorKind::Unsupported => "Unsupported",
-            ErrorKind::Canceled => "Canceled",
-            ErrorKind::Internal => "Internal",
-            ErrorKind::Sealed => "Sealed",
-            ErrorKind::SchemaViolation => "SchemaViolation",
-            ErrorKind::Unauthenticated => "Unauthenticated",
-            ErrorKind::Tls => "Tls",
-            ErrorKind::Protected => "Protected",
-        }
-    }
-
     /// Returns whether the same call may succeed later. For a write, check [`Error::maybe_committed`] first.
     pub fn retryable(self) -> bool {
         matches!(

@@ -25,6 +25,7 @@
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;
+mod kinds;
 pub mod trace;
 mod violations;
 
@@ -72,7 +73,7 @@ pub use calls::history::{Author, HistoryChange, HistoryQuery, KeyAt, Retention};
 pub use calls::leases::LeaseTime;
 pub use calls::maintenance::{Alarm, KvHash, MemberStatus, Snapshot};
 pub use calls::notification_kind::NotificationKind;
-pub use calls::notification_target::NotificationTarget;
+pub use calls::notification_target::{Email, NotificationTarget, Slack, Webhook};
 pub use calls::notifications::{DeadLetter, NotificationRule, NotificationStatus};
 pub use calls::protection::ProtectionRule;
 pub use calls::schemas::{BoundSchema, MAX_SCHEMA_TEXT_BYTES, Violation};

@@ -35,11 +35,8 @@ pub struct Edit {
     /// Continue with the file that an earlier edit has kept
     #[arg(long, value_name = "FILE")]
     pub resume: Option<PathBuf>,
-    /// Reason for the change, recorded in the history
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    pub comment: String,
     #[command(flatten)]
-    pub propose: super::Propose,
+    pub intent: super::Intent,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -64,11 +61,8 @@ pub struct SourceAndTarget {
     /// Check and print what would change, and write nothing
     #[arg(long, conflicts_with = "propose")]
     pub dry_run: bool,
-    /// Reason for the change, recorded in the history
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    pub comment: String,
     #[command(flatten)]
-    pub propose: super::Propose,
+    pub intent: super::Intent,
 }
 
 #[derive(Debug, Args)]

@@ -3,10 +3,13 @@
 use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
-pub struct Propose {
+pub struct Intent {
+    /// Reason for the change, recorded in the history
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub comment: String,
     /// Do not write, but create a change set that --comment describes, and print its id
     #[arg(id = "propose", long, requires = "comment", group = "now_or_later")]
-    pub is_set: bool,
+    pub proposes: bool,
 }
 
 #[derive(Debug, Subcommand)]

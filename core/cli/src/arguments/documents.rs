@@ -40,11 +40,8 @@ pub struct Apply {
     /// Only show the changes; exit with 1 if there are any, otherwise with 0
     #[arg(long, conflicts_with_all = ["wait", "propose"])]
     pub dry_run: bool,
-    /// Reason for the change, recorded in the history
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    pub comment: String,
     #[command(flatten)]
-    pub propose: super::Propose,
+    pub intent: super::Intent,
     #[command(flatten)]
     pub wait: Wait,
 }

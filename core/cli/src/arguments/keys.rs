@@ -62,11 +62,8 @@ pub enum KeysCommand {
         /// Delete the key after this many seconds [default: never]
         #[arg(long, value_parser = positive_seconds, value_name = "SECONDS", conflicts_with = "propose")]
         ttl: Option<f64>,
-        /// Reason for the change, recorded in the history
-        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-        comment: String,
         #[command(flatten)]
-        propose: super::Propose,
+        intent: super::Intent,
         #[command(flatten)]
         wait: Wait,
     },
@@ -90,11 +87,8 @@ pub enum KeysCommand {
         /// Fail unless the key was last changed at this revision
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         if_revision: Option<i64>,
-        /// Reason for the change, recorded in the history
-        #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-        comment: String,
         #[command(flatten)]
-        propose: super::Propose,
+        intent: super::Intent,
     },
     /// Print changes to a key or a prefix as they happen
     ///

@@ -13,12 +13,9 @@ fn member_id(text: &str) -> Result<u64, String> {
 
 /// Parses a hexadecimal lease id. Lease ids are signed on the wire but printed as unsigned.
 fn lease_id(text: &str) -> Result<i64, String> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
-    u64::from_str_radix(digits, 16)
-        .ok()
-        .filter(|id| *id != 0)
+    member_id(text)
         .map(|id| id as i64)
-        .ok_or_else(|| "expected an id in hexadecimal, as `lease list` prints it".to_owned())
+        .map_err(|_| "expected an id in hexadecimal, as `lease list` prints it".to_owned())
 }
 
 #[derive(Debug, Subcommand)]

@@ -9,11 +9,8 @@ pub struct PathWrite {
     /// Fail unless the document was last changed at this revision
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub if_revision: Option<i64>,
-    /// Reason for the change, recorded in the history
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    pub comment: String,
     #[command(flatten)]
-    pub propose: super::Propose,
+    pub intent: super::Intent,
 }
 
 #[derive(Debug, Args)]

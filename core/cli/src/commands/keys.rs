@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
 
-use crate::arguments::KeysCommand;
+use crate::arguments::{Intent, KeysCommand};
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
@@ -83,16 +83,11 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_revision,
             if_absent,
             ttl,
-            comment,
-            propose,
+            intent: Intent { comment, proposes },
             wait,
         } => {
             let (value, warning) = Input::of_argument(&value)?.into_stored(format)?;
-            let verb = if propose.is_set {
-                "was proposed"
-            } else {
-                "was stored"
-            };
+            let verb = if proposes { "was proposed" } else { "was stored" };
             let warning = warning.map(|text| text.replacen("was stored", verb, 1));
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let warn = |output: &mut Output| {
@@ -103,7 +98,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                     hints::about_value(argument);
                 }
             };
-            if propose.is_set {
+            if proposes {
                 let set = client
                     .propose(&conditional(&key, if_revision).put(&key, value), &comment)
                     .await?;
@@ -130,10 +125,9 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
         KeysCommand::Del {
             key,
             if_revision,
-            comment,
-            propose,
+            intent: Intent { comment, proposes },
         } => {
-            if propose.is_set {
+            if proposes {
                 let txn = conditional(&key, if_revision).delete(&key);
                 return proposal::propose(client, &txn, &comment, output).await;
             }

@@ -1,7 +1,8 @@
 //! `cfgctl notify`.
 
 use cfgstore_client::{
-    Client, DeadLetter, NotificationRule, NotificationStatus, NotificationTarget as Target,
+    Client, DeadLetter, Email, NotificationRule, NotificationStatus, NotificationTarget as Target, Slack,
+    Webhook,
 };
 use serde_json::{Value, json};
 
@@ -76,22 +77,22 @@ fn take_mail_login(security: &mut Security, set: &mut SetNotify) {
 
 fn rule(set: SetNotify) -> NotificationRule {
     let target = match (set.target.webhook, set.target.slack) {
-        (Some(url), _) => Target::Webhook {
+        (Some(url), _) => Target::Webhook(Webhook {
             url,
             secret: set.secret,
-        },
-        (_, Some(url)) => Target::Slack {
+        }),
+        (_, Some(url)) => Target::Slack(Slack {
             url,
             channel: set.channel,
-        },
+        }),
         _ if set.target.dogstatsd => Target::Dogstatsd,
-        _ => Target::Email {
+        _ => Target::Email(Email {
             server: set.target.smtp.unwrap_or_default(),
             from: set.from.unwrap_or_default(),
             to: set.to,
             user: set.smtp_user,
             password: set.smtp_password,
-        },
+        }),
     };
     NotificationRule {
         name: set.name,
@@ -123,11 +124,11 @@ async fn retry(
 
 fn describe_target(target: &Target) -> String {
     match target {
-        Target::Webhook { url, secret } if secret.is_empty() => format!("webhook {url}, not signed"),
-        Target::Webhook { url, secret } => format!("webhook {url}, signed with {secret}"),
-        Target::Slack { url, channel } => format!("slack {url} {channel}").trim_end().to_owned(),
+        Target::Webhook(Webhook { url, secret }) if secret.is_empty() => format!("webhook {url}, not signed"),
+        Target::Webhook(Webhook { url, secret }) => format!("webhook {url}, signed with {secret}"),
+        Target::Slack(Slack { url, channel }) => format!("slack {url} {channel}").trim_end().to_owned(),
         Target::Dogstatsd => "DogStatsD event".to_owned(),
-        Target::Email { server, to, .. } => format!("e-mail to {} by {server}", to.join(", ")),
+        Target::Email(Email { server, to, .. }) => format!("e-mail to {} by {server}", to.join(", ")),
     }
 }
 

@@ -1,8 +1,7 @@
 //! `cfgctl snapshot`: backup and restore.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::Client;
@@ -15,7 +14,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::sys::sync_parent;
+use crate::sys::{create_new, sync_parent};
 
 pub async fn run(
     connection: &Connection,
@@ -87,12 +86,7 @@ async fn receive(client: &Client, part: &Path, output: &Output) -> Result<(), Fa
     let mut snapshot = client.snapshot().await?;
     // The snapshot may hold secrets. Reusing an existing file would keep its mode or follow a link.
     let _ = fs::remove_file(part);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(part)
-        .map_err(io_failure("create", part))?;
+    let mut file = create_new(part, 0o600).map_err(io_failure("create", part))?;
     while let Some(chunk) = snapshot.next().await? {
         file.write_all(&chunk).map_err(io_failure("write", part))?;
         progress.advance(chunk.len() as u64);

@@ -36,12 +36,7 @@ impl Pollable {
                 connection: None,
             })
         };
-        build().map_err(|error: std::io::Error| {
-            Error::new(
-                ErrorKind::Exhausted,
-                format!("cannot set up a watch: {error}; check the limit on open files"),
-            )
-        })
+        build().map_err(no_descriptor)
     }
 
     pub fn fd(&self) -> BorrowedFd<'_> {
@@ -102,4 +97,9 @@ impl Pollable {
             .and_then(|connection| connection.socket().get());
         socket.is_some_and(cfgstore_os::is_readable)
     }
+}
+
+pub(super) fn no_descriptor(error: std::io::Error) -> Error {
+    let message = format!("cannot set up a watch: {error}; check the limit on open files");
+    Error::new(ErrorKind::Exhausted, message)
 }

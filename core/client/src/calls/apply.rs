@@ -13,7 +13,7 @@ use crate::data::key_difference::KeyDifference;
 use crate::data::keyspace::Keyspace;
 use crate::data::kv::revision;
 use crate::error::Result;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 /// The desired state for [`Client::apply`]. The default changes nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,13 +58,8 @@ impl Client {
             (request.key, request.range_end) = (span.key, span.range_end);
         }
         let comment = Comment::new(&apply.comment)?;
-        let attempt = attempt!(HistoryClient, apply, request, comment);
-        let call = Call {
-            name: "apply",
-            about: b"",
-            writes: !apply.dry_run,
-        };
-        let response = self.call(call, attempt).await?;
+        let call = Call::new("apply", b"", !apply.dry_run);
+        let response = send!(self, call, HistoryClient, apply, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(applied(keyspace, response))
     }

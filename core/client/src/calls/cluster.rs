@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::TlsOptions;
 use crate::settings::options::Options;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 use crate::transport::etcd::is_etcd;
 use crate::transport::pin::ClusterPin;
 
@@ -93,9 +93,7 @@ impl Client {
     pub async fn members(&self) -> Result<Members> {
         let request = pb::MemberListRequest { linearizable: true };
         let call = Call::read("member list", b"");
-        let response = self
-            .call(call, attempt!(ClusterClient, member_list, request))
-            .await?;
+        let response = send!(self, call, ClusterClient, member_list, request).await?;
         Ok(Members::new(response.header, response.members))
     }
 
@@ -106,9 +104,7 @@ impl Client {
             is_learner,
         };
         let call = Call::write("member add", b"");
-        let response = self
-            .call(call, attempt!(ClusterClient, member_add, request))
-            .await?;
+        let response = send!(self, call, ClusterClient, member_add, request).await?;
         let id = response.member.map_or(0, |member| member.id);
         Ok((id, Members::new(response.header, response.members)))
     }
@@ -117,9 +113,7 @@ impl Client {
     pub async fn remove_member(&self, id: u64) -> Result<Members> {
         let request = pb::MemberRemoveRequest { id };
         let call = Call::write("member remove", b"");
-        let response = self
-            .call(call, attempt!(ClusterClient, member_remove, request))
-            .await?;
+        let response = send!(self, call, ClusterClient, member_remove, request).await?;
         Ok(Members::new(response.header, response.members))
     }
 
@@ -130,9 +124,7 @@ impl Client {
             peer_ur_ls: peer_urls,
         };
         let call = Call::write("member update", b"");
-        let response = self
-            .call(call, attempt!(ClusterClient, member_update, request))
-            .await?;
+        let response = send!(self, call, ClusterClient, member_update, request).await?;
         Ok(Members::new(response.header, response.members))
     }
 
@@ -140,9 +132,7 @@ impl Client {
     pub async fn promote_member(&self, id: u64) -> Result<Members> {
         let request = pb::MemberPromoteRequest { id };
         let call = Call::write("member promote", b"");
-        let response = self
-            .call(call, attempt!(ClusterClient, member_promote, request))
-            .await?;
+        let response = send!(self, call, ClusterClient, member_promote, request).await?;
         Ok(Members::new(response.header, response.members))
     }
 
@@ -150,8 +140,7 @@ impl Client {
     pub async fn move_leader(&self, target_id: u64) -> Result<()> {
         let request = pb::MoveLeaderRequest { target_id };
         let call = Call::write("move leader", b"");
-        self.call(call, attempt!(MaintenanceClient, move_leader, request))
-            .await?;
+        send!(self, call, MaintenanceClient, move_leader, request).await?;
         Ok(())
     }
 

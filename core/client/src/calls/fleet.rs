@@ -19,7 +19,7 @@ use crate::data::kv::Range;
 use crate::error::{ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::options::Options;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 pub use report::{REPORT_INTERVAL, ReportStream};
 
 /// How long a check at least waits for a further member once a majority has responded.
@@ -141,8 +141,14 @@ impl Fleet {
     /// Returns all hosts with their pools, regardless of the keys. Requires the root role.
     pub async fn list(&self) -> Survey {
         self.survey(LIST_GRACE, |client| async move {
-            let attempt = attempt!(HostsClient, list, pb::ListHostsRequest {});
-            client.call(Call::read("host list", b""), attempt).await
+            send!(
+                client,
+                Call::read("host list", b""),
+                HostsClient,
+                list,
+                pb::ListHostsRequest {}
+            )
+            .await
         })
         .await
     }
@@ -221,12 +227,7 @@ impl Fleet {
 }
 
 async fn check(client: &Client, request: pb::CheckHostsRequest) -> Result<pb::HostsResponse> {
-    client
-        .call(
-            Call::read("host check", b""),
-            attempt!(HostsClient, check, request),
-        )
-        .await
+    send!(client, Call::read("host check", b""), HostsClient, check, request).await
 }
 
 fn connect(options: &Options, member: &Member) -> Result<Client> {

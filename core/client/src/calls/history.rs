@@ -13,7 +13,7 @@ use crate::data::comment::Comment;
 use crate::data::keyspace::{Keyspace, Span};
 use crate::data::kv::Range;
 use crate::error::{Error, Result};
-use crate::transport::call::{Call, attempt, on};
+use crate::transport::call::{Call, on, send};
 use crate::transport::connection::Connection;
 
 /// Selects changes from the history. Bounds are inclusive, and 0 means unbounded.
@@ -241,7 +241,7 @@ impl Client {
             revision,
         };
         let call = Call::read("read of an old revision", &range.start);
-        let response = self.call(call, attempt!(HistoryClient, at, request)).await?;
+        let response = send!(self, call, HistoryClient, at, request).await?;
         let wanted = response.keys.into_iter().filter(|key| span.wants(&key.key));
         Ok(wanted
             .map(|key| {
@@ -276,13 +276,8 @@ impl Client {
             if_unchanged_since: 0,
         };
         let comment = Comment::new(comment)?;
-        let attempt = attempt!(HistoryClient, rollback, request, comment);
-        let call = Call {
-            name: "rollback",
-            about: &range.start,
-            writes: !dry_run,
-        };
-        let response = self.call(call, attempt).await?;
+        let call = Call::new("rollback", &range.start, !dry_run);
+        let response = send!(self, call, HistoryClient, rollback, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(applied(self.keyspace(), response))
     }
@@ -314,8 +309,7 @@ impl Client {
             remove,
         };
         let call = Call::write("retention rule", &rule.prefix);
-        self.call(call, attempt!(HistoryClient, set_retention, request))
-            .await?;
+        send!(self, call, HistoryClient, set_retention, request).await?;
         Ok(())
     }
 
@@ -323,9 +317,7 @@ impl Client {
     pub async fn retention(&self) -> Result<Vec<Retention>> {
         let request = pb::ListRetentionRequest {};
         let call = Call::read("retention rules", b"");
-        let response = self
-            .call(call, attempt!(HistoryClient, list_retention, request))
-            .await?;
+        let response = send!(self, call, HistoryClient, list_retention, request).await?;
         let prefix = self.options().prefix.as_slice();
         let below = response.retention.into_iter().filter_map(|rule| {
             let below = rule.prefix.strip_prefix(prefix)?;

@@ -10,7 +10,7 @@ use crate::data::keyspace::after_reserved;
 use crate::data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult, revision};
 use crate::data::txn::{Txn, TxnOutcome};
 use crate::error::Result;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 impl Client {
     /// Returns the current value, or `None` if the key does not exist. Fails with
@@ -88,8 +88,12 @@ impl Client {
             .await
     }
 
-    async fn read_range(&self, call: Call<'_>, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
-        self.call(call, attempt!(KvClient, range, request)).await
+    pub(crate) async fn read_range(
+        &self,
+        call: Call<'_>,
+        request: pb::RangeRequest,
+    ) -> Result<pb::RangeResponse> {
+        send!(self, call, KvClient, range, request).await
     }
 
     /// Writes a value, sealed according to [`Options::keyring`](crate::Options::keyring), and returns the new
@@ -124,8 +128,7 @@ impl Client {
         };
         let call = Call::write("put", key);
         let comment = Comment::new(&options.comment)?;
-        let attempt = attempt!(KvClient, put, request, comment);
-        let response = self.call(call, attempt).await?;
+        let response = send!(self, call, KvClient, put, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(revision(response.header))
     }
@@ -152,8 +155,7 @@ impl Client {
         };
         let call = Call::write("delete", key);
         let comment = Comment::new(&options.comment)?;
-        let attempt = attempt!(KvClient, delete_range, request, comment);
-        let response = self.call(call, attempt).await?;
+        let response = send!(self, call, KvClient, delete_range, request, comment).await?;
         self.record_cluster_id(response.header.as_ref());
         Ok(Deleted {
             revision: revision(response.header),
@@ -179,8 +181,7 @@ impl Client {
                 // The box keeps the futures of other writes small.
                 Box::pin(self.attach_leases(call, &txn, &mut request, &mut leases)).await?;
             }
-            let attempt = attempt!(KvClient, txn, request, comment);
-            let response = self.call(call, attempt).await?;
+            let response = send!(self, call, KvClient, txn, request, comment).await?;
             self.record_cluster_id(response.header.as_ref());
             txn.outcome(response)
         }

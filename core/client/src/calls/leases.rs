@@ -9,7 +9,7 @@ use tonic::{Response, Status};
 
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
-use crate::transport::call::{Call, attempt, on};
+use crate::transport::call::{Call, on, send};
 use crate::transport::connection::Connection;
 
 /// The state of a lease.
@@ -42,9 +42,7 @@ impl Client {
             ttl: ttl_secs.clamp(1, i64::MAX as u64) as i64,
             id,
         };
-        let response = self
-            .call(call, attempt!(LeaseClient, lease_grant, request))
-            .await?;
+        let response = send!(self, call, LeaseClient, lease_grant, request).await?;
         Ok((response.id, seconds(response.ttl).unwrap_or_default()))
     }
 
@@ -53,9 +51,7 @@ impl Client {
     pub async fn lease_time(&self, id: i64, keys: bool) -> Result<Option<LeaseTime>> {
         let request = pb::LeaseTimeToLiveRequest { id, keys };
         let call = Call::read("lease timetolive", b"");
-        let response = self
-            .call(call, attempt!(LeaseClient, lease_time_to_live, request))
-            .await?;
+        let response = send!(self, call, LeaseClient, lease_time_to_live, request).await?;
         Ok(seconds(response.ttl).map(|remaining| LeaseTime {
             remaining,
             granted: seconds(response.granted_ttl).unwrap_or_default(),
@@ -66,12 +62,7 @@ impl Client {
     /// Lists the ids of all leases.
     pub async fn leases(&self) -> Result<Vec<i64>> {
         let call = Call::read("lease list", b"");
-        let response = self
-            .call(
-                call,
-                attempt!(LeaseClient, lease_leases, pb::LeaseLeasesRequest {}),
-            )
-            .await?;
+        let response = send!(self, call, LeaseClient, lease_leases, pb::LeaseLeasesRequest {}).await?;
         Ok(response.leases.into_iter().map(|lease| lease.id).collect())
     }
 
@@ -92,9 +83,7 @@ impl Client {
     pub async fn lease_revoke(&self, id: i64) -> Result<()> {
         let request = pb::LeaseRevokeRequest { id };
         let call = Call::write("lease revoke", b"");
-        let revoked = self
-            .call(call, attempt!(LeaseClient, lease_revoke, request))
-            .await;
+        let revoked = send!(self, call, LeaseClient, lease_revoke, request).await;
         match revoked {
             Err(error) if error.kind != ErrorKind::NotFound => Err(error),
             _ => Ok(()),

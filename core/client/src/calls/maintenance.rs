@@ -10,7 +10,7 @@ use tonic::Streaming;
 
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt, on};
+use crate::transport::call::{Call, on, send};
 use crate::transport::connection::Connection;
 use crate::transport::refusal::Failure;
 
@@ -94,9 +94,7 @@ impl Client {
     /// Returns the status of the connected member. Works without a leader.
     pub async fn member_status(&self) -> Result<MemberStatus> {
         let call = Call::read("status", b"");
-        let response = self
-            .call(call, attempt!(MaintenanceClient, status, pb::StatusRequest {}))
-            .await?;
+        let response = send!(self, call, MaintenanceClient, status, pb::StatusRequest {}).await?;
         let header = response.header.unwrap_or_default();
         Ok(MemberStatus {
             member_id: header.member_id,
@@ -118,9 +116,7 @@ impl Client {
     pub async fn kv_hash(&self, revision: i64) -> Result<KvHash> {
         let request = pb::HashKvRequest { revision };
         let call = Call::read("hash", b"");
-        let response = self
-            .call(call, attempt!(MaintenanceClient, hash_kv, request))
-            .await?;
+        let response = send!(self, call, MaintenanceClient, hash_kv, request).await?;
         Ok(KvHash {
             hash: response.hash,
             compact_revision: response.compact_revision,
@@ -136,7 +132,7 @@ impl Client {
     async fn raised(&self) -> Result<pb::AlarmResponse> {
         let request = pb::AlarmRequest::default();
         let call = Call::read("alarm list", b"");
-        self.call(call, attempt!(MaintenanceClient, alarm, request)).await
+        send!(self, call, MaintenanceClient, alarm, request).await
     }
 
     /// Clears all alarms, with one request each, and returns those that were cleared.
@@ -149,9 +145,7 @@ impl Client {
                 alarm: raised.alarm,
             };
             let call = Call::write("alarm disarm", b"");
-            let response = self
-                .call(call, attempt!(MaintenanceClient, alarm, request))
-                .await?;
+            let response = send!(self, call, MaintenanceClient, alarm, request).await?;
             cleared.extend(alarms(response));
         }
         Ok(cleared)
@@ -160,9 +154,12 @@ impl Client {
     /// Makes the connected member release unused disk space. etcd serves no requests during this call.
     pub async fn defragment(&self) -> Result<()> {
         let call = Call::write("defragment", b"");
-        self.call(
+        send!(
+            self,
             call,
-            attempt!(MaintenanceClient, defragment, pb::DefragmentRequest {}),
+            MaintenanceClient,
+            defragment,
+            pb::DefragmentRequest {}
         )
         .await?;
         Ok(())
@@ -173,7 +170,7 @@ impl Client {
     pub async fn compact(&self, revision: i64, physical: bool) -> Result<()> {
         let request = pb::CompactionRequest { revision, physical };
         let call = Call::write("compaction", b"");
-        self.call(call, attempt!(KvClient, compact, request)).await?;
+        send!(self, call, KvClient, compact, request).await?;
         Ok(())
     }
 

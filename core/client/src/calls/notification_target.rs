@@ -4,37 +4,18 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{Error, ErrorKind, Result};
 
+pub use cfgstore_proto::cfgstore::v1::{Email, Slack, Webhook};
+
 /// The destination of notifications. Secrets are given as `env:NAME` or `file:PATH` references, which the
 /// members resolve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NotificationTarget {
     /// An HTTP POST with a JSON body.
-    Webhook {
-        /// Destination URL.
-        url: String,
-        /// Reference to the signing secret. If empty, requests are not signed.
-        secret: String,
-    },
+    Webhook(Webhook),
     /// A POST in the format of Slack's incoming webhooks.
-    Slack {
-        /// The webhook URL, or a reference to it.
-        url: String,
-        /// Channel name. If empty, the webhook's default is used.
-        channel: String,
-    },
+    Slack(Slack),
     /// An e-mail.
-    Email {
-        /// `smtp://HOST:PORT`, `smtp+starttls://…` or `smtps://…`.
-        server: String,
-        /// The sender's address.
-        from: String,
-        /// The recipients' addresses.
-        to: Vec<String>,
-        /// SMTP user name. If empty, no authentication is used.
-        user: String,
-        /// Reference to the SMTP password.
-        password: String,
-    },
+    Email(Email),
     /// An event for the DogStatsD server that the leader's `--dogstatsd-url` names.
     Dogstatsd,
 }
@@ -44,20 +25,20 @@ impl NotificationTarget {
     /// `{"email": {"server", "from", "to", "user", "password"}}`.
     pub fn to_json(&self) -> Value {
         match self {
-            NotificationTarget::Webhook { url, secret } => {
+            NotificationTarget::Webhook(Webhook { url, secret }) => {
                 json!({ "webhook": { "url": url, "secret": secret } })
             }
-            NotificationTarget::Slack { url, channel } => {
+            NotificationTarget::Slack(Slack { url, channel }) => {
                 json!({ "slack": { "url": url, "channel": channel } })
             }
             NotificationTarget::Dogstatsd => json!({ "dogstatsd": {} }),
-            NotificationTarget::Email {
+            NotificationTarget::Email(Email {
                 server,
                 from,
                 to,
                 user,
                 password,
-            } => {
+            }) => {
                 json!({ "email": { "server": server, "from": from, "to": to, "user": user, "password": password } })
             }
         }
@@ -88,27 +69,27 @@ impl NotificationTarget {
         match kind.as_str() {
             "webhook" => {
                 fields.only(&["url", "secret"])?;
-                Ok(NotificationTarget::Webhook {
+                Ok(NotificationTarget::Webhook(Webhook {
                     url: fields.text("url")?,
                     secret: fields.text_or_empty("secret")?,
-                })
+                }))
             }
             "slack" => {
                 fields.only(&["url", "channel"])?;
-                Ok(NotificationTarget::Slack {
+                Ok(NotificationTarget::Slack(Slack {
                     url: fields.text("url")?,
                     channel: fields.text_or_empty("channel")?,
-                })
+                }))
             }
             "email" => {
                 fields.only(&["server", "from", "to", "user", "password"])?;
-                Ok(NotificationTarget::Email {
+                Ok(NotificationTarget::Email(Email {
                     server: fields.text("server")?,
                     from: fields.text("from")?,
                     to: fields.texts("to")?,
                     user: fields.text_or_empty("user")?,
                     password: fields.text_or_empty("password")?,
-                })
+                }))
             }
             other => Err(invalid(&format!(
                 "{other:?} is not webhook, slack, email or dogstatsd"
@@ -186,21 +167,21 @@ mod tests {
     fn json_round_trip() {
         let text = |text: &str| text.to_owned();
         let targets = [
-            NotificationTarget::Webhook {
+            NotificationTarget::Webhook(Webhook {
                 url: text("http://a"),
                 secret: text("env:B"),
-            },
-            NotificationTarget::Slack {
+            }),
+            NotificationTarget::Slack(Slack {
                 url: text("file:a"),
                 channel: text("#b"),
-            },
-            NotificationTarget::Email {
+            }),
+            NotificationTarget::Email(Email {
                 server: text("smtp://a"),
                 from: text("b"),
                 to: vec![text("c"), text("d")],
                 user: text("e"),
                 password: text("env:F"),
-            },
+            }),
         ];
         for target in targets {
             assert_eq!(NotificationTarget::from_json(&target.to_json()).unwrap(), target);

@@ -9,7 +9,7 @@ use crate::calls::notification_kind::NotificationKind;
 use crate::calls::notification_target::NotificationTarget;
 use crate::client::Client;
 use crate::error::Result;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::DeadLetter;
 
@@ -53,8 +53,7 @@ impl Client {
             notification: Some(to_wire(rule, span.key, span.range_end)),
         };
         let call = Call::write("setting the notification", rule.name.as_bytes());
-        self.call(call, attempt!(NotificationsClient, set, request))
-            .await?;
+        send!(self, call, NotificationsClient, set, request).await?;
         Ok(())
     }
 
@@ -64,8 +63,7 @@ impl Client {
             name: name.to_owned(),
         };
         let call = Call::write("removing the notification", name.as_bytes());
-        self.call(call, attempt!(NotificationsClient, remove, request))
-            .await?;
+        send!(self, call, NotificationsClient, remove, request).await?;
         Ok(())
     }
 
@@ -73,9 +71,7 @@ impl Client {
     pub async fn notifications(&self) -> Result<Vec<NotificationStatus>> {
         let request = pb::ListNotificationsRequest {};
         let call = Call::read("listing the notifications", b"");
-        let response = self
-            .call(call, attempt!(NotificationsClient, list, request))
-            .await?;
+        let response = send!(self, call, NotificationsClient, list, request).await?;
         let status = |status: pb::NotificationStatus| {
             let wire = status.notification.unwrap_or_default();
             NotificationStatus {
@@ -95,9 +91,7 @@ impl Client {
             name: name.to_owned(),
         };
         let call = Call::read("listing the dead letters", name.as_bytes());
-        let response = self
-            .call(call, attempt!(NotificationsClient, dead_letters, request))
-            .await?;
+        let response = send!(self, call, NotificationsClient, dead_letters, request).await?;
         Ok(response.dead_letters)
     }
 
@@ -111,31 +105,17 @@ impl Client {
             only_forget,
         };
         let call = Call::write("retrying the dead letters", name.as_bytes());
-        let response = self
-            .call(call, attempt!(NotificationsClient, retry_dead_letters, request))
-            .await?;
+        let response = send!(self, call, NotificationsClient, retry_dead_letters, request).await?;
         Ok((response.delivered, response.left))
     }
 }
 
 fn to_wire(rule: &NotificationRule, key: Bytes, range_end: Bytes) -> pb::Notification {
     let target = match rule.target.clone() {
-        NotificationTarget::Webhook { url, secret } => WireTarget::Webhook(pb::Webhook { url, secret }),
-        NotificationTarget::Slack { url, channel } => WireTarget::Slack(pb::Slack { url, channel }),
+        NotificationTarget::Webhook(webhook) => WireTarget::Webhook(webhook),
+        NotificationTarget::Slack(slack) => WireTarget::Slack(slack),
+        NotificationTarget::Email(email) => WireTarget::Email(email),
         NotificationTarget::Dogstatsd => WireTarget::Dogstatsd(pb::Dogstatsd {}),
-        NotificationTarget::Email {
-            server,
-            from,
-            to,
-            user,
-            password,
-        } => WireTarget::Email(pb::Email {
-            server,
-            from,
-            to,
-            user,
-            password,
-        }),
     };
     pb::Notification {
         name: rule.name.clone(),
@@ -149,16 +129,10 @@ fn to_wire(rule: &NotificationRule, key: Bytes, range_end: Bytes) -> pb::Notific
 
 fn from_wire(wire: pb::Notification) -> Option<NotificationRule> {
     let target = match wire.target? {
-        WireTarget::Webhook(pb::Webhook { url, secret }) => NotificationTarget::Webhook { url, secret },
-        WireTarget::Slack(pb::Slack { url, channel }) => NotificationTarget::Slack { url, channel },
+        WireTarget::Webhook(webhook) => NotificationTarget::Webhook(webhook),
+        WireTarget::Slack(slack) => NotificationTarget::Slack(slack),
+        WireTarget::Email(email) => NotificationTarget::Email(email),
         WireTarget::Dogstatsd(_) => NotificationTarget::Dogstatsd,
-        WireTarget::Email(email) => NotificationTarget::Email {
-            server: email.server,
-            from: email.from,
-            to: email.to,
-            user: email.user,
-            password: email.password,
-        },
     };
     Some(NotificationRule {
         name: wire.name,

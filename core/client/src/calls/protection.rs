@@ -5,7 +5,7 @@ use cfgstore_proto::cfgstore::v1::protection_client::ProtectionClient;
 
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::ProtectionRule;
 
@@ -32,7 +32,7 @@ impl Client {
             }),
         };
         let call = Call::write("protection", &rule.prefix);
-        self.call(call, attempt!(ProtectionClient, set, request)).await?;
+        send!(self, call, ProtectionClient, set, request).await?;
         // During an upgrade, the two calls can reach members of different versions.
         let is_weakened = |stored: &ProtectionRule| stored.prefix == prefix && !stored.require_release;
         if rule.require_release && self.protection().await?.iter().any(is_weakened) {
@@ -50,7 +50,7 @@ impl Client {
             prefix: self.keyspace().joined(prefix)?,
         };
         let call = Call::write("removing the protection", prefix);
-        let response = self.call(call, attempt!(ProtectionClient, remove, request)).await;
+        let response = send!(self, call, ProtectionClient, remove, request).await;
         response.map(drop)
     }
 
@@ -59,7 +59,7 @@ impl Client {
     pub async fn protection(&self) -> Result<Vec<ProtectionRule>> {
         let request = pb::ListProtectionRequest {};
         let call = Call::read("listing the protected prefixes", b"");
-        let response = self.call(call, attempt!(ProtectionClient, list, request)).await;
+        let response = send!(self, call, ProtectionClient, list, request).await;
         Ok(response?.rules)
     }
 }

@@ -11,13 +11,12 @@ use cfgstore_proto::cfgstore::v1::{ReadableRange, WatchAccessRequest, WatchAcces
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use tokio::time::{Instant, sleep};
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 use crate::calls::users::Access;
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
-use crate::transport::call::{Call, attempt, on};
+use crate::transport::call::{Call, needing_leader, on, send};
 use crate::transport::connection::Connection;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -77,13 +76,10 @@ impl Client {
         roles: &[String],
     ) -> Result<(WatchAccessResponse, Streaming<WatchAccessResponse>)> {
         let open = |connection: Connection| {
-            let mut request = Request::new(WatchAccessRequest {
+            // A member without a leader does not learn about withdrawn permissions.
+            let request = needing_leader(WatchAccessRequest {
                 roles: roles.to_vec(),
             });
-            // A member without a leader does not learn about withdrawn permissions.
-            request
-                .metadata_mut()
-                .insert("hasleader", MetadataValue::from_static("true"));
             async move {
                 let mut stream = on!(AccessClient, connection).watch(request).await?.into_inner();
                 let first = stream
@@ -149,11 +145,7 @@ impl Client {
                 failure: reads.collect(),
                 ..Default::default()
             };
-            self.call(
-                Call::read("permission check", b""),
-                attempt!(KvClient, txn, request),
-            )
-            .await?;
+            send!(self, Call::read("permission check", b""), KvClient, txn, request).await?;
         }
         Ok(())
     }

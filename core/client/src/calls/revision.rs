@@ -9,7 +9,7 @@ use cfgstore_proto::etcdserverpb::request_op::Request;
 use crate::client::Client;
 use crate::data::kv::{Range, RangeResult};
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 use crate::transport::replaced::StoreRevision;
 
 impl Client {
@@ -37,8 +37,7 @@ impl Client {
             success: vec![pb::RequestOp { request: nested }],
             ..Default::default()
         };
-        let response = self
-            .call(Call::read("revision", b""), attempt!(KvClient, txn, request))
+        let response = send!(self, Call::read("revision", b""), KvClient, txn, request)
             .await
             .map_err(Error::naming_outage)?;
         let pb::ResponseHeader {

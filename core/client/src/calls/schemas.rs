@@ -6,7 +6,7 @@ use cfgstore_proto::cfgstore::v1::schemas_client::SchemasClient;
 
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 use crate::violations::Violations;
 
 pub use cfgstore_proto::cfgstore::v1::Violation;
@@ -39,11 +39,8 @@ impl Client {
             }),
             dry_run,
         };
-        let call = Call {
-            writes: !dry_run,
-            ..Call::write("bind schema", schema.pattern.as_bytes())
-        };
-        let response = self.call(call, attempt!(SchemasClient, bind, request)).await;
+        let call = Call::new("bind schema", schema.pattern.as_bytes(), !dry_run);
+        let response = send!(self, call, SchemasClient, bind, request).await;
         response.map(|response| response.warnings).map_err(|mut error| {
             // The server refuses such a request unread, so its message cannot speak of schemas.
             if error.kind == ErrorKind::TooLarge {
@@ -65,7 +62,7 @@ impl Client {
             pattern: self.whole_pattern(pattern)?,
         };
         let call = Call::write("unbind schema", pattern.as_bytes());
-        self.call(call, attempt!(SchemasClient, unbind, request)).await?;
+        send!(self, call, SchemasClient, unbind, request).await?;
         Ok(())
     }
 
@@ -73,7 +70,7 @@ impl Client {
     pub async fn schemas(&self) -> Result<Vec<BoundSchema>> {
         let request = pb::ListSchemasRequest {};
         let call = Call::read("list schemas", b"");
-        let response = self.call(call, attempt!(SchemasClient, list, request)).await?;
+        let response = send!(self, call, SchemasClient, list, request).await?;
         let prefix = &self.options().prefix;
         let below = |schema: pb::Schema| {
             let pattern = schema.pattern.as_bytes().strip_prefix(&prefix[..])?;
@@ -96,7 +93,7 @@ impl Client {
             key: whole_key,
         };
         let call = Call::read("check value", key);
-        let response = self.call(call, attempt!(SchemasClient, check, request)).await?;
+        let response = send!(self, call, SchemasClient, check, request).await?;
         let violations = Violations::of_wire(response.violations.unwrap_or_default());
         Ok(self.below_prefix(violations))
     }

@@ -21,7 +21,7 @@ use crate::data::keyspace::{Span, printable};
 use crate::data::kv::{Range, revision};
 use crate::data::txn::Txn;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 /// The default of `--max-txn-ops`. It limits the sum of the longest lists from a transaction to its innermost one.
 const MAX_TXN_OPS: usize = 128;
@@ -114,13 +114,12 @@ impl Client {
             });
             request.success.push(operation(delete));
         }
-        let call = Call {
-            name: if transfer.moves { "move" } else { "copy" },
-            about: &transfer.source,
-            writes: !transfer.dry_run,
-        };
-        let attempt = attempt!(KvClient, txn, request, comment);
-        let response = self.call(call, attempt).await;
+        let call = Call::new(
+            if transfer.moves { "move" } else { "copy" },
+            &transfer.source,
+            !transfer.dry_run,
+        );
+        let response = send!(self, call, KvClient, txn, request, comment).await;
         let response = response.map_err(|error| with_limits(error, &puts))?;
         self.record_cluster_id(response.header.as_ref());
         if transfer.dry_run {

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::data::keyspace::end_of_prefix;
 use crate::error::Result;
 use crate::settings::credentials::Secret;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 /// What a permission allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl Client {
     pub async fn enable_auth(&self) -> Result<()> {
         let request = pb::AuthEnableRequest {};
         let call = Call::write("auth enable", b"");
-        self.call(call, attempt!(AuthClient, auth_enable, request))
+        send!(self, call, AuthClient, auth_enable, request)
             .await
             .map(drop)
     }
@@ -94,7 +94,7 @@ impl Client {
     pub async fn disable_auth(&self) -> Result<()> {
         let request = pb::AuthDisableRequest {};
         let call = Call::write("auth disable", b"");
-        self.call(call, attempt!(AuthClient, auth_disable, request))
+        send!(self, call, AuthClient, auth_disable, request)
             .await
             .map(drop)
     }
@@ -103,9 +103,7 @@ impl Client {
     pub async fn auth_status(&self) -> Result<AuthStatus> {
         let request = pb::AuthStatusRequest {};
         let call = Call::read("auth status", b"");
-        let response = self
-            .call(call, attempt!(AuthClient, auth_status, request))
-            .await?;
+        let response = send!(self, call, AuthClient, auth_status, request).await?;
         Ok(AuthStatus {
             enabled: response.enabled,
             revision: response.auth_revision,
@@ -123,9 +121,7 @@ impl Client {
             ..Default::default()
         };
         let call = Call::write("user add", user.as_bytes());
-        self.call(call, attempt!(AuthClient, user_add, request))
-            .await
-            .map(drop)
+        send!(self, call, AuthClient, user_add, request).await.map(drop)
     }
 
     /// Deletes a user.
@@ -134,7 +130,7 @@ impl Client {
             name: user.to_owned(),
         };
         let call = Call::write("user delete", user.as_bytes());
-        self.call(call, attempt!(AuthClient, user_delete, request))
+        send!(self, call, AuthClient, user_delete, request)
             .await
             .map(drop)
     }
@@ -147,7 +143,7 @@ impl Client {
             ..Default::default()
         };
         let call = Call::write("password change", user.as_bytes());
-        self.call(call, attempt!(AuthClient, user_change_password, request))
+        send!(self, call, AuthClient, user_change_password, request)
             .await
             .map(drop)
     }
@@ -156,7 +152,7 @@ impl Client {
     pub async fn users(&self) -> Result<Vec<String>> {
         let request = pb::AuthUserListRequest {};
         let call = Call::read("user list", b"");
-        let response = self.call(call, attempt!(AuthClient, user_list, request)).await?;
+        let response = send!(self, call, AuthClient, user_list, request).await?;
         Ok(response.users)
     }
 
@@ -166,7 +162,7 @@ impl Client {
             name: user.to_owned(),
         };
         let call = Call::read("user get", user.as_bytes());
-        let response = self.call(call, attempt!(AuthClient, user_get, request)).await?;
+        let response = send!(self, call, AuthClient, user_get, request).await?;
         Ok(response.roles)
     }
 
@@ -177,7 +173,7 @@ impl Client {
             role: role.to_owned(),
         };
         let call = Call::write("user grant-role", user.as_bytes());
-        self.call(call, attempt!(AuthClient, user_grant_role, request))
+        send!(self, call, AuthClient, user_grant_role, request)
             .await
             .map(drop)
     }
@@ -189,7 +185,7 @@ impl Client {
             role: role.to_owned(),
         };
         let call = Call::write("user revoke-role", user.as_bytes());
-        self.call(call, attempt!(AuthClient, user_revoke_role, request))
+        send!(self, call, AuthClient, user_revoke_role, request)
             .await
             .map(drop)
     }
@@ -200,9 +196,7 @@ impl Client {
             name: role.to_owned(),
         };
         let call = Call::write("role add", role.as_bytes());
-        self.call(call, attempt!(AuthClient, role_add, request))
-            .await
-            .map(drop)
+        send!(self, call, AuthClient, role_add, request).await.map(drop)
     }
 
     /// Deletes a role and takes it from its users.
@@ -211,7 +205,7 @@ impl Client {
             role: role.to_owned(),
         };
         let call = Call::write("role delete", role.as_bytes());
-        self.call(call, attempt!(AuthClient, role_delete, request))
+        send!(self, call, AuthClient, role_delete, request)
             .await
             .map(drop)
     }
@@ -220,7 +214,7 @@ impl Client {
     pub async fn roles(&self) -> Result<Vec<String>> {
         let request = pb::AuthRoleListRequest {};
         let call = Call::read("role list", b"");
-        let response = self.call(call, attempt!(AuthClient, role_list, request)).await?;
+        let response = send!(self, call, AuthClient, role_list, request).await?;
         Ok(response.roles)
     }
 
@@ -230,7 +224,7 @@ impl Client {
             role: role.to_owned(),
         };
         let call = Call::read("role get", role.as_bytes());
-        let response = self.call(call, attempt!(AuthClient, role_get, request)).await?;
+        let response = send!(self, call, AuthClient, role_get, request).await?;
         Ok(response.perm.into_iter().map(Permission::from_wire).collect())
     }
 
@@ -241,7 +235,7 @@ impl Client {
             perm: Some(permission.to_wire()),
         };
         let call = Call::write("role grant-permission", role.as_bytes());
-        self.call(call, attempt!(AuthClient, role_grant_permission, request))
+        send!(self, call, AuthClient, role_grant_permission, request)
             .await
             .map(drop)
     }
@@ -259,7 +253,7 @@ impl Client {
             range_end: Bytes::copy_from_slice(range_end.as_ref()),
         };
         let call = Call::write("role revoke-permission", role.as_bytes());
-        self.call(call, attempt!(AuthClient, role_revoke_permission, request))
+        send!(self, call, AuthClient, role_revoke_permission, request)
             .await
             .map(drop)
     }

@@ -18,15 +18,14 @@ use futures_util::{Stream as _, StreamExt as _};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, Sleep, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::client::Client;
 use crate::data::keyspace::{Keyspace, Span, printable};
 use crate::data::txn::checked_revision;
 use crate::error::{Error, ErrorKind, Result};
 use crate::trace::{self, TraceContext};
-use crate::transport::call::{Call, on};
+use crate::transport::call::{Call, needing_leader, on};
 use crate::transport::connection::{Connection, jittered};
 use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::{self, StoreRevision};
@@ -440,11 +439,8 @@ impl Watch {
                     request_union: Some(RequestUnion::CreateRequest(create)),
                 });
             }
-            let mut request = Request::new(ReceiverStream::new(outgoing));
-            // With this header, a member that has no leader cancels the watch instead of stalling it.
-            request
-                .metadata_mut()
-                .insert("hasleader", MetadataValue::from_static("true"));
+            // A member without a leader would stall the watch.
+            let request = needing_leader(ReceiverStream::new(outgoing));
             let mut service = on!(WatchClient, connection.clone());
             match timeout_at(deadline, trace::scope(context, service.watch(request))).await {
                 Ok(response) => Ok(OpenStream {

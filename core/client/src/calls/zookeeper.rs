@@ -6,7 +6,7 @@ use cfgstore_proto::cfgstore::v1::zoo_keeper_client::ZooKeeperClient;
 
 use crate::client::Client;
 use crate::error::Result;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::{
     ImportNodesRequest, ImportNodesResponse, ImportedNode, ListNodesRequest, ListNodesResponse, NodeAclEntry,
@@ -17,12 +17,12 @@ impl Client {
     /// Applies a batch of nodes as a whole. It is safe to repeat the call if its outcome is unknown.
     pub async fn import_nodes(&self, batch: ImportNodesRequest) -> Result<ImportNodesResponse> {
         let call = Call::write("import nodes", b"");
-        self.call(call, attempt!(ZooKeeperClient, import, batch)).await
+        send!(self, call, ZooKeeperClient, import, batch).await
     }
 
     /// Lists one page of the nodes of a subtree.
     pub async fn list_nodes(&self, request: ListNodesRequest) -> Result<ListNodesResponse> {
         let call = Call::read("list nodes", b"");
-        self.call(call, attempt!(ZooKeeperClient, list, request)).await
+        send!(self, call, ZooKeeperClient, list, request).await
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::v3lockpb::lock_client::LockClient;
 use cfgstore_proto::{etcdserverpb as pb, v3lockpb};
 use tokio::sync::watch;
@@ -17,7 +16,7 @@ use crate::calls::leases::renew;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
 use crate::settings::options::LONGEST_WAIT;
-use crate::transport::call::{Call, attempt, on};
+use crate::transport::call::{Call, on};
 use crate::transport::refusal::Effect;
 
 /// Maximum number of keys read when searching for a lock's queue entries. Unrelated keys can share the lock's
@@ -274,8 +273,7 @@ async fn create_revision(client: &Client, key: &Bytes) -> Result<Option<i64>> {
         keys_only: true,
         ..Default::default()
     };
-    let call = Call::read("lock", b"");
-    let found = client.call(call, attempt!(KvClient, range, request)).await?;
+    let found = client.read_range(Call::read("lock", b""), request).await?;
     Ok(found.kvs.first().map(|kv| kv.create_revision))
 }
 
@@ -300,8 +298,7 @@ async fn oldest_entry(client: &Client, name: &[u8]) -> Result<Option<cfgstore_pr
         limit: MAX_KEYS_READ,
         ..Default::default()
     };
-    let call = Call::read("lock", b"");
-    let found = client.call(call, attempt!(KvClient, range, request)).await?;
+    let found = client.read_range(Call::read("lock", b""), request).await?;
     Ok(found
         .kvs
         .into_iter()

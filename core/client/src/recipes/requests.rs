@@ -14,7 +14,7 @@ use super::keys::Keys;
 use crate::client::Client;
 use crate::data::kv::revision;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 /// A transaction that writes if its conditions hold, and then reads in either case.
 #[derive(Clone, Default)]
@@ -47,11 +47,7 @@ impl Step {
     }
 
     pub async fn send(self, client: &Client, keys: &Keys) -> Result<Found> {
-        let call = Call {
-            name: keys.kind,
-            about: &keys.name,
-            writes: !self.writes.is_empty(),
-        };
+        let call = Call::new(keys.kind, &keys.name, !self.writes.is_empty());
         let expected = self.reads.len();
         let op = |request| RequestOp {
             request: Some(request),
@@ -66,7 +62,7 @@ impl Step {
             },
             compare: self.conditions,
         };
-        let response = client.call(call, attempt!(KvClient, txn, request)).await?;
+        let response = send!(client, call, KvClient, txn, request).await?;
         let ranges = response.responses.into_iter().filter_map(|op| match op.response {
             Some(Response::ResponseRange(range)) => Some(range),
             _ => None,

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind};
 use crate::transport::connection::Connection;
@@ -24,20 +27,16 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
+    pub fn new<'a>(name: &'a str, about: &'a [u8], writes: bool) -> Call<'a> {
+        Call { name, about, writes }
+    }
+
     pub fn read<'a>(name: &'a str, about: &'a [u8]) -> Call<'a> {
-        Call {
-            name,
-            about,
-            writes: false,
-        }
+        Call::new(name, about, false)
     }
 
     pub fn write<'a>(name: &'a str, about: &'a [u8]) -> Call<'a> {
-        Call {
-            name,
-            about,
-            writes: true,
-        }
+        Call::new(name, about, true)
     }
 
     fn describe(&self) -> String {
@@ -112,28 +111,21 @@ macro_rules! on {
 }
 pub(crate) use on;
 
-/// Builds the closure for `Client::call`, which sends a clone of the request on each attempt.
-macro_rules! attempt {
-    ($client:ident, $method:ident, $request:expr) => {{
-        let request = $request;
-        move |connection: $crate::transport::connection::Connection| {
-            let request = request.clone();
-            async move {
-                $crate::transport::call::on!($client, connection)
-                    .$method(request)
-                    .await
-            }
-        }
-    }};
-    ($client:ident, $method:ident, $request:ident, $comment:ident) => {
-        |connection: $crate::transport::connection::Connection| {
-            let request = $comment.on($request.clone());
-            async move {
-                $crate::transport::call::on!($client, connection)
-                    .$method(request)
-                    .await
-            }
-        }
+/// Makes a call with `Client::call`. Each attempt sends a clone of the request, with the comment if there is one.
+macro_rules! send {
+    ($client:expr, $call:expr, $service:ident, $method:ident, $request:expr $(, $comment:ident)?) => {
+        $client.call($call, |connection: $crate::transport::connection::Connection| {
+            let request = $request.clone();
+            $(let request = $comment.on(request);)?
+            async move { $crate::transport::call::on!($service, connection).$method(request).await }
+        })
     };
 }
-pub(crate) use attempt;
+pub(crate) use send;
+
+/// Makes a member without a leader refuse or end the stream.
+pub(crate) fn needing_leader<T>(message: T) -> Request<T> {
+    let (mut request, yes) = (Request::new(message), MetadataValue::from_static("true"));
+    request.metadata_mut().insert("hasleader", yes);
+    request
+}

@@ -32,9 +32,9 @@ pub async fn run(
         moves,
         replaces: arguments.force,
         dry_run: arguments.dry_run,
-        comment: arguments.comment,
+        comment: arguments.intent.comment,
     };
-    if arguments.propose.is_set {
+    if arguments.intent.proposes {
         let txn = client.transfer_txn(&transfer).await?;
         if txn.is_empty() {
             return report_missing(client, &source, arguments.prefix, output).await;

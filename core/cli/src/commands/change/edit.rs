@@ -62,8 +62,8 @@ pub async fn run(
     let editor = Editor::of_environment()?;
     let key = Key {
         name: &arguments.key,
-        comment: checked_comment(arguments.comment.as_bytes())?,
-        proposes: arguments.propose.is_set,
+        comment: checked_comment(arguments.intent.comment.as_bytes())?,
+        proposes: arguments.intent.proposes,
         client: connect(connection)?,
         keyring: live_keyring(connection)?,
     };

@@ -48,10 +48,10 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
         return Err(Failure::invalid(format!("nothing is written: {why}")));
     }
-    if arguments.propose.is_set {
+    if arguments.intent.proposes {
         warn(arguments, &source, &plan, output);
         if !plan.changes.is_empty() {
-            return proposal::propose(client, &plan.txn(), &arguments.comment, output).await;
+            return proposal::propose(client, &plan.txn(), &arguments.intent.comment, output).await;
         }
         let json = serde_json::json!({ "change_set": null, "keys": 0, "violations": 0 });
         output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
@@ -142,7 +142,7 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
         output,
     );
     // The JSON report of a write lists the skipped files.
-    if !output.is_json() || arguments.propose.is_set {
+    if !output.is_json() || arguments.intent.proposes {
         for skipped in &source.skipped {
             output.warn(&format!(
                 "skipped {}: {}",

@@ -1,8 +1,7 @@
 //! `cfgctl export`.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -15,6 +14,7 @@ use crate::arguments::Export;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::progress::Progress;
+use crate::sys::create_new;
 use crate::value::{quoted, to_line};
 use crate::views::{hints, leased};
 
@@ -124,11 +124,7 @@ fn write(root: &Path, path: &str, text: &str, mode: u32) -> io::Result<()> {
         }
     }
     let temporary = dir.join(format!(".cfgctl-{}", std::process::id()));
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)
+    let written = create_new(&temporary, mode)
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&temporary, dir.join(name)));
     if written.is_err() {

@@ -131,7 +131,7 @@ impl<'a> Plan<'a> {
             prune: prune.then(|| arguments.prefix.clone().into_bytes()),
             dry_run: arguments.dry_run,
             if_unchanged_since: read_at,
-            comment: arguments.comment.clone(),
+            comment: arguments.intent.comment.clone(),
         }
     }
 

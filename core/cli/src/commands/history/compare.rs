@@ -7,7 +7,7 @@ use cfgstore_client::{Client, KeyDifference, KeyValue};
 use serde::Serialize;
 
 use super::{range, warn_if_unknown};
-use crate::arguments::{Diff, Rollback};
+use crate::arguments::{Diff, Intent, Rollback};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
@@ -106,8 +106,7 @@ pub async fn rollback(
         keys,
         to,
         dry_run,
-        comment,
-        propose,
+        intent: Intent { comment, proposes },
     } = arguments;
     if keys.prefix {
         check_prefix("a rollback", &keys.key)?;
@@ -115,7 +114,7 @@ pub async fn rollback(
     // Without the permission to read, or with too many keys, only a warning is lost.
     let present = client.range(&range(keys).keys_only()).await;
     let present = present.map(|found| found.kvs).unwrap_or_default();
-    if propose.is_set {
+    if *proposes {
         let set = client.propose_rollback(&range(keys), *to, comment).await?;
         let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
         warn_of_leases(&present, &changes, output);

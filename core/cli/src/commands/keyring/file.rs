@@ -2,13 +2,13 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::seal::{Keyring, Source};
 
 use crate::failure::Failure;
-use crate::sys::sync_parent;
+use crate::sys::{create_new, sync_parent};
 
 /// A keyring file that is locked for modification.
 pub struct KeyringFile {
@@ -38,12 +38,7 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         )),
         _ => Failure::invalid(format!("cannot create {}: {error}", path.display())),
     };
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-        .map_err(failed)?;
+    let mut file = create_new(path, 0o600).map_err(failed)?;
     let written = write(&mut file, keyring).and_then(|()| sync_parent(path));
     if written.is_err() {
         let _ = fs::remove_file(path);
@@ -101,11 +96,7 @@ impl KeyringFile {
 
     fn write_temporary(&self, temporary: &Path) -> io::Result<()> {
         let former = self.file.metadata()?;
-        let mut file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(temporary)?;
+        let mut file = create_new(temporary, 0o600)?;
         let own = file.metadata()?;
         if (own.uid(), own.gid()) != (former.uid(), former.gid()) {
             fchown(&file, Some(former.uid()), Some(former.gid()))?;

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, ErrorKind, PathOptions};
 
-use crate::arguments::PathWrite;
+use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value;
@@ -21,8 +21,7 @@ pub async fn write(
     let PathWrite {
         path,
         if_revision,
-        comment,
-        propose,
+        intent: Intent { comment, proposes },
     } = target;
     let json = value.map(as_json).transpose()?;
     // The write itself reports whatever hinders this read.
@@ -37,7 +36,7 @@ pub async fn write(
         )));
     }
     let options = PathOptions { if_revision, comment };
-    if propose.is_set {
+    if proposes {
         let txn = client
             .path_txn(b"", path.as_bytes(), json.as_deref(), &options)
             .await?;

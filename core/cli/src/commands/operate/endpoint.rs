@@ -35,38 +35,35 @@ pub async fn run(
 async fn status(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure> {
     let status: MemberStatus = endpoint.client.member_status().await?;
     let is_leader = status.leader_id == status.member_id;
-    if output.is_json() {
-        output.json(&json!({
-            "endpoint": endpoint.name,
-            "cluster_id": format!("{:x}", status.cluster_id),
-            "member_id": format!("{:x}", status.member_id),
-            "leader_id": format!("{:x}", status.leader_id),
-            "version": status.version,
-            "revision": status.revision,
-            "db_size_bytes": status.db_size_bytes,
-            "db_size_in_use_bytes": status.db_size_in_use_bytes,
-            "is_leader": is_leader,
-            "is_learner": status.is_learner,
-            "raft_term": status.raft_term,
-            "raft_index": status.raft_index,
-            "raft_applied_index": status.raft_applied_index,
-            "errors": status.errors,
-        }))?;
-    } else {
-        output.line(&format!(
-            "{}, {:x}, {}, {}, {is_leader}, {}, {}, {}, {}, {}",
-            endpoint.name,
-            status.member_id,
-            status.version,
-            human_bytes(status.db_size_bytes.unsigned_abs()),
-            status.is_learner,
-            status.raft_term,
-            status.raft_index,
-            status.raft_applied_index,
-            status.errors.join("; "),
-        ))?;
-    }
-    Ok(())
+    let json = json!({
+        "endpoint": endpoint.name,
+        "cluster_id": format!("{:x}", status.cluster_id),
+        "member_id": format!("{:x}", status.member_id),
+        "leader_id": format!("{:x}", status.leader_id),
+        "version": status.version,
+        "revision": status.revision,
+        "db_size_bytes": status.db_size_bytes,
+        "db_size_in_use_bytes": status.db_size_in_use_bytes,
+        "is_leader": is_leader,
+        "is_learner": status.is_learner,
+        "raft_term": status.raft_term,
+        "raft_index": status.raft_index,
+        "raft_applied_index": status.raft_applied_index,
+        "errors": status.errors,
+    });
+    let text = format!(
+        "{}, {:x}, {}, {}, {is_leader}, {}, {}, {}, {}, {}",
+        endpoint.name,
+        status.member_id,
+        status.version,
+        human_bytes(status.db_size_bytes.unsigned_abs()),
+        status.is_learner,
+        status.raft_term,
+        status.raft_index,
+        status.raft_applied_index,
+        status.errors.join("; "),
+    );
+    output.print(text, json)
 }
 
 async fn health(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure> {
@@ -113,15 +110,12 @@ async fn check(client: &Client) -> Result<(), String> {
 
 async fn hash(endpoint: &Endpoint, revision: i64, output: &mut Output) -> Result<(), Failure> {
     let hash = endpoint.client.kv_hash(revision).await?;
-    if output.is_json() {
-        output.json(&json!({
-            "endpoint": endpoint.name,
-            "hash": hash.hash,
-            "compact_revision": hash.compact_revision,
-            "hash_revision": hash.hash_revision,
-        }))?;
-    } else {
-        output.line(&format!("{}, {}", endpoint.name, hash.hash))?;
-    }
-    Ok(())
+    let json = json!({
+        "endpoint": endpoint.name,
+        "hash": hash.hash,
+        "compact_revision": hash.compact_revision,
+        "hash_revision": hash.hash_revision,
+    });
+    let text = format!("{}, {}", endpoint.name, hash.hash);
+    output.print(text, json)
 }

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
+use crate::blocking::pollable::no_descriptor;
 use crate::calls::watch::{Backlog, ChangeBatch, Watch};
 use crate::data::keyspace::Keyspace;
 use crate::error::{Error, ErrorKind, Result};
@@ -49,12 +50,7 @@ struct Queue {
 
 impl BackgroundWatch {
     pub fn new(watch: Watch, runtime: &Handle) -> Result<BackgroundWatch> {
-        let pending = Event::new().map_err(|error| {
-            Error::new(
-                ErrorKind::Exhausted,
-                format!("cannot set up a watch: {error}; check the limit on open files"),
-            )
-        })?;
+        let pending = Event::new().map_err(no_descriptor)?;
         let queue = Queue {
             position: watch.position(),
             ..Queue::default()

@@ -15,7 +15,7 @@ use cfgstore_proto::cfgstore::v1::keys_client::KeysClient;
 
 use crate::client::Client;
 use crate::error::{ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::search_keys_request::Scope;
 pub use cfgstore_proto::cfgstore::v1::{
@@ -44,7 +44,7 @@ impl Client {
     /// lacks the call from sending the values.
     pub async fn list_keys(&self, request: &ListKeysRequest, with_sizes: bool) -> Result<ListKeysResponse> {
         let call = Call::read("listing", &request.prefix);
-        match self.call(call, attempt!(KeysClient, list, request.clone())).await {
+        match send!(self, call, KeysClient, list, request).await {
             Err(error) if error.kind == ErrorKind::Unsupported => {
                 by_ranges::list(self, request, with_sizes).await
             }
@@ -55,10 +55,7 @@ impl Client {
     /// Returns one page of matches. The request for the next page takes the cursor and the revision of this one.
     pub async fn search_keys(&self, request: &SearchKeysRequest) -> Result<SearchKeysResponse> {
         let call = Call::read("search", &request.prefix);
-        match self
-            .call(call, attempt!(KeysClient, search, request.clone()))
-            .await
-        {
+        match send!(self, call, KeysClient, search, request).await {
             Err(error) if error.kind == ErrorKind::Unsupported => by_ranges::search(self, request).await,
             page => page,
         }

@@ -13,7 +13,7 @@ use crate::data::comment::checked_comment;
 use crate::data::kv::Range;
 use crate::data::txn::Txn;
 use crate::error::{Error, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
 pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
 
@@ -56,17 +56,14 @@ impl Client {
     ) -> Result<ChangeSet> {
         description.trim().clone_into(&mut request.description);
         let call = Call::write("proposal", b"");
-        self.change_set_of(
-            self.call(call, attempt!(ChangeSetsClient, propose, request))
-                .await,
-        )
+        self.change_set_of(send!(self, call, ChangeSetsClient, propose, request).await)
     }
 
     /// Returns a change set. Fails with [`NotFound`](crate::ErrorKind::NotFound) unless the caller may read all its keys.
     pub async fn change_set(&self, id: i64) -> Result<ChangeSet> {
         let request = pb::GetChangeSetRequest { id };
         let call = Call::read("reading the change set", b"");
-        self.change_set_of(self.call(call, attempt!(ChangeSetsClient, get, request)).await)
+        self.change_set_of(send!(self, call, ChangeSetsClient, get, request).await)
     }
 
     /// Lists the change sets of the whole store, newest first, without their differences and violations. Empty
@@ -80,7 +77,7 @@ impl Client {
                 limit: 0,
             };
             let call = Call::read("listing the change sets", b"");
-            let page = self.call(call, attempt!(ChangeSetsClient, list, request)).await?;
+            let page = send!(self, call, ChangeSetsClient, list, request).await?;
             let is_last = !page.more || page.change_sets.is_empty();
             for wire in page.change_sets {
                 found.push(ChangeSet::from_wire(self.keyspace(), wire)?);
@@ -111,7 +108,7 @@ impl Client {
             comment: checked_comment(comment.as_bytes())?.to_owned(),
         };
         let call = Call::write(name, b"");
-        self.change_set_of(self.call(call, attempt!(ChangeSetsClient, review, request)).await)
+        self.change_set_of(send!(self, call, ChangeSetsClient, review, request).await)
     }
 
     /// Closes a change set without publishing it. Only its author and root may do so.
@@ -119,10 +116,7 @@ impl Client {
         let comment = checked_comment(comment.as_bytes())?.to_owned();
         let request = pb::DiscardChangeSetRequest { id, comment };
         let call = Call::write("discarding the change set", b"");
-        self.change_set_of(
-            self.call(call, attempt!(ChangeSetsClient, discard, request))
-                .await,
-        )
+        self.change_set_of(send!(self, call, ChangeSetsClient, discard, request).await)
     }
 
     /// Writes all changes in one revision. With the reason for an `emergency`, root needs no approvals.
@@ -138,17 +132,14 @@ impl Client {
         }
         let request = pb::PublishChangeSetRequest { id, emergency_reason };
         let call = Call::write("publication", b"");
-        self.change_set_of(
-            self.call(call, attempt!(ChangeSetsClient, publish, request))
-                .await,
-        )
+        self.change_set_of(send!(self, call, ChangeSetsClient, publish, request).await)
     }
 
     /// Deletes the values of a closed change set, which the other calls then no longer find. Only root may do so.
     pub async fn erase_change_set(&self, id: i64) -> Result<()> {
         let request = pb::EraseChangeSetRequest { id };
         let call = Call::write("erasing the change set", b"");
-        let response = self.call(call, attempt!(ChangeSetsClient, erase, request)).await;
+        let response = send!(self, call, ChangeSetsClient, erase, request).await;
         response.map(drop)
     }
 

@@ -11,7 +11,7 @@ use super::ChangeSet;
 use crate::client::Client;
 use crate::data::comment::checked_comment;
 use crate::error::Result;
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::release_progress::Verdict as ReleaseVerdict;
 pub use cfgstore_proto::cfgstore::v1::{ReleasePlan, ReleaseProgress, ReleaseStep, RequestCounts};
@@ -23,7 +23,7 @@ impl Client {
     pub async fn start_release(&self, id: i64, plan: ReleasePlan) -> Result<ChangeSet> {
         let request = pb::StartReleaseRequest { id, plan: Some(plan) };
         let call = Call::write("starting the release", b"");
-        self.change_set_of(self.call(call, attempt!(ReleasesClient, start, request)).await)
+        self.change_set_of(send!(self, call, ReleasesClient, start, request).await)
     }
 
     /// Returns a release with its live counts and the judge's verdict, or with its end.
@@ -32,7 +32,7 @@ impl Client {
     pub async fn release_status(&self, id: i64) -> Result<ChangeSet> {
         let request = pb::ReleaseStatusRequest { id };
         let call = Call::read("reading the release", b"");
-        self.change_set_of(self.call(call, attempt!(ReleasesClient, status, request)).await)
+        self.change_set_of(send!(self, call, ReleasesClient, status, request).await)
     }
 
     /// Ends a step without waiting for the judge, and publishes the change set after the last one.
@@ -42,7 +42,7 @@ impl Client {
     pub async fn advance_release(&self, id: i64, step: u32) -> Result<ChangeSet> {
         let request = pb::AdvanceReleaseRequest { id, step };
         let call = Call::write("advancing the release", b"");
-        self.change_set_of(self.call(call, attempt!(ReleasesClient, advance, request)).await)
+        self.change_set_of(send!(self, call, ReleasesClient, advance, request).await)
     }
 
     /// Keeps a release at its step, or lets it go on with `resume`. The judge may still withdraw a paused release.
@@ -54,7 +54,7 @@ impl Client {
             "pausing the release"
         };
         let call = Call::write(name, b"");
-        self.change_set_of(self.call(call, attempt!(ReleasesClient, pause, request)).await)
+        self.change_set_of(send!(self, call, ReleasesClient, pause, request).await)
     }
 
     /// Takes the candidates back, and closes the change set. The reason may be empty.
@@ -62,6 +62,6 @@ impl Client {
         let reason = checked_comment(reason.as_bytes())?.to_owned();
         let request = pb::WithdrawReleaseRequest { id, reason };
         let call = Call::write("withdrawing the release", b"");
-        self.change_set_of(self.call(call, attempt!(ReleasesClient, withdraw, request)).await)
+        self.change_set_of(send!(self, call, ReleasesClient, withdraw, request).await)
     }
 }

@@ -7,12 +7,11 @@ use cfgstore_proto::cfgstore::v1::{HostReport, ReportPrompt};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataValue;
-use tonic::{Request, Response, Streaming};
+use tonic::{Response, Streaming};
 
 use crate::client::Client;
 use crate::error::Result;
-use crate::transport::call::{Call, on};
+use crate::transport::call::{Call, needing_leader, on};
 use crate::transport::connection::Connection;
 
 /// The longest time between two reports of a healthy agent.
@@ -29,11 +28,8 @@ impl ReportStream {
     pub async fn open(client: &Client, first: impl Fn() -> HostReport) -> Result<ReportStream> {
         let open = |connection: Connection| {
             let (reports, later) = mpsc::channel(1);
-            let mut request = Request::new(stream::iter([first()]).chain(ReceiverStream::new(later)));
             // A member without a leader does not learn the revisions that clients wait for.
-            request
-                .metadata_mut()
-                .insert("hasleader", MetadataValue::from_static("true"));
+            let request = needing_leader(stream::iter([first()]).chain(ReceiverStream::new(later)));
             async move {
                 let prompts = on!(HostsClient, connection).report(request).await?.into_inner();
                 Ok(Response::new(ReportStream { reports, prompts }))

@@ -9,7 +9,7 @@ use cfgstore_proto::cfgstore::v1::services_client::ServicesClient;
 
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::transport::call::{Call, attempt};
+use crate::transport::call::{Call, send};
 
 pub use cfgstore_proto::cfgstore::v1::ServiceChangeResponse as ServiceChange;
 pub use instance::{CheckState, Health, Instance, PREFIX, Weights, key_of, prefix_of};
@@ -34,15 +34,14 @@ impl Client {
             registration: registration.clone().completed()?.to_json(),
         };
         let call = Call::write("registration", registration.name.as_bytes());
-        self.call(call, attempt!(ServicesClient, register, request)).await
+        send!(self, call, ServicesClient, register, request).await
     }
 
     /// Removes an instance of this host. Fails with [`ErrorKind::NotFound`] if there is none.
     pub async fn deregister_service(&self, id: &str) -> Result<ServiceChange> {
         let request = pb::DeregisterServiceRequest { id: id.to_owned() };
         let call = Call::write("deregistration", id.as_bytes());
-        self.call(call, attempt!(ServicesClient, deregister, request))
-            .await
+        send!(self, call, ServicesClient, deregister, request).await
     }
 
     /// Sets the status of one TTL check of an instance, or of all if `check` is empty, and restarts their time.
@@ -61,8 +60,7 @@ impl Client {
         };
         // Repeating it does no harm.
         let call = Call::read("heartbeat", id.as_bytes());
-        self.call(call, attempt!(ServicesClient, heartbeat, request))
-            .await
+        send!(self, call, ServicesClient, heartbeat, request).await
     }
 
     /// Takes an instance out of service for a reason, or with `None` puts it back.
@@ -73,7 +71,7 @@ impl Client {
             reason: reason.unwrap_or_default().to_owned(),
         };
         let call = Call::write("maintenance", id.as_bytes());
-        self.call(call, attempt!(ServicesClient, maintain, request)).await
+        send!(self, call, ServicesClient, maintain, request).await
     }
 
     /// Lists the instances of this host that the caller may read.
@@ -82,7 +80,7 @@ impl Client {
             Call::read("listing this host's services", b""),
             pb::LocalServicesRequest {},
         );
-        let response = self.call(call, attempt!(ServicesClient, local, request)).await?;
+        let response = send!(self, call, ServicesClient, local, request).await?;
         Ok(LocalServices {
             instances: read_all(&response.instances)?,
             datacenters: response.datacenters,
@@ -99,7 +97,7 @@ impl Client {
             all: query.all,
         };
         let call = Call::read("look-up", query.name.as_bytes());
-        let response = self.call(call, attempt!(ServicesClient, find, request)).await?;
+        let response = send!(self, call, ServicesClient, find, request).await?;
         read_all(&response.instances)
     }
 }
