@@ -17,12 +17,7 @@ impl State {
                 compact_revision: self.compact_revision,
             });
         }
-        if revision > self.revision {
-            return Err(CommandError::FutureRevision {
-                requested: revision,
-                revision: self.revision,
-            });
-        }
+        self.check_reached(revision)?;
         self.forget_keys_deleted_before(revision);
         self.live.release_old_entries();
         let discarded = self.log.compact(revision);

@@ -48,14 +48,18 @@ impl State {
         self.for_each_live(keys, 0, false, visit);
     }
 
+    pub(crate) fn check_reached(&self, requested: i64) -> Result<(), CommandError> {
+        let revision = self.revision;
+        if requested > revision {
+            return Err(CommandError::FutureRevision { requested, revision });
+        }
+        Ok(())
+    }
+
     /// Checks that `revision` can be read; 0 or less means the current one.
     pub(crate) fn check_readable(&self, revision: i64) -> Result<(), CommandError> {
-        if revision > self.revision {
-            Err(CommandError::FutureRevision {
-                requested: revision,
-                revision: self.revision,
-            })
-        } else if revision > 0 && revision < self.compact_revision {
+        self.check_reached(revision)?;
+        if revision > 0 && revision < self.compact_revision {
             let compact_revision = self.compact_revision;
             Err(CommandError::Compacted {
                 requested: revision,

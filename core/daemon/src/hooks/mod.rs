@@ -22,6 +22,7 @@ use command::{Run, run};
 use position::Position;
 use runs::Runs;
 
+const LOG: &str = "cfgstore_server::hooks";
 /// Maximum number of hooks per process.
 pub const MAX_HOOKS: usize = 100;
 /// Limits on the changes and value bytes in one run. A revision is never split.
@@ -121,7 +122,7 @@ impl Follower {
         let mut pause = MIN_BACKOFF;
         loop {
             if let Err(error) = self.follow_once().await {
-                tracing::warn!(target: "cfgstore_server::hooks", prefix = %self.hook.prefix, %error, "on-change: cannot watch the store; it will be retried");
+                tracing::warn!(target: LOG, prefix = %self.hook.prefix, %error, "on-change: cannot watch the store; it will be retried");
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(MAX_BACKOFF);
@@ -136,7 +137,7 @@ impl Follower {
                 if error.kind() == io::ErrorKind::NotFound {
                     position::save(&self.path, &now).await;
                 } else {
-                    tracing::warn!(target: "cfgstore_server::hooks", path = %self.path.display(), %error, "on-change: the position cannot be read");
+                    tracing::warn!(target: LOG, path = %self.path.display(), %error, "on-change: the position cannot be read");
                     self.missed(&now).await;
                 }
                 now
@@ -186,7 +187,7 @@ impl Follower {
     }
 
     async fn missed(&self, at: &Position) {
-        tracing::warn!(target: "cfgstore_server::hooks", prefix = %self.hook.prefix, "on-change: changes may have been missed");
+        tracing::warn!(target: LOG, prefix = %self.hook.prefix, "on-change: changes may have been missed");
         self.run_command(&[], true, at.revision).await;
         position::save(&self.path, at).await;
     }
@@ -208,10 +209,10 @@ impl Follower {
             match result {
                 Ok(()) => return,
                 Err(reason) if attempt == MAX_RUNS => {
-                    tracing::error!(target: "cfgstore_server::hooks", prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed too often; skipping these changes");
+                    tracing::error!(target: LOG, prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed too often; skipping these changes");
                 }
                 Err(reason) => {
-                    tracing::warn!(target: "cfgstore_server::hooks", prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed; it will be retried");
+                    tracing::warn!(target: LOG, prefix = %self.hook.prefix, revision, %reason, "on-change: the command failed; it will be retried");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(MAX_BACKOFF);
                 }

@@ -6,6 +6,14 @@ use cfgstore_replica::Histogram;
 
 use super::metric::{Samples, Value};
 
+/// Writes metrics without labels, each as `kind "name" = value, "help";`.
+macro_rules! table {
+    ($page:ident: $($kind:ident $name:literal = $value:expr, $help:literal;)*) => {
+        $($page.$kind($name, $help, $value);)*
+    };
+}
+pub(crate) use table;
+
 /// A page being written. Every name is written once, with all its samples.
 #[derive(Debug, Default)]
 pub struct Page(String);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::page::Page;
+use super::page::{Page, table};
 use crate::sys;
 
 /// A sample of the resource usage. Values that cannot be read are 0.
@@ -45,42 +45,25 @@ impl Process {
 /// Writes the metrics that Prometheus' libraries report for every process.
 pub(super) fn write(page: &mut Page) {
     let process = Process::now();
-    page.counter(
-        "process_cpu_seconds_total",
-        "User and system CPU time in seconds.",
-        process.cpu_secs,
-    );
-    page.gauge(
-        "process_open_fds",
-        "Number of open file descriptors.",
-        process.open_fds,
-    );
-    page.gauge(
-        "process_max_fds",
-        "Maximum number of open file descriptors.",
-        process.max_fds,
-    );
-    page.gauge(
-        "process_resident_memory_bytes",
-        "Resident memory size in bytes.",
-        process.resident_bytes,
-    );
-    page.gauge(
-        "process_virtual_memory_bytes",
-        "Virtual memory size in bytes.",
-        process.virtual_bytes,
-    );
-    page.gauge(
-        "process_start_time_seconds",
-        "Start time of the process in seconds since the Unix epoch.",
-        process.start_unix_secs,
-    );
+    table! { page:
+        counter "process_cpu_seconds_total" = process.cpu_secs,
+            "User and system CPU time in seconds.";
+        gauge "process_open_fds" = process.open_fds,
+            "Number of open file descriptors.";
+        gauge "process_max_fds" = process.max_fds,
+            "Maximum number of open file descriptors.";
+        gauge "process_resident_memory_bytes" = process.resident_bytes,
+            "Resident memory size in bytes.";
+        gauge "process_virtual_memory_bytes" = process.virtual_bytes,
+            "Virtual memory size in bytes.";
+        gauge "process_start_time_seconds" = process.start_unix_secs,
+            "Start time of the process in seconds since the Unix epoch.";
+    }
     page.gauge("os_fd_used", "Number of open file descriptors.", process.open_fds);
-    page.gauge(
-        "os_fd_limit",
-        "Maximum number of open file descriptors.",
-        process.max_fds,
-    );
+    table! { page:
+        gauge "os_fd_limit" = process.max_fds,
+            "Maximum number of open file descriptors.";
+    }
 }
 
 fn boot_unix_secs() -> f64 {

@@ -186,12 +186,7 @@ impl State {
     /// # Errors
     /// [`CommandError::FutureRevision`], or [`CommandError::NotKept`] if the required changes are pruned.
     pub fn keys_at(&self, keys: KeyRange<'_>, revision: i64) -> Result<Vec<Record>, CommandError> {
-        if revision > self.revision {
-            return Err(CommandError::FutureRevision {
-                requested: revision,
-                revision: self.revision,
-            });
-        }
+        self.check_reached(revision)?;
         if revision >= self.compact_revision {
             let mut then = Vec::new();
             self.for_each_live(keys, revision, false, |record| {

@@ -7,7 +7,7 @@ use cfgstore_replica::{Counters, Histogram, MemberStatus};
 use super::{MAINTENANCE, durations};
 use crate::config::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use crate::context::Context;
-use crate::metrics::page::Page;
+use crate::metrics::page::{Page, table};
 
 pub(super) fn server(page: &mut Page, ctx: &Context, status: &MemberStatus, stats: &Counters) {
     let id = format!("{:x}", status.member_id);

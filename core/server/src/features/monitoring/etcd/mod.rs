@@ -1,12 +1,5 @@
 //! The metrics that have etcd's names and meanings, for its dashboards and alerts.
 
-/// Writes metrics without labels, each as `kind "name" = value, "help";`.
-macro_rules! table {
-    ($page:ident: $($kind:ident $name:literal = $value:expr, $help:literal;)*) => {
-        $($page.$kind($name, $help, $value);)*
-    };
-}
-
 mod member;
 mod network;
 mod store;

@@ -9,7 +9,7 @@ use tonic::Code;
 use super::{KV, MAINTENANCE, durations};
 use crate::context::Context;
 use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
-use crate::metrics::page::Page;
+use crate::metrics::page::{Page, table};
 
 pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus, stats: &Counters) {
     let ok = |method: &str| {
