@@ -44,4 +44,5 @@ if ! fresh "$out/python" requirements.txt; then
     sha256sum requirements.txt >"$out/python/made-from"
 fi
 
-CFGSTORE_FOREIGN_DIR=$out "$root/scripts/test-zookeeper.sh" --fetch
+CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/zookeeper/fetch.sh" zookeeper kafka kazoo go-zookeeper
+CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/monitoring/fetch.sh"

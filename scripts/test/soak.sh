@@ -12,8 +12,8 @@ CFGSTORE_SOAK_SECONDS=${CFGSTORE_SOAK_SECONDS:-1800} cargo test --locked --relea
 php-ext/run-tests.sh --valgrind tests
 scripts/test/test-php-debug.sh
 scripts/test/test-etcd-e2e.sh
-scripts/test-zookeeper.sh --full
-scripts/test-monitoring.sh --full
+tests/run --long tests/foreign/zookeeper
+tests/run --long tests/foreign/monitoring
 for round in $(seq "${CFGSTORE_SOAK_ROUNDS:-20}"); do
     echo "== round $round"
     export CFGSTORE_SIMULATION_SEED=$((SRANDOM * 1000))

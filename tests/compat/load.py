@@ -4,8 +4,8 @@ import http.client
 import itertools
 import threading
 
-from harness import Failure, b64, wait_for
-from system import OUTAGES
+from compat.workspace import b64
+from harness import eventually
 
 # The pause between two writes leaves the processor to the rest of the test.
 PAUSE_SECS = 0.15
@@ -30,7 +30,7 @@ class Writer(threading.Thread):
                         self.fault = f"wrote {key}, and then read {found!r}"
                     self.expected[key] = "1"
                     self.acknowledged += 1
-                except (*OUTAGES, http.client.HTTPException) as error:
+                except (AssertionError, OSError, http.client.HTTPException) as error:
                     self.last_error = error
                 except Exception as error:
                     self.fault = repr(error)
@@ -41,11 +41,11 @@ class Writer(threading.Thread):
         # The next acknowledgement may belong to a write that began earlier.
         goal = self.acknowledged + 2
         try:
-            wait_for(f"a write through {self.name}", lambda: self.fault or self.acknowledged >= goal)
-        except Failure as failure:
-            raise Failure(f"{failure}; its last error: {self.last_error}") from None
+            eventually(lambda: self.fault or self.acknowledged >= goal, f"a write through {self.name}")
+        except AssertionError as failure:
+            raise AssertionError(f"{failure}; its last error: {self.last_error}") from None
         if self.fault:
-            raise Failure(f"the writer of {self.name}: {self.fault}")
+            raise AssertionError(f"the writer of {self.name}: {self.fault}")
 
 
 def through_member(member, expected):

@@ -1,17 +1,21 @@
 """Lists what a build offers to programs, as facts of one line each."""
 
-import concurrent.futures
-import http.client
 import json
 import re
 import shutil
-import subprocess
 import sys
 
-from discovery import Discovery
-from harness import HERE, PATIENCE, Receiver, b64, new_url, wait_for
+import pytest
+
+from compat.discovery import Discovery
+from compat.facts import missing, promised
+from compat.workspace import HERE, Receiver, b64, new_url, status_with
+from harness import eventually, fetch
 
 SURFACE = HERE / "surface"
+GET_FRAMEWORK = "scripts/fetch/get-framework.sh"
+FRAMEWORKS = {("laravel", "trixie"): ["package", "laravel"], ("symfony", "forky"): ["symfony"]}
+NEEDS = [pytest.mark.fetches(GET_FRAMEWORK, *framework) for framework in FRAMEWORKS]
 
 
 def lines_of(name):
@@ -24,10 +28,10 @@ def php(workspace):
 
 
 def composer(workspace):
-    """Runs the package of this checkout in the frameworks that scripts/test-frameworks.sh uses by default."""
+    """Runs the package of this checkout in the frameworks that its quick tests use."""
     facts, extensions = [], [f"-dextension={name}" for name in ("ctype", "mbstring", "tokenizer")]
-    for framework, suite, parts in ("laravel", "trixie", ["package", "laravel"]), ("symfony", "forky", ["symfony"]):
-        folder = subprocess.check_output([HERE.parents[1] / "scripts/fetch/get-framework.sh", framework, suite]).strip()
+    for framework, parts in FRAMEWORKS.items():
+        folder = fetch(GET_FRAMEWORK, *framework).stdout.strip()
         for part in parts:
             printed = workspace.run("php", "-n", *extensions, HERE / f"composer/{part}.php", folder).stdout
             facts += printed.decode().splitlines()
@@ -77,7 +81,7 @@ def run_c_client(workspace, release):
     workspace.run("cc", "-I", release, SURFACE / "client.c", "-o", program, *linking)
     store.v3("lease/grant", ID=7, TTL=600)
     store.v3("kv/put", key=b64("/c/leased"), value=b64("1"), lease=7)
-    facts = workspace.run(program, store.endpoint, check=False).stdout.decode().splitlines()
+    facts = workspace.run(program, store.socket, check=False).stdout.decode().splitlines()
     store.kill()
     return facts
 
@@ -155,7 +159,7 @@ def running(workspace):
     hook = "cat >input.new\nenv >environment.new\nmv environment.new environment\nmv input.new input\n"
     (root / "hook").write_text(f"#!/bin/sh\ncd {root}\n{hook}")
     (root / "hook").chmod(0o700)
-    receiver, refusing, url = Receiver(200), Receiver(503), new_url()
+    receiver, refusing, url = Receiver(workspace.world, 200), Receiver(workspace.world, 503), new_url()
     flags = [f"--listen-client-urls={url}", f"--on-change=/told/={root}/hook", "--notify-give-up-after=1s"]
     if workspace.knows("zookeeper", "cfgstored"):
         flags += [f"--listen-zookeeper-urls={new_url()}", "--metrics-prefixes=/shop/"]
@@ -163,13 +167,13 @@ def running(workspace):
     agent = workspace.start(root / "agent", f"--endpoints={url}")
     for server in (member, agent):
         code = "$c = new Cfgstore\\Client(); $c->lock('l'); try { $c->get('x'); } catch (Exception) {}"
-        workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
+        server.php(code)
     member.v3("lease/grant", ID=7, TTL=600)
     for line in lines_of("commands.txt"):
         status, command = line.split(" ", 1)
         words = [{"RECEIVER": receiver.url, "REFUSING": refusing.url}.get(word, word) for word in command.split()]
         if words[:2] == ["notify", "dead-letters"]:
-            wait_for("a dead letter", lambda: b"refused" in member.cfgctl("notify", "dead-letters").stdout)
+            eventually(lambda: b"refused" in member.cfgctl("notify", "dead-letters").stdout, "a dead letter")
         done = member.cfgctl("--json", *words, check=False, cwd=root)
         if done.returncode == int(status):
             facts.append(f"cfgctl {command}: exits with {status}")
@@ -179,20 +183,20 @@ def running(workspace):
                 if printed.startswith((b"{", b"[")):
                     facts += [f"cfgctl {command}: {field}" for field in shape(json.loads(printed))]
 
-    if member.data_dir.stat().st_mode & 0o050 == 0o050:
+    if member.dir.stat().st_mode & 0o050 == 0o050:
         facts.append("a new data directory admits the group")
     if (root / "seed.snap").stat().st_mode & 0o040:
         facts.append("the group can read a new seed")
     code = "try { echo cfgstore_get('/told/key'); } catch (Exception) {}"
-    if workspace.php(code, f"cfgstore.endpoints={member.endpoint}", f"cfgstore.keyring={root}/absent") == "2":
+    if member.php(code, f"cfgstore.keyring={root}/absent") == "2":
         facts.append("PHP reads a value that is not sealed while its keyring is missing")
 
-    wait_for("the webhook", lambda: len(receiver.requests) >= 2)
+    eventually(lambda: len(receiver.requests) >= 2, "the webhook")
     for headers, body in receiver.requests:
         facts += [f"webhook header {name.lower()}" for name in headers if name.lower().startswith("cfgstore")]
         facts += [f"webhook body {field}" for field in shape(json.loads(body))]
         facts.append(f"webhook format {json.loads(body)['format']}")
-    wait_for("the hook", lambda: (root / "input").exists() and "previous_value" in (root / "input").read_text())
+    eventually(lambda: (root / "input").exists() and "previous_value" in (root / "input").read_text(), "the hook")
     variables = re.findall(r"^(CFGSTORE_\w+)=", (root / "environment").read_text(), re.M)
     facts += [f"hook variable {name}" for name in variables if name not in workspace.env]
     facts += [f"hook input {field}" for field in shape(json.loads((root / "input").read_text()))]
@@ -205,11 +209,8 @@ def running(workspace):
         if path in ("/health", "/version"):
             facts += [f"route GET {path} {field}" for field in shape(json.loads(body))]
     for header, value in (("Origin", "https://console.example.com"), ("Host", "config.example.com")):
-        connection = http.client.HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)
-        connection.request("POST", "/v3/kv/range", json.dumps({"key": b64("x")}), {header: value})
-        if connection.getresponse().status == 200:
+        if status_with(url, header, value) == 200:
             facts.append(f"route POST /v3/kv/range is served with {header}: {value}")
-        connection.close()
     for route in (SURFACE / "routes.txt").read_text().split():
         if member.http(route, "{not JSON")[0] != 404:
             facts.append(f"route POST {route}")
@@ -243,10 +244,11 @@ def discovery(workspace):
     return facts
 
 
+# Each returns its facts. Those that start with "?" cannot be checked on this machine.
 PARTS = {part.__name__: part for part in (running, composer, discovery, cfgstored, cfgctl, c, python, php)}
 
 
-def observe(workspace):
-    """Returns the facts of each part. Those that start with "?" cannot be checked on this machine."""
-    with concurrent.futures.ThreadPoolExecutor(len(PARTS)) as pool:
-        return dict(zip(PARTS, pool.map(lambda part: set(part(workspace)), PARTS.values()), strict=True))
+def breaks(workspace, lines, observed):
+    """Returns the facts of a frozen file that the build lacks. An option need not be listed in the help."""
+    lacking = missing(promised(lines), observed)
+    return [fact for fact in lacking if f"?{fact}" not in observed and not is_accepted(workspace, fact)]

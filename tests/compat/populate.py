@@ -4,9 +4,8 @@ import json
 import tarfile
 from pathlib import Path
 
-from discovery import Discovery
-from harness import Failure, Receiver, b64, new_url, wait_for
-from stored import (
+from compat.discovery import Discovery
+from compat.stored import (
     FIXTURES,
     PASSWORDS,
     SEALED,
@@ -19,7 +18,9 @@ from stored import (
     unpack,
     zookeeper_flags,
 )
-from zookeeper import ZooKeeper
+from compat.workspace import Receiver, b64, new_url
+from compat.zookeeper import ZooKeeper
+from harness import eventually
 
 VALUES = {
     "null": b"null", "true": b"true", "integer": b"-9223372036854775808", "float": b"1.10", "empty": b"",
@@ -62,9 +63,9 @@ def fill(server, root):
             cfgctl("put", f"/claims/{name}", 1, "--ttl", 3650 * 86400 - 1)
         cfgctl("put", "/claims/prolonged", 2, "--ttl", 3650 * 86400)
         cfgctl("put", "/claims/kept", 2)
-        wait_for("the end of the replaced leases", lambda: len(server.v3("lease/leases")["leases"]) == 4)
+        eventually(lambda: len(server.v3("lease/leases")["leases"]) == 4, "the end of the replaced leases")
     # No check writes below /told/ or /quiet/, so these rules have nothing more to send.
-    refusing = Receiver(503)
+    refusing = Receiver(workspace.world, 503)
     hook = ["--webhook", refusing.url + "/hook", "--secret", "env:CFGSTORE_SECRET_HOOK"]
     cfgctl("notify", "set", "site", "--prefix", "/told/", "--values", *hook)
     cfgctl("notify", "set", "chat", "--prefix", "/quiet/", "--slack", "env:CFGSTORE_SECRET_SLACK", "--channel", "#ops")
@@ -73,7 +74,7 @@ def fill(server, root):
     mail += [f"--{smtp}user", "mailer", f"--{smtp}password", "file:smtp"]
     cfgctl("notify", "set", "mail", "--prefix", "/quiet/", "--kinds", "put", *mail)
     cfgctl("put", "/told/key", 1)
-    wait_for("a dead letter", lambda: b"site" in cfgctl("--json", "notify", "dead-letters").stdout)
+    eventually(lambda: b"site" in cfgctl("--json", "notify", "dead-letters").stdout, "a dead letter")
 
 
 def add_users(server):
@@ -103,7 +104,7 @@ def add_tree(server, url):
     client.create("/app/ephemeral", "here", mode=1)
     server.cfgctl("put", "/zk/implied/parent/leaf", 1)
     code = "$c = new Cfgstore\\Client(); $c->putJob('mail', ['to' => 'a']); $c->putJob('mail', ['to' => 'b']);"
-    server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
+    server.php(code)
 
 
 def add_draft(server, root):
@@ -167,10 +168,10 @@ def purge_log(server):
             catch (Cfgstore\\Exception\\ConflictException) {}
         }"""
     for _ in range(100):
-        if not (server.data_dir / "wal/0000000000000001.wal").exists():
+        if not (server.dir / "wal/0000000000000001.wal").exists():
             return
-        server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}")
-    raise Failure("the log was never purged")
+        server.php(code)
+    raise AssertionError("the log was never purged")
 
 
 def create(workspace, target):
@@ -233,7 +234,7 @@ def create(workspace, target):
                 server.cfgctl("mirror", "save", root / "seed.snap")
                 agent = workspace.start(root / "agent", f"--endpoints={client_url}")
                 copy = {"mirror": read_mirror(agent, root / "keyring.json")}
-                wait_for("the agent's copy", (root / "agent/last.snap").exists)
+                eventually((root / "agent/last.snap").exists, "the agent's copy")
                 agent.stop()
             server.kill() if ending == "killed" else server.stop()
             pack(label + ending, root, ["store"], {"kind": "store", "level": level}, original)

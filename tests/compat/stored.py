@@ -1,18 +1,17 @@
-"""The stored data of earlier releases must open, whole, in every later one. Arguments select fixtures by name.
+"""Opens the stored data of a release, and reads its content.
 
 A fixture is NAME.tar.gz with NAME.json, the content that its own release showed. Never change either.
 A later release may add fields to the content. The keys and passwords in the fixtures protect nothing.
 """
 
-import concurrent.futures
 import hashlib
 import json
 import re
-import sys
 
-from discovery import Discovery
-from harness import HERE, Failure, b64, needs_root, new_url, new_workspace, report, wait_for
-from zookeeper import ZooKeeper
+from compat.discovery import Discovery
+from compat.workspace import HERE, b64, new_url
+from compat.zookeeper import ZooKeeper
+from harness import eventually
 
 FIXTURES = HERE / "fixtures"
 EVERYTHING = {"key": b64(b"\0"), "range_end": b64(b"\0")}
@@ -42,8 +41,7 @@ def read_mirror(server, keyring):
             $keys[] = [bin2hex($key), sha1($c->getBytes((string) $key)), $entry->revision, $entry->version];
         }
         echo json_encode(['revision' => $c->revision(), 'keys' => $keys]);"""
-    settings = [f"cfgstore.endpoints={server.endpoint}", f"cfgstore.keyring={keyring}"]
-    return json.loads(server.workspace.php(code, *settings))
+    return json.loads(server.php(code, f"cfgstore.keyring={keyring}"))
 
 
 def read_releases(server, tokens, is_restored):
@@ -53,7 +51,7 @@ def read_releases(server, tokens, is_restored):
         return server.v3("changesets/get", id=number)["change_set"]
 
     if is_restored:
-        wait_for("the withdrawal of the restored release", lambda: get(6)["state"] == "WITHDRAWN")
+        eventually(lambda: get(6)["state"] == "WITHDRAWN", "the withdrawal of the restored release")
     content = {"change sets": [get(number) for number in (6, 7, 8)]}
     if is_restored:
         del content["change sets"][0]["steps"][-1]["time_unix_ms"]
@@ -99,7 +97,7 @@ def read_store(server, keyring, level, zookeeper=None, is_restored=False):
     if level >= 2:
         content["nodes"] = ZooKeeper.session(zookeeper, "root:" + PASSWORDS["root"]).nodes("/")
         code = "echo (new Cfgstore\\Client())->countJobs('mail');"
-        content["jobs"] = int(server.workspace.php(code, f"cfgstore.endpoints={server.endpoint}"))
+        content["jobs"] = int(server.php(code))
     if level >= 3:
         # Only draft-04 refuses this value as an integer.
         put = json.dumps({"key": b64("/limits/whole/a"), "value": b64("1.0")})
@@ -129,10 +127,10 @@ def read_services(host):
 def go_on(server, revision):
     """The store must also work: it enforces its schema and continues its revisions."""
     if server.cfgctl("put", "/limits/orders", '"many"', check=False).returncode == 0:
-        raise Failure("a value that violates the stored schema was accepted")
+        raise AssertionError("a value that violates the stored schema was accepted")
     written = int(server.v3("kv/put", key=b64("/next"), value=b64("1"))["header"]["revision"])
     if written != revision + 1:
-        raise Failure(f"the next write has revision {written}, not {revision + 1}")
+        raise AssertionError(f"the next write has revision {written}, not {revision + 1}")
 
 
 def zookeeper_flags(level):
@@ -149,7 +147,7 @@ def start_cluster(workspace, root, peers, *further):
         members.append(workspace.start(root / name, *flags, *further, wait=False))
     for member in members:
         member.ready()
-        wait_for("a leader", member.serves)
+        eventually(member.serves, "a leader")
     return members
 
 
@@ -170,12 +168,12 @@ def open_fixture(workspace, root, about):
         (instance,) = host.server.v3("kv/range", key=b64("/services/next/next@web1"))["kvs"]
         # A file that also names the lease's owner belongs to the directory in which it was written.
         if len(lease) == 1 and [instance["lease"]] != lease:
-            raise Failure("the member did not resume its lease")
+            raise AssertionError("the member did not resume its lease")
         host.server.kill()
         return content
     if kind == "cluster":
         members = start_cluster(workspace, root, about["peers"])
-        content = {member.data_dir.name: read_store(member, keyring, level) for member in members}
+        content = {member.dir.name: read_store(member, keyring, level) for member in members}
         listed = members[0].v3("cluster/member/list")
         content["cluster"] = listed["header"]["cluster_id"]
         content["members"] = {m["name"]: [m["ID"], m["peerURLs"]] for m in listed["members"]}
@@ -183,7 +181,7 @@ def open_fixture(workspace, root, about):
         for member in members:
             # Every notification of the fixture is recorded as done, and its receiver does not run.
             if re.search(rb"^cfgstore_notifications_failed_total\S* [1-9]", member.http("/metrics")[1], re.M):
-                raise Failure(f"member {member.data_dir.name} repeated a notification that was recorded as done")
+                raise AssertionError(f"member {member.dir.name} repeated a notification that was recorded as done")
         for member in members:
             member.kill()
         return content
@@ -221,32 +219,3 @@ def unpack(workspace, archive, name):
     root.mkdir(mode=0o700)
     workspace.run("tar", "--no-same-owner", "-xpzf", archive, "-C", root)
     return root
-
-
-def check(workspace, names):
-    def one(name):
-        path = FIXTURES / f"{name}.json"
-        try:
-            about = json.loads(path.read_text())
-            root = unpack(workspace, path.with_suffix(".tar.gz"), name.replace("/", "-"))
-            faults = list(differences(about["content"], open_fixture(workspace, root, about)))
-        except Exception as error:
-            faults = [f"{type(error).__name__}: {error}"]
-        for fault in faults[:5]:
-            print(f"FAIL {name}: {fault}", flush=True)
-        return not faults
-
-    fixtures = {f"{path.parent.name}/{path.stem}": path for path in sorted(FIXTURES.glob("*/*.json"))}
-    wanted = [fixture for fixture, path in fixtures.items() if not names or any(name in str(path) for name in names)]
-    possible = needs_root.select("tests/compat/stored.py", fixtures, wanted)
-    if wanted and not possible:
-        return 0
-    # A cluster waits for an election, so the others run meanwhile.
-    with concurrent.futures.ThreadPoolExecutor(6) as pool:
-        results = list(pool.map(one, sorted(possible, key=lambda name: "cluster" not in name)))
-    return report(sum(results), results.count(False))
-
-
-if __name__ == "__main__":
-    with new_workspace() as workspace:
-        sys.exit(check(workspace, sys.argv[1:]))

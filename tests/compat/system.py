@@ -1,32 +1,10 @@
 """The processes of the upgrade test: members, and hosts with an agent and php-fpm. Each may run either build."""
 
 import json
-import signal
-import socket
-import struct
 import urllib.parse
 
-from harness import HERE, PATIENCE, Failure, new_url, wait_for
-
-# What a call may raise while its server restarts or has no leader.
-OUTAGES = (Failure, OSError)
-
-
-def retry(what, call):
-    """Repeats a call until it neither fails nor returns a false value."""
-    errors = []
-
-    def attempt():
-        try:
-            return call()
-        except OUTAGES as error:
-            errors.append(error)
-            return None
-
-    try:
-        return wait_for(what, attempt)
-    except Failure as failure:
-        raise Failure(f"{failure}: {errors[-1]}" if errors else failure) from None
+from compat.workspace import HERE, new_url
+from harness import Fpm, eventually
 
 
 def host_name(build, name):
@@ -64,7 +42,7 @@ class Member:
 
     def wait_until_serving(self):
         self.server.ready()
-        retry(f"member {self.name} to serve", self.server.serves)
+        eventually(self.server.serves, f"member {self.name} to serve")
         self.id = int(self.server.v3("maintenance/status")["header"]["member_id"])
 
     @property
@@ -89,53 +67,21 @@ class Host:
 
     def start_fpm(self, build):
         if self.fpm:
-            self.fpm.send_signal(signal.SIGQUIT)
-            self.fpm.wait(PATIENCE)
-        log, pool = self.socket.with_suffix(".log"), self.socket.with_suffix(".conf")
-        pool.write_text(
-            f"[global]\ndaemonize = no\nerror_log = {log}\nprocess_control_timeout = {PATIENCE}\n"
-            f"[app]\nlisten = {self.socket}\npm = static\npm.max_children = 3\n"
-        )
-        settings = [f"extension={build.build}/cfgstore.so", f"cfgstore.endpoints={self.agent.endpoint}"]
-        settings += ["cfgstore.autostart=0", "cfgstore.timeout=30"]
-        command = ["php-fpm8.2", "-n", "--allow-to-run-as-root", "-y", pool, *(f"-d{text}" for text in settings)]
-        self.fpm = build.spawn(command, log)
-        retry(f"PHP on {self.name} to see its agent", lambda: self.request("alive"))
+            self.fpm.stop()
+        settings = [f"cfgstore.endpoints={self.agent.socket}", "cfgstore.timeout=30"]
+        self.fpm = Fpm(build.world, *settings, workers=3, address=self.socket, build=build.build, env=build.env)
+        eventually(lambda: bool(self.request("alive")), f"PHP on {self.name} to see its agent")
 
     def request(self, action, key=""):
-        """Runs application.php. An exception of cfgstore becomes a Failure, and any other output a ValueError."""
+        """Runs application.php. An exception of cfgstore fails an assertion, and other output is a ValueError."""
         query = urllib.parse.urlencode({"action": action, "key": key})
-        variables = {"SCRIPT_FILENAME": str(HERE / "application.php"), "REQUEST_METHOD": "GET", "QUERY_STRING": query}
-        body = fastcgi(self.socket, variables).partition(b"\r\n\r\n")[2]
+        head, body = self.fpm.respond(HERE / "application.php", query)
+        if not head:
+            raise ConnectionResetError("php-fpm closed the connection")
         try:
             response = json.loads(body)
         except ValueError:
             raise ValueError(f"PHP on {self.name} printed {body[:400]!r}") from None
         if "error" in response:
-            raise Failure(f"PHP on {self.name}: {response['error']}")
+            raise AssertionError(f"PHP on {self.name}: {response['error']}")
         return response["result"]
-
-
-def fastcgi(path, variables):
-    """Sends one request without a body, and returns the script's output."""
-    begin, end, parameters, stdin, stdout = 1, 3, 4, 5, 6
-
-    def record(kind, content=b""):
-        return struct.pack(">BBHHBx", 1, kind, 1, len(content), 0) + content
-
-    pairs = [(name.encode(), value.encode()) for name, value in variables.items()]
-    encoded = b"".join(struct.pack(">II", len(n) | 1 << 31, len(v) | 1 << 31) + n + v for n, v in pairs)
-    with socket.socket(socket.AF_UNIX) as connection, connection.makefile("rb") as stream:
-        connection.settimeout(PATIENCE)
-        connection.connect(str(path))
-        connection.sendall(record(begin, b"\0\1" + bytes(6)) + record(parameters, encoded))
-        connection.sendall(record(parameters) + record(stdin))
-        output = b""
-        while len(header := stream.read(8)) == 8:
-            _, kind, _, length, padding = struct.unpack(">BBHHBx", header)
-            content = stream.read(length + padding)[:length]
-            if kind == end:
-                return output
-            if kind == stdout:
-                output += content
-    raise ConnectionResetError("php-fpm closed the connection")

@@ -4,16 +4,16 @@ import itertools
 import json
 import sys
 
-from harness import Failure, Receiver, b64, new_url, wait_for
-from system import retry
-from zookeeper import ZooKeeper
+from compat.workspace import Receiver, b64, new_url
+from compat.zookeeper import ZooKeeper
+from harness import eventually
 
 NUMBERS = itertools.count(1)
 
 
 def require(condition, what):
     if not condition:
-        raise Failure(what)
+        raise AssertionError(what)
 
 
 class Writes:
@@ -46,7 +46,7 @@ class Writes:
 
     def every_member_refuses(self, name, value, reason):
         for member in self.members:
-            wait_for(f"member {member.name} to serve", member.server.serves)
+            eventually(member.server.serves, f"member {member.name} to serve")
             status, body = member.server.http("/v3/kv/put", json.dumps({"key": b64(name), "value": b64(value)}))
             require(status != 200 and reason in body, f"member {member.name} responded with {status}: {body}")
 
@@ -71,7 +71,7 @@ class Writes:
         self.put("revoked", "1", lease=revoked)
         self.v3("lease/revoke", ID=revoked)
         self.expected[self.prefix + "revoked"] = None
-        wait_for("a lease to expire", lambda: {"ID": expiring} not in self.v3("lease/leases")["leases"])
+        eventually(lambda: {"ID": expiring} not in self.v3("lease/leases")["leases"], "a lease to expire")
 
     def locks(self):
         self.cfgctl("lock", self.name, "--ttl", 60, "--", "true")
@@ -127,12 +127,13 @@ class Writes:
             self.put("short/key", value)
 
     def notifications(self):
-        receivers = {f"{self.name}-taken": Receiver(200), f"{self.name}-refused": Receiver(503)}
+        world = self.clients.world
+        receivers = {f"{self.name}-taken": Receiver(world, 200), f"{self.name}-refused": Receiver(world, 503)}
         for name, receiver in receivers.items():
             self.cfgctl("notify", "set", name, "--prefix", self.prefix + "told", "--webhook", receiver.url)
         self.put("told", "1")
-        wait_for("the notifications", lambda: all(receiver.requests for receiver in receivers.values()))
-        wait_for("a dead letter", lambda: self.cfgctl("notify", "dead-letters", f"{self.name}-refused").stdout)
+        eventually(lambda: all(receiver.requests for receiver in receivers.values()), "the notifications")
+        eventually(lambda: self.cfgctl("notify", "dead-letters", f"{self.name}-refused").stdout, "a dead letter")
         self.cfgctl("notify", "retry", f"{self.name}-refused", "--forget")
         for name in receivers:
             self.cfgctl("notify", "remove", name)
@@ -154,7 +155,7 @@ class Writes:
             self.cfgctl("put", self.prefix + name, 1, "--ttl", ttl)
             if name == "kept":
                 self.put(name, "2")
-        wait_for("a key to expire", lambda: "kvs" not in self.v3("kv/range", key=b64(self.prefix + "shortened")))
+        eventually(lambda: "kvs" not in self.v3("kv/range", key=b64(self.prefix + "shortened")), "a key to expire")
         self.expected.update({self.prefix + "lasting": "1", self.prefix + "shortened": None})
 
     def services(self):
@@ -231,9 +232,9 @@ def wait_for_instances(members, service, count):
     def all_agree():
         return all(len(member.server.v3("kv/range", **keys).get("kvs", [])) == count for member in members)
 
-    retry(f"{count} instances of {service}", all_agree)
+    eventually(all_agree, f"{count} instances of {service}")
 
 
 def change_members(member, action, **request):
     """Members refuse a change until a majority responds, and a promotion until the learner has caught up."""
-    return retry(f"member {action}", lambda: member.server.v3(f"cluster/member/{action}", **request))
+    return eventually(lambda: member.server.v3(f"cluster/member/{action}", **request), f"member {action}")

@@ -1,9 +1,9 @@
 """Enough of ZooKeeper's protocol to write nodes and to read them back."""
 
-import socket
 import struct
 
-from harness import PATIENCE, Failure, b64, port_of, wait_for
+from compat.workspace import b64, port_of
+from harness import connect, eventually
 
 
 class ZooKeeper:
@@ -12,14 +12,14 @@ class ZooKeeper:
     @classmethod
     def session(cls, url, login=None):
         client = cls()
-        wait_for("ZooKeeper's port", lambda: client.connect(url))
+        eventually(lambda: client.connect(url), "ZooKeeper's port")
         if login:
             client.call(100, struct.pack(">i", 0) + cls.text("digest") + cls.text(login), xid=-4)
         return client
 
     def connect(self, url):
         try:
-            self.socket = socket.create_connection(("127.0.0.1", port_of(url)), PATIENCE)
+            self.socket = connect(port_of(url))
             self.exchange(struct.pack(">iqiq", 0, 0, 40000, 0) + self.text(bytes(16)) + b"\0")
             return True
         except (OSError, EOFError):
@@ -56,7 +56,7 @@ class ZooKeeper:
     def call(self, operation, body, xid=1):
         self.exchange(struct.pack(">ii", xid, operation) + body)
         if error := self.take(">iqi")[2]:
-            raise Failure(f"ZooKeeper's operation {operation} failed with {error}")
+            raise AssertionError(f"ZooKeeper's operation {operation} failed with {error}")
 
     def acl(self, entries):
         packed = (struct.pack(">i", rights) + self.text(scheme) + self.text(id) for rights, scheme, id in entries)

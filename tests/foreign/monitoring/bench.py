@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Prints the share of a busy member's CPU time that monitoring uses (make bench-monitoring).
 
 One per cent is below the noise between two runs, so each part is measured by itself:
@@ -6,7 +6,7 @@ One per cent is below the noise between two runs, so each part is measured by it
 - The counters cannot be turned off, so perf samples their functions. That misses increments which are inlined
   elsewhere. Timers and Raft read the clock too, so all readings together are an upper bound for those of the counters.
 - Hosts report to three idle members. Each report then wakes a member, which costs more than on a busy one.
-usage: unshare --net --mount bench.py [ROUNDS [SECONDS]]
+usage: PYTHONPATH=tests unshare --net bench.py [ROUNDS [SECONDS]]
 """
 import collections
 import contextlib
@@ -20,9 +20,10 @@ import statistics
 import sys
 import time
 
-import fleet
-from harness import SCRATCH, Server, background, equal, eventually, fetch, kill, run, session, spawn
-from system import start_member
+from foreign.monitoring import fleet
+from foreign.monitoring.servers import Server, background, equal, fetch
+from foreign.monitoring.system import start_member
+from harness import World, environment, eventually, kill_group, run
 
 OFTEN, OTLP = "--metrics-push-interval=100ms", "--otlp-endpoint=http://127.0.0.1:4318"
 # Each export has its flags, and a function from the puts per second to its usual number per second.
@@ -63,14 +64,14 @@ def cpu_seconds(server):
 
 @contextlib.contextmanager
 def busy_member(*flags):
-    member = Server(1, "--listen-client-urls=http://127.0.0.1:2379", *flags).ready()
+    member = Server(world, 1, "--listen-client-urls=http://127.0.0.1:2379", *flags).ready()
     # etcdctl makes up to 8,000 puts per second, for one minute.
-    load = spawn("load", "etcdctl", "check", "perf", "--load=l", ETCDCTL_API="3")
+    load = world.spawn("etcdctl", "check", "perf", "--load=l", env=environment(ETCDCTL_API="3"))
     eventually(lambda: equal(member["etcd_mvcc_put_total"] > 1000, True))
     yield member
     assert load.poll() is None, "the load ended early: use fewer seconds"
-    kill(load)
-    kill(member.process)
+    kill_group(load)
+    member.remove()
     shutil.rmtree(member.dir)
 
 
@@ -93,10 +94,10 @@ def measure(export, flags, seconds):
 
 def profile(seconds):
     """Returns the shares of the counters and of the clock in a busy member's CPU time."""
-    data = SCRATCH / "perf.data"
+    data = world.dir / "perf.data"
     with busy_member() as member:
         run("perf", "record", "-N", "-ecpu-clock", "-F10000", f"-o{data}", f"-p{member.process.pid}", "sleep", str(seconds))
-    symbols = [line.split(maxsplit=1)[1] for line in run("perf", "script", f"-i{data}", "-Fip,sym").splitlines()]
+    symbols = [line.split(maxsplit=1)[1] for line in run("perf", "script", f"-i{data}", "-Fip,sym").stdout.splitlines()]
     shares = [statistics.mean(bool(test(symbol)) for symbol in symbols) for test in (COUNTERS.match, CLOCK.search)]
     assert all(shares), "perf found no symbols"
     return shares
@@ -110,7 +111,7 @@ def cost_of_hosts():
         return (sum(map(cpu_seconds, members)) - before) / (time.monotonic() - began) / len(members)
 
     resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
-    members = [start_member(number) for number in (1, 2, 3)]
+    members = [start_member(world, number) for number in (1, 2, 3)]
     for member in members:
         member.ready()
     idle = usage(lambda: time.sleep(3))
@@ -121,7 +122,7 @@ def cost_of_hosts():
     listed = json.loads(members[0].ctl("hosts", "--json"))["hosts"]
     equal(sum(host["state"] != "silent" for host in listed), HOSTS)
     for member in members:
-        kill(member.process)
+        member.remove()
         shutil.rmtree(member.dir)
     return reporting - idle
 
@@ -149,5 +150,6 @@ def main(rounds=3, seconds=2):
         print(f"{export:28}{statistics.median(values):9.3%}{min(values):9.3%}{max(values):9.3%}")
 
 
-with session():
+run("ip", "link", "set", "lo", "up")
+with World() as world:
     main(*map(int, sys.argv[1:]))

@@ -7,10 +7,10 @@ from urllib.parse import urlparse
 
 import yaml
 from datadog_checks.base import AgentCheck, OpenMetricsBaseCheck, OpenMetricsBaseCheckV2
-from datadog_checks.base.stubs import aggregator
+from datadog_checks.base.stubs import aggregator, datadog_agent  # noqa: F401
 
-import fpm
-from harness import HERE, SHIPPED, equal
+from foreign.monitoring import fpm
+from foreign.monitoring.servers import HERE, SHIPPED, equal
 
 ETCD_NAMES = {raw: name or raw for raw, name in yaml.safe_load((HERE / "etcd-check.yaml").read_text()).items()}
 
@@ -79,18 +79,9 @@ def collect(check, **settings):
     return series
 
 
-def scraped(servers):
-    return set().union(*(collect(OpenMetrics, openmetrics_endpoint=server.page) for server in servers))
+def scraped(*pages):
+    return set().union(*(collect(OpenMetrics, openmetrics_endpoint=page) for page in pages))
 
 
-def pushed(lines):
-    """Returns the series in DogStatsD lines, in the form of `collect`."""
-    return {
-        (line.split(":")[0], line.split("|")[1], frozenset(line.partition("|#")[2].split(",")))
-        for line in list(lines)
-        if not line.startswith("_e{")
-    }
-
-
-def tag_names(tags):
-    return {tag.split(":")[0] for tag in tags}
+def lacking_of_etcd(names):
+    return [raw for raw, name in ETCD_NAMES.items() if f"etcd.{name}" not in names]

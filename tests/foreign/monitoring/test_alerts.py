@@ -1,14 +1,18 @@
 """Each fault raises exactly the right alerts in Prometheus, and they end with it."""
 import contextlib
+import json
 import os
+import re
 import shutil
 
-from datadog_checks.base.stubs import aggregator
+import pytest
 
-import fpm
-from datadog import Etcd, attempt
-from harness import FULL, equal, eventually, kill, run
-from system import put, query
+from foreign.monitoring import fpm
+from foreign.monitoring.servers import FETCH, equal, eventually, rules, texts
+from foreign.monitoring.system import put, query, start_prometheus
+from harness import LONG, run
+
+pytestmark = [pytest.mark.isolated, pytest.mark.fetches(FETCH)]
 
 FAILURES = "Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"
 SIZE, IN_USE = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"
@@ -24,10 +28,15 @@ ETCD_ALERTS = {
     "growth": f"predict_linear({SIZE}[1m], 60) > etcd_server_quota_backend_bytes",
     "fragmentation": f"{IN_USE} < {SIZE} / 2",
 }
-# These conditions are rightly true on an overloaded machine, so only the full run checks them.
-if FULL:
+# These conditions are rightly true on an overloaded machine, so only the long run checks them.
+if LONG:
     for metric, limit in ("network_peer_round_trip_time", 0.15), ("disk_wal_fsync_duration", 0.5), ("disk_backend_commit_duration", 0.25):
         ETCD_ALERTS[metric] = f"histogram_quantile(0.99, rate(etcd_{metric}_seconds_bucket[10s])) > {limit}"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def prometheus(shared_world, system):
+    start_prometheus(shared_world)
 
 
 def etcd_alerts():
@@ -46,17 +55,34 @@ def firing(**expected):
 @contextlib.contextmanager
 def stopped(*servers):
     for server in servers:
-        kill(server.process)
+        server.kill()
     try:
         yield
     finally:
         for server in servers:
-            server.start()
+            server.start(wait=False)
     eventually(firing)
 
 
+def test_prometheus_queries_have_data(system):
+    # Without its threshold, a rule has data on a healthy system.
+    pending = [(re.sub(r" (==|<|>) [\d.]+", "", rule["expr"]), []) for rule in rules()]
+    for text in texts("grafana/*.json"):
+        board = json.loads(re.sub(r"\$(job|instance)", ".+", text).replace("$__rate_interval", "5m"))
+        for target in board["annotations"]["list"] + [target for panel in board["panels"] for target in panel["targets"]]:
+            pending.append((target["expr"], re.findall(r"\w+", target.get("legendFormat", ""))))
+        for variable in board["templating"]["list"]:
+            pending += [(series, [label]) for series, label in re.findall(r"label_values\((.*), (\w+)\)", variable["query"])]
+
+    @eventually
+    def _():
+        system.agent.ctl("lock", "job", "--", "true")
+        pending[:] = [(expr, labels) for expr, labels in pending if not any(set(labels) <= set(s) for s in query(expr))]
+        equal(pending, [])
+
+
 def test_a_healthy_cluster_raises_no_alert(system):
-    megabytes = 150 if FULL else 2
+    megabytes = 150 if LONG else 2
     for number in range(2 * megabytes):
         eventually(lambda: put(system.members[number % 3].client_url, b"data/%d" % number, os.urandom(500_000)))
 
@@ -67,11 +93,11 @@ def test_a_healthy_cluster_raises_no_alert(system):
         equal(etcd_alerts(), set())
 
 
-def test_a_killed_leader_is_only_a_member_that_is_down(system):
+def test_a_killed_leader_is_only_a_member_that_is_down(system, datadog):
     leader = system.leader()
     with stopped(leader):
-        assert attempt(Etcd, prometheus_url=f"{leader.client_url}/metrics")
-        aggregator.assert_service_check("etcd.prometheus.health", Etcd.CRITICAL)
+        assert datadog.attempt(datadog.Etcd, prometheus_url=f"{leader.client_url}/metrics")
+        datadog.aggregator.assert_service_check("etcd.prometheus.health", datadog.Etcd.CRITICAL)
 
         @eventually
         def _():
@@ -109,7 +135,8 @@ def test_a_full_disk_raises_alerts_on_its_member(system):
     eventually(firing)
 
 
-def full_test_failing_requests_raise_an_alert_for_their_pool(_system):
+@pytest.mark.long
+def test_failing_requests_raise_an_alert_for_their_pool():
     @eventually
     def _():
         fpm.request(fpm.COUNTED, "fail")
@@ -118,6 +145,7 @@ def full_test_failing_requests_raise_an_alert_for_their_pool(_system):
     eventually(firing)
 
 
-def full_test_a_stopped_agent_raises_one_alert(system):
+@pytest.mark.long
+def test_a_stopped_agent_raises_one_alert(system):
     with stopped(system.agent):
         eventually(lambda: firing(AgentDown=[system.agent]))

@@ -3,39 +3,38 @@ import gzip
 import http.server
 import socket
 
-from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
-from opentelemetry.proto.trace.v1.trace_pb2 import TracesData
+import pytest
 
-from harness import SCRATCH, SHIPPED, Server, background, equal, eventually, kill, run, spawn
-from test_pushing import traced_php
-
-# The metrics and spans that have arrived, as (name, host.name of the resource).
-arrived = set()
+from foreign.monitoring.fpm import traced_php
+from foreign.monitoring.servers import FETCH, SHIPPED, TOOLS, Server, background, equal, eventually
+from harness import environment, kill_group, run
 
 
 class Backend(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
-        signal, model = {"/v1/metrics": ("metrics", MetricsData), "/v1/traces": ("spans", TracesData)}[self.path]
-        data = model.FromString(gzip.decompress(self.rfile.read(int(self.headers["Content-Length"]))))
-        for source in getattr(data, f"resource_{signal}"):
-            host = {pair.key: pair.value.string_value for pair in source.resource.attributes}.get("host.name")
-            for scope in getattr(source, f"scope_{signal}"):
-                arrived.update((item.name, host) for item in getattr(scope, signal))
+        self.server.requests.append((self.path, gzip.decompress(self.rfile.read(int(self.headers["Content-Length"])))))
         self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
 
 
-def full_test_each_receiver_reaches_the_backend(_system):
+@pytest.mark.isolated
+@pytest.mark.long
+@pytest.mark.fetches(FETCH, "--long")
+def test_each_receiver_reaches_the_backend(world, models):
+    def arrived():
+        return {item for request in list(backend.requests) for item in models.otlp_items(*request)}
+
     backend = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Backend)
+    backend.requests = []
     background(backend.serve_forever)
-    # Other receivers of the tests have the standard addresses.
+    # The collector scrapes the server's address.
     config = (SHIPPED / "otel/collector.yaml").read_text().replace("127.0.0.1", "127.0.0.18").replace(":431", ":531")
-    (SCRATCH / "collector.yaml").write_text(config)
-    url = f"http://127.0.0.1:{backend.server_port}"
-    run("env", f"OTLP_BACKEND={url}", "collector", "validate", f"--config={SHIPPED}/otel/collector.yaml")
-    collector = spawn("collector", "collector", f"--config={SCRATCH}/collector.yaml", OTLP_BACKEND=url)
+    (world.dir / "collector.yaml").write_text(config)
+    env = environment(OTLP_BACKEND=f"http://127.0.0.1:{backend.server_port}")
+    run(TOOLS / "bin/collector", "validate", f"--config={SHIPPED}/otel/collector.yaml", env=env)
+    collector = world.spawn(TOOLS / "bin/collector", "--config=collector.yaml", env=env)
     # The metrics arrive by HTTP, and the spans by gRPC.
     server = Server(
-        18, "--otlp-endpoint=http://127.0.0.18:5318", "--metrics-push-interval=3s",
+        world, 18, "--otlp-endpoint=http://127.0.0.18:5318", "--metrics-push-interval=3s",
         "--enable-distributed-tracing", "--distributed-tracing-address=127.0.0.18:5317",
     ).ready()
     names = ["cfgstore.store.revision", "cfgstore.php.request.duration", "etcdserverpb.KV/Put", "etcd_server_has_leader",
@@ -46,10 +45,10 @@ def full_test_each_receiver_reaches_the_backend(_system):
         traced_php(server, "$config->put('key', 1); $config->get('key');")
         with socket.socket(type=socket.SOCK_DGRAM) as statsd:
             statsd.sendto(b"shop.orders:1|c|#pool:shop\nshop.total:9.5|d", ("127.0.0.18", 8125))
-        equal({(name, socket.gethostname()) for name in names} - arrived, set())
+        equal({(name, socket.gethostname()) for name in names} - arrived(), set())
 
-    kill(server.process)
-    kill(collector)
-    equal([name for name, _ in list(arrived) if name.startswith("cfgstore_")], [])
-    log = (SCRATCH / "collector.log").read_text().splitlines()
+    server.kill()
+    kill_group(collector)
+    equal([name for name, _ in arrived() if name.startswith("cfgstore_")], [])
+    log = collector.log().splitlines()
     equal([line for line in log if "deprecated" in line.lower()], [])

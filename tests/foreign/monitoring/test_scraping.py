@@ -5,54 +5,54 @@ import os
 import re
 import signal
 import socket
-import subprocess
 
-from datadog_checks.base.stubs import aggregator, datadog_agent
+import pytest
 
-import fpm
-from datadog import ETCD_NAMES, Etcd, OpenMetrics, PhpFpm, collect, scraped, tag_names
-from harness import BUILD, PATIENCE_SECS, ROOT, SCRATCH, Server, equal, eventually, fetch, kill, run, samples, spawn
-from system import put
+from foreign.monitoring import fpm
+from foreign.monitoring.servers import FETCH, PROMTOOL, Server, equal, eventually, fetch, samples, tag_names
+from foreign.monitoring.system import put
+from harness import BUILD, PATIENCE_SECS, ROOT, run
+
+pytestmark = [pytest.mark.isolated, pytest.mark.fetches(FETCH)]
 
 
 def test_pages_are_valid_small_and_compressed(system):
     for server in system.leader(), system.agent, system.embedded:
         page = gzip.decompress(fetch(server.page, headers={"Accept-Encoding": "gzip"})).decode()
-        lint = subprocess.run(["promtool", "check", "metrics"], input=page, capture_output=True, text=True)
+        lint = run(PROMTOOL, "check", "metrics", stdin=page, check=False)
         # Status 3 reports unconventional names, which etcd has.
         assert lint.returncode in (0, 3) and "cfgstore_" not in lint.stdout + lint.stderr, lint
         assert len(samples(server.page)) <= 1000
 
 
-def test_etcd_check_gets_every_metric_and_one_leader(system):
+def test_etcd_check_gets_every_metric_and_one_leader(system, datadog):
     @eventually
     def _():
         leaders = []
         for member in system.members:
-            series = collect(Etcd, prometheus_url=f"{member.client_url}/metrics")
+            series = datadog.collect(datadog.Etcd, prometheus_url=f"{member.client_url}/metrics")
             names = {name.removesuffix(".sum") for name, _, _ in series}
-            equal([raw for raw, name in ETCD_NAMES.items() if f"etcd.{name}" not in names], [])
-            aggregator.assert_service_check("etcd.prometheus.health", Etcd.OK)
+            equal(datadog.lacking_of_etcd(names), [])
+            datadog.aggregator.assert_service_check("etcd.prometheus.health", datadog.Etcd.OK)
             leaders += {tag for _, _, tags in series for tag in tags if tag.startswith("is_leader")}
         equal(sorted(leaders), ["is_leader:false", "is_leader:false", "is_leader:true"])
 
-    datadog_agent.assert_metadata("", {"version.major": "3", "version.minor": "6"})
+    datadog.datadog_agent.assert_metadata("", {"version.major": "3", "version.minor": "6"})
 
 
-def test_etcd_check_sees_the_types_and_tags_of_etcd(system):
+def test_etcd_check_sees_the_types_and_tags_of_etcd(world, system, datadog):
     def shapes(url):
-        return {name: (kind, tag_names(tags)) for name, kind, tags in collect(Etcd, prometheus_url=f"{url}/metrics")}
+        return {name: (kind, tag_names(tags)) for name, kind, tags in datadog.collect(datadog.Etcd, prometheus_url=f"{url}/metrics")}
 
     # A single member would report nothing about peers.
     cluster = "21=http://127.0.0.21:2380,22=http://127.0.0.22:2380"
-    members = []
     for number in 21, 22:
         client, peer = f"http://127.0.0.{number}:2379", f"http://127.0.0.{number}:2380"
-        members.append(spawn(
-            f"etcd{number}", "etcd", f"--name={number}", f"--data-dir={SCRATCH}/etcd{number}", f"--initial-cluster={cluster}",
+        world.spawn(
+            "etcd", f"--name={number}", f"--data-dir={world.dir}/etcd{number}", f"--initial-cluster={cluster}",
             f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
             f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}",
-        ))
+        )
 
     @eventually
     def _():
@@ -61,15 +61,12 @@ def test_etcd_check_sees_the_types_and_tags_of_etcd(system):
         assert "etcd.network.peer.sent.bytes.total" in theirs
         equal({name: (shape, ours.get(name)) for name, shape in theirs.items() if ours.get(name) != shape}, {})
 
-    for member in members:
-        kill(member)
 
-
-def test_etcd_check_works_with_tls_and_users(_system):
-    tls, url = SCRATCH / "tls", "https://127.0.0.1:2479"
+def test_etcd_check_works_with_tls_and_users(world, datadog):
+    tls, url = world.dir / "tls", "https://127.0.0.1:2479"
     run(BUILD / "cfgctl", "tls", "init", f"--dir={tls}", "--member=a", "--client=datadog")
     server = Server(
-        13, f"--listen-client-urls={url}", f"--cert-file={tls}/a.crt", f"--key-file={tls}/a.key",
+        world, 13, f"--listen-client-urls={url}", f"--cert-file={tls}/a.crt", f"--key-file={tls}/a.key",
         f"--trusted-ca-file={tls}/ca.crt", "--client-cert-auth",
     ).ready()
     server.ctl("user", "add", "root", "--no-password")
@@ -77,25 +74,25 @@ def test_etcd_check_works_with_tls_and_users(_system):
     server.ctl("auth", "enable")
     files = {"tls_ca_cert": f"{tls}/ca.crt", "tls_cert": f"{tls}/datadog.crt", "tls_private_key": f"{tls}/datadog.key"}
     for page in f"{url}/metrics", server.page:
-        eventually(lambda: collect(Etcd, prometheus_url=page, **files))
-        aggregator.assert_metric("etcd.server.is_leader", 1)
-    kill(server.process)
+        eventually(lambda: datadog.collect(datadog.Etcd, prometheus_url=page, **files))
+        datadog.aggregator.assert_metric("etcd.server.is_leader", 1)
 
 
-def test_openmetrics_check_gets_every_documented_metric(system):
+def test_openmetrics_check_gets_every_documented_metric(system, datadog):
+    pages = [server.page for server in system.servers]
     documented = set(re.findall(r"\| `(cfgstore\.\S+)` \| [gch]", (ROOT / "docs/monitoring.md").read_text()))
-    eventually(lambda: equal({name for name, _, _ in scraped(system.servers)} ^ documented, set()))
+    eventually(lambda: equal({name for name, _, _ in datadog.scraped(*pages)} ^ documented, set()))
 
 
-def test_openmetrics_check_reads_urls_and_sockets(system):
+def test_openmetrics_check_reads_urls_and_sockets(system, datadog):
     for role, settings in [
         ("member", {}),
         ("agent", {"openmetrics_endpoint": f"{system.agent.socket}/metrics"}),
         ("embedded", {"openmetrics_endpoint": f"{system.embedded.socket}/metrics"}),
     ]:
-        eventually(lambda: collect(OpenMetrics, **settings))
-        aggregator.assert_metric_has_tag("cfgstore.build_info", f"role:{role}")
-        aggregator.assert_service_check("cfgstore.openmetrics.health", OpenMetrics.OK)
+        eventually(lambda: datadog.collect(datadog.OpenMetrics, **settings))
+        datadog.aggregator.assert_metric_has_tag("cfgstore.build_info", f"role:{role}")
+        datadog.aggregator.assert_service_check("cfgstore.openmetrics.health", datadog.OpenMetrics.OK)
 
 
 def test_peers_agree_on_their_traffic(system):
@@ -112,11 +109,11 @@ def test_peers_agree_on_their_traffic(system):
         assert sent > 200_000 and abs(sent - received) < sent / 10, (sent, received)
 
 
-def test_pools_are_reported_with_busy_and_killed_workers(system):
+def test_pools_are_reported_with_busy_and_killed_workers(system, datadog):
     def reports(**values):
-        collect(OpenMetrics, openmetrics_endpoint=system.agent.page)
+        datadog.collect(datadog.OpenMetrics, openmetrics_endpoint=system.agent.page)
         for name, value in values.items():
-            aggregator.assert_metric(f"cfgstore.php.{name.replace('_', '.')}", value, ["pool:counted"])
+            datadog.aggregator.assert_metric(f"cfgstore.php.{name.replace('_', '.')}", value, ["pool:counted"])
 
     for number in range(100):
         fpm.request(fpm.COUNTED, "fail" if number < 5 else "")
@@ -127,9 +124,9 @@ def test_pools_are_reported_with_busy_and_killed_workers(system):
 
             @eventually
             def _():
-                collect(PhpFpm)
-                aggregator.assert_metric("php_fpm.active_processes", 2, ["pool:counted"])
-                aggregator.assert_service_check("php_fpm.can_ping", PhpFpm.OK)
+                datadog.collect(datadog.PhpFpm)
+                datadog.aggregator.assert_metric("php_fpm.active_processes", 2, ["pool:counted"])
+                datadog.aggregator.assert_service_check("php_fpm.can_ping", datadog.PhpFpm.OK)
                 reports(processes=2, requests_count=100, request_errors_count=5)
 
             for worker in workers:

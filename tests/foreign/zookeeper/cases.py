@@ -1,7 +1,7 @@
 """Requests whose responses must equal ZooKeeper's. Each case receives a Transcript and the path of a new node."""
 import random
 
-from wire import Long, Op
+from foreign.zookeeper.wire import Long, Op
 
 READ, WRITE, CREATE, DELETE, ADMIN, ALL = 1, 2, 4, 8, 16, 31
 OPEN = [(ALL, "world", "anyone")]

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fetches pinned, unmodified releases into $CFGSTORE_FOREIGN_DIR/zookeeper/NAME, unless they are already there.
-# usage: fetch.sh NAME…    NAME is kazoo, go-zookeeper or a profile of pom.xml
+# usage: fetch.sh NAME…    NAME is kazoo, go-zookeeper, a profile of pom.xml, or adapters after zookeeper and junit
 set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 root=$here/../../..
@@ -12,6 +12,7 @@ for name in "$@"; do
     case $name in
         kazoo) pins=$(cat requirements.txt) ;;
         go-zookeeper) pins=$(cat go/go.sum) ;;
+        adapters) pins=$(sha256sum pom.xml junit/*.java) ;;
         *) pins=$(sed -n "\|<id>$name</id>|,\|</profile>|p" pom.xml) ;;
     esac
     [ "$(cat "$out/made-from" 2>/dev/null)" != "${pins:?pom.xml has no profile $name}" ] || continue
@@ -22,6 +23,8 @@ for name in "$@"; do
                 --root-user-action=ignore --no-compile --no-deps --target "$out" -r requirements.txt ;;
         go-zookeeper)
             (cd go && "$root/scripts/fetch/go.sh" test -c -vet=off -o "$out/zk.test" github.com/go-zookeeper/zk) ;;
+        adapters)
+            javac -proc:none -d "$out" -cp "$foreign/zookeeper/zookeeper/*:$foreign/zookeeper/junit/*" junit/*.java ;;
         *)
             MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" mvn -q -B -P "$name" \
                 "-Dmaven.repo.local=$foreign/m2" dependency:copy-dependencies "-DoutputDirectory=$out" ;;

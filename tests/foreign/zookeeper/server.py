@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Becomes the server that a zoo.cfg describes: cfgstored, or the ZooKeeper that $BASELINE_PROFILE names.
+"""Becomes the server that a zoo.cfg describes: $SERVER_CFGSTORED, or ZooKeeper if $SERVER_JAVA has its command.
 
 usage: server.py [-DPROPERTY=VALUE…] ZOO_CFG
 Other arguments are ignored, so that the suites can call this file as bin/java or bin/zkServer.sh.
@@ -7,8 +7,6 @@ Other arguments are ignored, so that the suites can call this file as bin/java o
 import os
 import sys
 from pathlib import Path
-
-from paths import BUILD, class_path, java
 
 FLAG_BY_SETTING = {
     "minSessionTimeout": "--zookeeper-min-session-timeout={}ms",
@@ -63,7 +61,8 @@ def cfgstored(settings):
     tick_ms = int(settings["tickTime"])
     settings = {"minSessionTimeout": 2 * tick_ms, "maxSessionTimeout": 20 * tick_ms} | settings
     return [
-        BUILD / "cfgstored", f"--data-dir={settings['dataDir']}/store", f"--mirror-dir={settings['dataDir']}/mirror",
+        os.environ["SERVER_CFGSTORED"],
+        f"--data-dir={settings['dataDir']}/store", f"--mirror-dir={settings['dataDir']}/mirror",
         f"--listen-zookeeper-urls=http://127.0.0.1:{settings['clientPort']}",
         *cluster_flags(settings), *tls_flags(settings),
         *(flag.format(settings[name]) for name, flag in FLAG_BY_SETTING.items() if name in settings),
@@ -74,9 +73,9 @@ def main():
     config = Path(sys.argv[-1])
     words = sys.argv + os.environ.get("SERVER_JVMFLAGS", "").split()
     properties = [word for word in words if word.startswith("-D")]
-    if profile := os.environ.get("BASELINE_PROFILE"):
-        command = java(
-            class_path(profile), "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.4lw.commands.whitelist=*",
+    if java := os.environ.get("SERVER_JAVA"):
+        command = (
+            *java.splitlines(), "-Dzookeeper.admin.enableServer=false", "-Dzookeeper.4lw.commands.whitelist=*",
             *properties, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config,
         )
     else:

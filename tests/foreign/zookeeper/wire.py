@@ -5,7 +5,8 @@ import socket
 import struct
 from typing import NamedTuple
 
-from harness import PATIENCE_SECS, equal
+from foreign.zookeeper.ensemble import equal
+from harness import PATIENCE_SECS
 
 Op = enum.IntEnum("Op", dict(
     error=-1, create=1, delete=2, exists=3, getData=4, setData=5, getACL=6, setACL=7, getChildren=8, sync=9,

@@ -14,7 +14,7 @@ import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 
-/** Runs a test class, or the named methods of it, and prints the results for run.py. */
+/** Runs a test class, or the named methods of it, and prints the results for suites.py. */
 public class Runner implements TestExecutionListener {
     /** The original standard output, which tests of the command line replace. */
     private static final PrintStream LOG = System.out;

@@ -1,6 +1,4 @@
-"""Rolls three members, two agents and php-fpm forward under load, from $CFGSTORE_OLD_BUILD_DIR to $CFGSTORE_BUILD_DIR.
-
-usage: upgrade.py OLD_COMMIT
+"""Rolls three members, two agents and php-fpm forward under load, from an earlier commit to the build.
 
 While the versions are mixed, every kind of write passes through an old and a new member, with an old and a new leader.
 After each kind, all members must apply a further write. After each round, every member and every host must hold all
@@ -10,16 +8,21 @@ that was acknowledged, and the members' hashes must agree.
 import base64
 import contextlib
 import json
-import sys
+import os
 import time
+from pathlib import Path
 
-from harness import Failure, b64, new_workspace, report
-from load import through_host, through_member
-from populate import purge_log
-from system import Host, Member, retry
-from writes import NUMBERS, Writes, change_members, require, wait_for_instances
-from zookeeper import ZooKeeper
+import pytest
 
+from compat.load import through_host, through_member
+from compat.populate import purge_log
+from compat.system import Host, Member
+from compat.workspace import HERE, Workspace, b64
+from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
+from compat.zookeeper import ZooKeeper
+from harness import FOREIGN, ROOT, eventually, fetch, run
+
+OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or "194d852a"
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
 LACKS = {"194d852a": set()}
@@ -35,7 +38,7 @@ class Upgrade:
         self.members = [Member(name) for name in "abc"]
         self.hosts = [Host(name, new.directory, self.members) for name in ("web1", "web2")]
         self.registered = [] if "services" in lacks else list(self.hosts)
-        self.expected, self.writers, self.passed = {}, [], 0
+        self.expected, self.writers = {}, []
 
     def describe(self, member):
         return f"{'old' if member.build is self.old else 'new'} member {member.name}"
@@ -51,7 +54,6 @@ class Upgrade:
         print(f"{name} …", end=" ")
         began = time.monotonic()
         yield
-        self.passed += 1
         print(f"ok, {time.monotonic() - began:.0f} s")
 
     def run(self):
@@ -82,8 +84,6 @@ class Upgrade:
             while self.registered:
                 self.registered.pop().agent.cfgctl("service", "deregister", "web")
             self.verify()
-        for writer in self.writers:
-            writer.ended.set()
         print("acknowledged under load:", ", ".join(f"{w.acknowledged} through {w.name}" for w in self.writers))
 
     def start(self):
@@ -101,6 +101,8 @@ class Upgrade:
             host.agent.cfgctl("service", "register", "web")
         self.writers = [through_member(member, self.expected) for member in self.members]
         self.writers += [through_host(host, self.expected) for host in self.hosts]
+        for writer in self.writers:
+            self.new.world.callback(writer.ended.set)
         self.verify()
 
     def restart(self, member, build, zookeeper=False):
@@ -114,7 +116,7 @@ class Upgrade:
                 current.server.v3("maintenance/transfer-leadership", targetID=str(leader.id))
             return all(member.leader_id() == leader.id for member in self.members)
 
-        retry(f"member {leader.name} to lead", is_leader)
+        eventually(is_leader, f"member {leader.name} to lead")
 
     def write_everything(self, leader, clients_by_member):
         print(f"{self.describe(leader)} leads:")
@@ -147,7 +149,7 @@ class Upgrade:
             return
         try:
             getattr(writes, kind)()
-        except Failure as failure:
+        except AssertionError as failure:
             require(REFUSAL in str(failure), f"the write was not refused cleanly: {failure}")
             print("refused,", end=" ")
 
@@ -169,7 +171,7 @@ class Upgrade:
         guest.start(self.old if may_be_old else self.new, [*self.members, guest], state="existing")
         change_members(leader, "promote", ID=added)
         guest.wait_until_serving()
-        require(any((guest.server.data_dir / "snapshot").iterdir()), "the member joined without a snapshot")
+        require(any((guest.server.dir / "snapshot").iterdir()), "the member joined without a snapshot")
         self.compare([*self.members, guest])
         change_members(leader, "remove", ID=added)
         guest.server.kill()
@@ -187,8 +189,8 @@ class Upgrade:
         wait_for_instances(self.members, "web", len(self.registered))
         expected = dict(self.expected)
         for host in self.hosts:
-            retry(f"the mirror of {host.name}", lambda host=host: self.holds(host.name, mirror_of(host), expected))
-            retry(f"PHP on {host.name} to see its agent", lambda host=host: host.request("alive"))
+            eventually(lambda host=host: self.holds(host.name, mirror_of(host), expected), f"the mirror of {host.name}")
+            eventually(lambda host=host: bool(host.request("alive")), f"PHP on {host.name} to see its agent")
 
     def compare(self, members):
         self.check_members_apply(members)
@@ -199,7 +201,7 @@ class Upgrade:
             for writer in self.writers:
                 paused.enter_context(writer.turn)
             # The members apply an entry at different moments, so one difference is not yet a fault.
-            retry("the members to agree", lambda: self.agree(members))
+            eventually(lambda: self.agree(members), "the members to agree")
 
     def agree(self, members):
         found = {member.name: self.digest(member.server) for member in members}
@@ -209,7 +211,7 @@ class Upgrade:
     def digest(self, server):
         hashed = server.v3("maintenance/hashkv")
         digest = [hashed["header"]["revision"], hashed["hash"], hashed.get("compact_revision")]
-        cfgctl = [self.new.build / "cfgctl", "--endpoints", server.endpoint, "--timeout=60", "--json"]
+        cfgctl = [self.new.build / "cfgctl", "--endpoints", server.socket, "--timeout=60", "--json"]
         digest += [self.new.run(*cfgctl, rules, "list").stdout for rules in ("schema", "retention")]
         digest.append(sorted(lease["ID"] for lease in server.v3("lease/leases").get("leases", [])))
         if "users" not in self.lacking():
@@ -234,19 +236,24 @@ def mirror_of(host):
     return {key: json.dumps(value) for key, value in host.request("all", "/data/").items()}
 
 
-def main(old_commit):
+@pytest.fixture
+def old_commit():
+    found = run("git", "rev-parse", "--verify", f"{OLD}^{{commit}}", check=False, cwd=ROOT)
+    assert found.returncode == 0, f"this clone has no commit {OLD}; a shallow clone needs `git fetch --unshallow`"
+    return found.stdout.strip()
+
+
+@pytest.fixture
+def old_build(old_commit):
+    if ready := os.environ.get("CFGSTORE_OLD_BUILD_DIR"):
+        return Path(ready).resolve()
+    cache = FOREIGN / "upgrade" / old_commit
+    fetch(HERE / "build-commit.sh", old_commit, cache)
+    return cache / "build"
+
+
+@pytest.mark.long
+@pytest.mark.timeout(func_only=True)
+def test_a_rolling_upgrade_loses_nothing(world, old_commit, old_build):
     lacks = next((kinds for commit, kinds in LACKS.items() if old_commit.startswith(commit)), set())
-    with new_workspace() as new, new_workspace("CFGSTORE_OLD_BUILD_DIR", new.directory) as old:
-        upgrade = Upgrade(old, new, lacks)
-        try:
-            upgrade.run()
-        except Exception as error:
-            print(f"\nFAIL {type(error).__name__}: {error}")
-            for log in sorted(new.directory.glob("*.log")):
-                print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-10:], sep="\n")
-            return report(upgrade.passed, 1)
-        return report(upgrade.passed, 0)
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    Upgrade(Workspace(world, old_build), Workspace(world), lacks).run()

@@ -1,10 +1,15 @@
 """Sends the requests of cases.py to cfgstored and to ZooKeeper, and compares the responses and events."""
 import difflib
-import traceback
 
-import cases
-from harness import Ensemble, report
-from wire import Connection, Long, Op, Stat
+import pytest
+
+from foreign.zookeeper import cases
+from foreign.zookeeper.ensemble import Ensemble, needs
+from foreign.zookeeper.wire import Connection, Long, Op, Stat
+
+pytestmark = [pytest.mark.isolated, needs("zookeeper")]
+
+OURS, THEIRS = 2181, 2182
 
 
 class Transcript:
@@ -66,16 +71,13 @@ def record(port, case):
     return transcript.lines
 
 
-def run(tests):
-    ours, theirs = 2181, 2182
-    Ensemble([ours])
-    Ensemble([theirs], BASELINE_PROFILE="zookeeper")
-    for name, case in vars(cases).items():
-        if name.startswith("test_") and (not tests or name in tests):
-            try:
-                expected, actual = record(theirs, case), record(ours, case)
-                print(*difflib.unified_diff(expected, actual, "ZooKeeper", "cfgstore", lineterm=""), sep="\n")
-                report(name, "passed" if actual == expected else "failed")
-            except (AssertionError, OSError):
-                traceback.print_exc()
-                report(name, "failed")
+@pytest.fixture(scope="module", autouse=True)
+def servers(shared_world):
+    Ensemble(shared_world, [OURS])
+    Ensemble(shared_world, [THEIRS], is_zookeeper=True)
+
+
+@pytest.mark.parametrize("case", [case for name, case in vars(cases).items() if name.startswith("test_")])
+def test_responses_are_equal(case):
+    expected, actual = record(THEIRS, case), record(OURS, case)
+    assert actual == expected, "\n".join(difflib.unified_diff(expected, actual, "ZooKeeper", "cfgstore", lineterm=""))

@@ -1,28 +1,20 @@
 """Each exception in docs/upgrade.md has the symptom that the page names, and its remedy works."""
 
-import http.client
-import json
 import shutil
 import sys
-import unittest
 
-from harness import PATIENCE, b64, new_url, new_workspace, port_of, run_unit_tests, wait_for
+import pytest
+
+from compat.workspace import Workspace, b64, new_url, status_with
+from harness import Case, eventually
 
 # Debian's user nobody, in the group of the servers that root starts.
 IN_THE_GROUP = ("setpriv", "--reuid=65534", "--regid=0", "--clear-groups")
 
 
-def status_with(url, header, value):
-    connection = http.client.HTTPConnection("127.0.0.1", port_of(url), timeout=PATIENCE)
-    connection.request("POST", "/v3/kv/range", json.dumps({"key": b64("x")}), {header: value})
-    status = connection.getresponse().status
-    connection.close()
-    return status
-
-
-class Remedies(unittest.TestCase):
+class Remedies(Case):
     def setUp(self):
-        self.workspace = self.enterContext(new_workspace())
+        self.workspace = Workspace(self.world)
         self.root = self.workspace.directory
 
     def start(self, *flags, name="store"):
@@ -44,14 +36,16 @@ class Remedies(unittest.TestCase):
             self.assertEqual(found, expected)
             server.kill()
 
+    @pytest.mark.root
     def test_a_prepared_directory_admits_the_group(self):
         cfgctl = self.for_everybody("cfgctl")
         self.workspace.run("install", "-d", "-m", "0750", "prepared")
         for name, is_admitted in (("new", False), ("prepared", True)):
-            command = [cfgctl, "--endpoints", self.start(name=name).endpoint, "--timeout=60", "put", "a", 1]
+            command = [cfgctl, "--endpoints", self.start(name=name).socket, "--timeout=60", "put", "a", 1]
             done = self.workspace.run(*IN_THE_GROUP, *command, check=False)
             self.assertEqual(done.returncode == 0, is_admitted, done)
 
+    @pytest.mark.root
     def test_the_group_reads_a_seed_after_chmod(self):
         cfgstored, server = self.for_everybody("cfgstored"), self.start()
         server.cfgctl("put", "a", 1)
@@ -62,17 +56,17 @@ class Remedies(unittest.TestCase):
         flags = [f"--endpoints={new_url()}", f"--seed={self.root}/seed.snap"]
         agent = self.workspace.start(self.root / "agent", *flags, program=[*IN_THE_GROUP, cfgstored])
         code = "posix_setuid(65534); echo cfgstore_get('a');"
-        self.assertEqual(self.workspace.php(code, "extension=posix", f"cfgstore.endpoints={agent.endpoint}"), "1")
+        self.assertEqual(agent.php(code, "extension=posix"), "1")
 
     def test_reads_work_with_a_readable_keyring_or_without_one(self):
         server, keyring = self.start(), self.root / "keyring.json"
         server.cfgctl("put", "a", 1)
         code = "try { echo cfgstore_get('a'); } catch (Cfgstore\\Exception\\SealedException) { echo 'sealed'; }"
-        settings = [f"cfgstore.endpoints={server.endpoint}", f"cfgstore.keyring={keyring}"]
-        self.assertEqual(self.workspace.php(code, *settings), "sealed")
-        self.assertEqual(self.workspace.php(code, settings[0]), "1")
+        setting = f"cfgstore.keyring={keyring}"
+        self.assertEqual(server.php(code, setting), "sealed")
+        self.assertEqual(server.php(code), "1")
         server.cfgctl("--keyring", keyring, "keys", "new", "--pattern", "/secret/*")
-        self.assertEqual(self.workspace.php(code, *settings), "1")
+        self.assertEqual(server.php(code, setting), "1")
 
     def test_destructive_commands_run_with_yes(self):
         server = self.start()
@@ -101,7 +95,7 @@ class Remedies(unittest.TestCase):
 client = cfgstore.open(sys.argv[1], call_timeout=60)
 for options in {}, {"exact": True}:
     print(client.get("db.port", None, **options), client.has("db.port", **options))"""
-        printed = self.workspace.run(sys.executable, "-c", code, server.endpoint).stdout
+        printed = self.workspace.run(sys.executable, "-c", code, server.socket).stdout
         self.assertEqual(printed, b"1 True\nNone False\n")
 
     def test_apply_prunes_an_exact_prefix_and_skips_a_hidden_file(self):
@@ -127,7 +121,7 @@ for options in {}, {"exact": True}:
             server.v3("lease/grant", ID=str(lease), TTL=600)
             server.v3("kv/put", key=b64("a"), value=b64("1"), lease=str(lease))
         server.cfgctl("del", "a")
-        wait_for("the end of one lease", lambda: server.v3("lease/leases").get("leases") == [{"ID": "7"}])
+        eventually(lambda: server.v3("lease/leases").get("leases") == [{"ID": "7"}], "the end of one lease")
 
     def test_python_reads_from_the_server_if_asked(self):
         code = """import cfgstore, sys
@@ -135,9 +129,5 @@ for options in {}, {"linearizable": True}:
     client = cfgstore.open(sys.argv[1], call_timeout=60, **options)
     client.put("a", 1)
     print(client.get("a"), client.mirror_status().synced)"""
-        printed = self.workspace.run(sys.executable, "-c", code, self.start().endpoint).stdout
+        printed = self.workspace.run(sys.executable, "-c", code, self.start().socket).stdout
         self.assertEqual(printed, b"1 True\n1 False\n")
-
-
-if __name__ == "__main__":
-    sys.exit(run_unit_tests())

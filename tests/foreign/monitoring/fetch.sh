@@ -1,11 +1,9 @@
 #!/usr/bin/env bash
-# Runs tests/foreign/monitoring against Prometheus and Datadog's tools, which it installs first. Most tests need root.
-# usage: test-monitoring.sh [--full] [TEST…]
-#   --full  also builds a DogStatsD server, Grafana's schema and an OpenTelemetry collector with Go, and
-#           tests the alerts with 150 MB of data
-#   TEST    a part of the names of the tests to run
+# Fetches Prometheus and Datadog's tools into $CFGSTORE_FOREIGN_DIR/monitoring, unless they are already there.
+# usage: fetch.sh [--long]
+#   --long  also builds a DogStatsD server, Grafana's schema and an OpenTelemetry collector with Go
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../../.."
 root=$PWD
 tools=${CFGSTORE_FOREIGN_DIR:-$root/target/foreign}/monitoring
 mkdir -p "$tools"
@@ -29,14 +27,11 @@ if [ ! -d "$tools/prometheus" ]; then
         mv unpacked prometheus
     )
 fi
-if [ "${1:-}" = --full ]; then
+pins=$(sha256sum go/go.sum go/grafana/main.go collector/go.sum collector/main.go)
+if [ "${1:-}" = --long ] && [ "$(cat "$tools/bin/made-from" 2>/dev/null)" != "$pins" ]; then
     (cd go && "$root/scripts/fetch/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
     # The flags only shorten the build: they omit optimisation and Prometheus' service discovery.
     (cd collector && "$root/scripts/fetch/go.sh" build -tags remove_all_sd -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' \
         -o "$tools/bin/" .)
+    echo "$pins" >"$tools/bin/made-from"
 fi
-
-export PATH=$tools/python/bin:$tools/prometheus/usr/bin:$tools/bin:$PATH:/usr/sbin
-[ "$(id -u)" -eq 0 ] || exec python run.py "$@"
-# In a network namespace, the shipped files work with their standard ports.
-exec unshare --net --mount python run.py "$@"

@@ -1,9 +1,13 @@
 """Programs that do their work against three members. A job ends at its first failure."""
 import subprocess
 
-from harness import Dialogue, Ensemble, equal, eventually, report
-from paths import HERE, ROOT, class_path, java
-from wire import Connection, Op
+import pytest
+
+from foreign.zookeeper.ensemble import HERE, Dialogue, Ensemble, class_path, equal, java, needs
+from foreign.zookeeper.wire import Connection, Op
+from harness import ROOT, eventually, kill_group
+
+pytestmark = pytest.mark.isolated
 
 PROGRAMS = HERE / "programs"
 URL_NODE = "/config/database/url"
@@ -12,8 +16,8 @@ URL_NODE = "/config/database/url"
 class ZkCli(Dialogue):
     """Runs the class that zkCli.sh starts. Maven Central has the class but not the script."""
 
-    def __init__(self, ensemble):
-        super().__init__(java(
+    def __init__(self, world, ensemble):
+        super().__init__(world, java(
             class_path("zookeeper"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=off",
             "org.apache.zookeeper.ZooKeeperMain", "-server", ensemble.address, "-waitforconnection",
         ), stderr=subprocess.STDOUT)
@@ -35,16 +39,17 @@ class ZkCli(Dialogue):
         equal(output, expected)
 
 
-def clients():
-    ensemble = Ensemble()
-    cli = ZkCli(ensemble)
+@needs("zookeeper")
+def test_clients(world):
+    ensemble = Ensemble(world)
+    cli = ZkCli(world, ensemble)
     cli.expect('create /config ""', "Created /config")
     cli.expect('create /config/database ""', "Created /config/database")
     cli.expect(f'create {URL_NODE} "jdbc:mysql://localhost:3306/shop"', f"Created {URL_NODE}")
     cli.expect(f"get {URL_NODE}", "jdbc:mysql://localhost:3306/shop")
     cli.expect("create -e /session alive", "Created /session")
     source = ROOT / "examples/java/WatchConfig.java"
-    example = Dialogue(java(class_path("zookeeper"), source, ensemble.address, URL_NODE))
+    example = Dialogue(world, java(class_path("zookeeper"), source, ensemble.address, URL_NODE))
     equal(example.receive(), "read jdbc:mysql://localhost:3306/shop")
 
     def exchange(name):
@@ -53,10 +58,8 @@ def clients():
         cli.expect(f"get {URL_NODE}", url)
         cli.expect("ls /config/database", "[url]")
         cli.expect("get /session", "alive")
-        report(f"zkCli-{name}", "passed")
         equal(example.receive(), f"changed to {url}")
         equal(example.ask(f"{url}2"), f"changed to {url}2")
-        report(f"example-{name}", "passed")
 
     exchange("healthy")
     for outage in ensemble.outages():
@@ -72,18 +75,19 @@ def broker_epoch(ensemble):
     return stat.czxid if stat else 0
 
 
-def start_broker(ensemble):
-    broker = subprocess.Popen(java(
+def start_broker(world, ensemble):
+    broker = world.spawn(*java(
         class_path("kafka"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "kafka.Kafka",
         PROGRAMS / "kafka.properties", "--override", f"zookeeper.connect={ensemble.address}/kafka",
-    ))
-    return broker, eventually("the broker to register", lambda: broker_epoch(ensemble))
+    ), stdout=None, stderr=None)
+    return broker, eventually(lambda: broker_epoch(ensemble), "the broker to register")
 
 
-def kafka():
-    ensemble = Ensemble()
-    broker, epoch = start_broker(ensemble)
-    client = Dialogue(java(
+@needs("kafka")
+def test_kafka(world):
+    ensemble = Ensemble(world)
+    broker, epoch = start_broker(world, ensemble)
+    client = Dialogue(world, java(
         class_path("kafka"), "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", PROGRAMS / "KafkaJob.java"
     ))
 
@@ -92,7 +96,6 @@ def kafka():
             equal(client.ask(f"{command} {topic}"), "done")
 
     do("kept", "create", "write", "read")
-    report("healthy", "passed")
 
     client.send("create in-flight")
     for outage in ensemble.outages():
@@ -100,34 +103,37 @@ def kafka():
             equal(client.receive(), "done")
             do("in-flight", "write", "read", "delete")
         do(outage, "create", "write", "read", "delete")
-        report(outage, "passed")
-    equal(eventually("the broker's node", lambda: broker_epoch(ensemble)), epoch)
-    report("session-survived", "passed")
+    equal(eventually(lambda: broker_epoch(ensemble), "the broker's node"), epoch)
 
-    broker.kill()
-    eventually("the broker's session to expire", lambda: not broker_epoch(ensemble))
-    _, next_epoch = start_broker(ensemble)
+    kill_group(broker)
+    eventually(lambda: not broker_epoch(ensemble), "the broker's session to expire")
+    _, next_epoch = start_broker(world, ensemble)
     assert next_epoch > epoch, f"the broker's epoch went from {epoch} to {next_epoch}"
     do("kept", "read", "delete")
     do("restarted", "create", "write", "read", "delete")
     client.finish()
-    report("broker-killed", "passed")
 
 
-def program(profile, source, *options):
+def program(world, profile, source, *options):
     """Runs a program that checks its own results."""
-    subprocess.run(java(class_path(profile), *options, PROGRAMS / source, Ensemble().address), check=True)
-    report("job", "passed")
+    command = java(class_path(profile), *options, PROGRAMS / source, Ensemble(world).address)
+    equal(world.spawn(*command, stdout=None, stderr=None).wait(), 0)
 
 
-def solr():
-    program("solr", "SolrJob.java", f"-Dfiles={PROGRAMS / 'solr'}")
+@pytest.mark.long
+@needs("solr")
+def test_solr(world):
+    program(world, "solr", "SolrJob.java", f"-Dfiles={PROGRAMS / 'solr'}")
 
 
-def hbase():
+@pytest.mark.long
+@needs("hbase")
+def test_hbase(world):
     packages = "java.nio", "sun.nio.ch", "java.lang", "jdk.internal.misc"
-    program("hbase", "HBaseJob.java", *(f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in packages))
+    program(world, "hbase", "HBaseJob.java", *(f"--add-opens=java.base/{name}=ALL-UNNAMED" for name in packages))
 
 
-def helix():
-    program("helix", "HelixJob.java")
+@pytest.mark.long
+@needs("helix")
+def test_helix(world):
+    program(world, "helix", "HelixJob.java")

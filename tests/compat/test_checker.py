@@ -1,13 +1,12 @@
 """Tests the comparisons themselves: they accept additions and widened signatures, and notice every loss."""
 
-import sys
 import unittest
 
-from facts import missing, promised
-from harness import new_workspace, run_unit_tests
-from observe import SURFACE
-from stored import differences
-from surface import breaks
+from compat.facts import missing, promised
+from compat.observe import SURFACE, breaks
+from compat.stored import differences
+from compat.workspace import Workspace
+from harness import Case
 
 
 def php(requires, returns, *parameters):
@@ -69,7 +68,7 @@ NARROWED = [
 ]
 
 
-class Surface(unittest.TestCase):
+class Surface(Case):
     def test_a_signature_may_widen(self):
         for old, new in WIDENED:
             self.assertEqual(missing(old, set(new)), [], new)
@@ -100,8 +99,7 @@ class Surface(unittest.TestCase):
             "cfgctl absent --json",
             "cfgstored --absent VALUE",
         ]
-        with new_workspace() as workspace:
-            self.assertEqual(breaks(workspace, taken + lost, set()), lost)
+        self.assertEqual(breaks(Workspace(self.world), taken + lost, set()), lost)
 
 
 class StoredData(unittest.TestCase):
@@ -121,7 +119,3 @@ class StoredData(unittest.TestCase):
             {"users": {"root": {}, "guest": {}}},
         ):
             self.assertEqual(len(list(differences(self.CONTENT, {**self.CONTENT, **change}))), 1, change)
-
-
-if __name__ == "__main__":
-    sys.exit(run_unit_tests())
