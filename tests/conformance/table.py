@@ -47,12 +47,15 @@ def pairs(text: str) -> dict[str, str]:
     return dict(word.split("=", 1) for word in shlex.split(text))
 
 
-def read(path: Path) -> list[Case]:
-    cases: list[Case] = []
+def read(path: Path) -> dict[str, list[Case]]:
+    """Returns the cases by the title of their section."""
+    sections: dict[str, list[Case]] = {}
     sets: dict[str, list[dict[str, str]]] = {}
     for number, text in enumerate(path.read_text(encoding="utf-8").splitlines(), 1):
         text = text.strip()
         word, _, rest = text.partition(" ")
+        if text.startswith("# ----"):
+            cases = sections.setdefault(text.strip("#- "), [])
         if not text or word.startswith("#"):
             continue
         if word == "variant":
@@ -71,8 +74,8 @@ def read(path: Path) -> list[Case]:
         elif word == "*" or STEP.fullmatch(text):
             cases[-1].lines.append(Line(number, text))
         else:
-            raise SystemExit(f"{path}:{number}: cannot read this line: {text}")
-    return cases
+            raise ValueError(f"{path}:{number}: cannot read this line: {text}")
+    return sections
 
 
 def step(line: Line, variables: dict[str, str]) -> Step:

@@ -9,7 +9,7 @@ import json
 import random
 from dataclasses import dataclass
 
-from foreign import NODE
+from discovery.foreign import NODE
 
 KEYS = ["a", "ab", "a/", "a/b", "a/b/c", "a/d/", "b", "b c+d", "é"]
 PREFIXES = ["", "a", "a/", "a/b", "a/b/", "b", "none"]

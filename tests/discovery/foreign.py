@@ -9,18 +9,18 @@ import os
 import shutil
 import threading
 import unittest
-from pathlib import Path
 
 import harness
 from harness import eventually, free_port
 
-FOLDER = Path(os.environ.get("CFGSTORE_FOREIGN_DIR", harness.ROOT / "target/foreign")).resolve() / "consul"
+FOLDER = harness.FOREIGN / "consul"
+FETCH = "tests/foreign/consul/fetch.sh", harness.FOREIGN
 USES_REAL_CONSUL = os.environ.get("CFGSTORE_TEST_REAL_CONSUL") == "1"
 NODE = "web1"
 
 
 def program(path):
-    assert (FOLDER / path).exists(), f"{FOLDER / path} is missing; `make test-consul` fetches it"
+    assert (FOLDER / path).exists(), f"{FOLDER / path} is missing; {FETCH[0]} fetches it"
     return FOLDER / path
 
 

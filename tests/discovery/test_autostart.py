@@ -10,7 +10,6 @@ class Flags(harness.Case):
     def setUp(self):
         self.host = self.world.host("started")
         self.host.dir.mkdir()
-        self.world.callback(self.ctl, "stop", "--all")
 
     def ctl(self, *arguments):
         return harness.run(BUILD / "cfgctl", "--timeout=60", *arguments, check=False, env=self.host.env())

@@ -2,14 +2,14 @@
 
 import json
 import os
-import site
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-import foreign
 import harness
-from foreign import NODE
+from discovery import foreign
+from discovery.foreign import NODE
 from harness import PATIENCE_SECS, eventually
 
 
@@ -156,9 +156,16 @@ class Go(foreign.ClientCase):
 
 
 class Python(foreign.ClientCase):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        packages = next(foreign.program("python/lib").glob("*/site-packages"))
+        # Other tests in this process must not get these packages.
+        cls.enterClassContext(mock.patch.object(sys, "path", [str(packages), *sys.path]))
+        cls.enterClassContext(mock.patch.dict(sys.modules))
+
     def setUp(self):
         self.enterContext(mock.patch.dict(os.environ, harness.environment(), clear=True))
-        site.addsitedir(next(foreign.program("python/lib").glob("*/site-packages")))
         import consul
 
         self.module, self.client = consul, self.connect(consul)

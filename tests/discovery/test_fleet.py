@@ -1,4 +1,4 @@
-"""Many hosts with their instances, while processes, hosts and members fail. full_fleet.py has fifty hosts."""
+"""Many hosts with their instances, while processes, hosts and members fail."""
 
 import json
 import socket
@@ -6,6 +6,7 @@ import sys
 import time
 
 import harness
+import pytest
 from harness import eventually
 
 INSTANCES_PER_HOST, SERVICES = 20, 10
@@ -24,7 +25,7 @@ BEAT = """
 
 
 class Fleet(harness.SharedCase):
-    HOSTS = 4
+    HOSTS = 50 if harness.LONG else 4
     # A busy machine must not let a lease end, and a test must not wait for long.
     TTL_SECS = 10
 
@@ -112,6 +113,12 @@ class Fleet(harness.SharedCase):
 
     def test_an_outage_of_all_members_changes_nothing(self):
         self.outlast(self.cluster.kill, self.cluster.start)
+
+    @pytest.mark.long
+    def test_frozen_members_change_nothing(self):
+        self.outlast(
+            lambda: [member.pause() for member in self.cluster], lambda: [member.resume() for member in self.cluster]
+        )
 
     def outlast(self, begin, end):
         self.wait_for("s0", self.usual)

@@ -78,7 +78,8 @@ class Malformed(Base):
 
 class Crowd(Base):
     def test_blocking_queries_beyond_the_limit_are_refused_and_leave_room_for_others(self):
-        _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        usual, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, (usual, files))
         resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
         # With few files, the server's limit is lower too.
         count, host = min(QUERIES + 100, files - 100), self.world.store(*CONSUL)

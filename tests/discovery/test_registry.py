@@ -375,10 +375,7 @@ class Permissions(Base):
 
 class Etcd(Base):
     def test_the_ports_serve_an_open_etcd_and_refuse_strangers_if_the_agent_has_a_login(self):
-        url, peer = (f"http://127.0.0.1:{harness.free_port()}" for _ in range(2))
-        clients = "--listen-client-urls", url, "--advertise-client-urls", url
-        peers = "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer
-        self.world.spawn("etcd", "--bcrypt-cost=4", *clients, *peers, "--initial-cluster", f"default={peer}")
+        url = self.world.etcd()
         agent = self.world.agent(url, *harness.CONSUL, *harness.DNS)
         eventually(lambda: agent.http("PUT", "/v1/kv/a", "1").text.strip() == "true")
         self.assertEqual(agent.http("GET", "/v1/kv/a?raw").text, "1")

@@ -5,7 +5,10 @@ import sys
 
 import pytest
 
-from . import World, fetch
+from . import BUILD, World, fetch
+
+# `import cfgstore` must find the module under test, and not an installed one.
+sys.path.insert(0, str(BUILD / "python"))
 
 
 @pytest.fixture

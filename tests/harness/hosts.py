@@ -37,11 +37,11 @@ def end_process(pid, number=signal.SIGTERM):
         assert is_readable(process), f"process {pid} did not exit"
 
 
-def is_readable(file):
+def is_readable(file, secs=PATIENCE_SECS):
     # select() refuses descriptors above 1023, which the reserved ports of a long run can reach.
     waiting = select.poll()
     waiting.register(file, select.POLLIN)
-    return bool(waiting.poll(1000 * PATIENCE_SECS))
+    return bool(waiting.poll(1000 * secs))
 
 
 def remove_stores(top):
@@ -107,6 +107,8 @@ class Host:
 
     def pause(self):
         self.process.send_signal(signal.SIGSTOP)
+        # The threads go on until one of them has had its turn to take the signal.
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def resume(self):
         self.process.send_signal(signal.SIGCONT)

@@ -47,6 +47,14 @@ class World(contextlib.ExitStack):
         endpoints = getattr(members, "endpoints", members)
         return self.host(name or f"agent{next(self.numbers)}", "--endpoints", endpoints, *flags).start(wait)
 
+    def etcd(self):
+        """Starts an etcd, and returns its URL without waiting for it."""
+        url, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        clients = "--listen-client-urls", url, "--advertise-client-urls", url
+        peers = "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer
+        self.spawn("etcd", "--bcrypt-cost=4", *clients, *peers, "--initial-cluster", f"default={peer}")
+        return url
+
     def login(self, user):
         """Returns the flags with which an agent logs in as a user of `enable_auth`."""
         file = self.dir / f"{user}.password"

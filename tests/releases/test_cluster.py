@@ -1,12 +1,13 @@
 """Releases on a cluster with agents, while leaders are killed, hosts are away and backups are restored."""
 
 import harness
+import pytest
 from harness import eventually
-from shop import STABLE, Pool, Release, Traffic, fleet, leader_of, wait_until_shown
+from releases.shop import STABLE, Pool, Release, Traffic, fleet, leader_of, wait_until_shown
 
 
 class Fleet(harness.SharedCase):
-    HOSTS = 2
+    HOSTS = 10 if harness.LONG else 2
 
     @classmethod
     def setUpClass(cls):
@@ -66,3 +67,15 @@ class Fleet(harness.SharedCase):
             restored.ctl("put", "/shop/mode", '"free"')
             release.host = original
             release.call(next_call)
+
+    @pytest.mark.long
+    def test_a_stale_host_serves_the_stable_values_until_it_is_current_again(self):
+        release = Release(self.agents[0], "better").start("100%", manual=True)
+        self.assertEqual(self.shown(release.call("status")), [{release.candidates}] * self.HOSTS)
+        self.cluster.kill()
+        for pool in self.pools:
+            eventually(lambda pool=pool: self.assertEqual(pool.pages(10), {STABLE: 10}))
+        self.cluster.start()
+        for pool in self.pools:
+            eventually(lambda pool=pool: self.assertEqual(pool.pages(10), {release.candidates: 10}))
+        self.end(release)

@@ -4,7 +4,7 @@ import json
 
 import harness
 from harness import eventually
-from shop import STABLE, Pool, Release, Traffic
+from releases.shop import STABLE, Pool, Release, Traffic
 
 
 class OneHost(harness.Case):

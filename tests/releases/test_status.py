@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import harness
 from harness import eventually
-from shop import Pool, Release
+from releases.shop import Pool, Release
 
 PAGE = Path(__file__).resolve().parent / "status.php"
 WAYS = [

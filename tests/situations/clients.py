@@ -1,15 +1,10 @@
 """Applications that keep running through a situation. They end with the test's world."""
 
-import importlib
 import json
-import select
 import subprocess
-import sys
 
+import cfgstore
 import harness
-
-sys.path.append(str(harness.BUILD / "python"))
-cfgstore = importlib.import_module("cfgstore")
 
 PHP_LOOP = """
 $config = new Cfgstore\\Client(prefix: '/shop/');
@@ -46,7 +41,7 @@ class Php:
         self.process.stdin.write(f"{expression}\n".encode())
 
     def result(self):
-        assert select.select([self.process.stdout], [], [], harness.PATIENCE_SECS)[0], "PHP does not respond"
+        assert harness.is_readable(self.process.stdout), "PHP does not respond"
         value, error = json.loads(self.process.stdout.readline())
         if error:
             raise PhpError(error)

@@ -10,12 +10,12 @@ A row of the table in docs/reliability.md is one file, named after its heading, 
             site.restart()
             …
 
-        @situations.slow
+        @pytest.mark.long
         def test_outage(self): …
 
         test_cloned_host = situations.does_not_apply("The reason, as a sentence.")
 
-The cells of a row that are not slow take about 10 s together.
+The cells of a row that are not long take about 10 s together.
 """
 
 import base64
@@ -26,7 +26,7 @@ import signal
 from dataclasses import dataclass
 
 import harness
-from shop import call, leader_of
+from releases.shop import leader_of
 
 COLUMNS = (
     "restart", "new leader", "outage", "full store", "restore", "cloned host", "lost host", "changed permission",
@@ -43,11 +43,6 @@ class NotRun:
 
 def does_not_apply(reason):
     return NotRun(reason)
-
-
-def slow(test):
-    """Marks a cell that runs only with `run.py --full`."""
-    return test if os.environ.get("CFGSTORE_SLOW_CELLS") else NotRun(test.__doc__)
 
 
 class Row(harness.Case):
@@ -106,7 +101,7 @@ class Site:
         """Waits until each running host reaches a leader. It writes nothing."""
         for host in self.members + self.agents:
             if host.process.poll() is None:
-                harness.eventually(lambda host=host: call(host, "cluster/member/list", {"linearizable": True}))
+                harness.eventually(lambda host=host: host.call("cluster/member/list", {"linearizable": True}))
 
     def restart(self, *hosts):
         """Stops the hosts, by default all members and agents, and then starts them."""
@@ -146,7 +141,7 @@ class Site:
     def free(self):
         """Does what an operator does about a full store, which includes a compaction."""
         key, end = (base64.b64encode(text.encode()).decode() for text in (FILLER, FILLER + "~"))
-        deleted = call(self.leader, "kv/deleterange", {"key": key, "range_end": end})
+        deleted = self.leader.call("kv/deleterange", {"key": key, "range_end": end})
         self.ctl("compaction", "--physical", deleted["header"]["revision"])
         self.ctl("alarm", "disarm")
 

@@ -5,7 +5,8 @@ import json
 import threading
 
 import harness
-import situations
+import pytest
+from situations import situations
 
 KEY = "/shop/mode"
 PROTECTED, CONFLICT = 9, 4
@@ -75,7 +76,7 @@ class ChangeSetsAndProtection(situations.Row):
         self.assertEqual(self.publish(site.host, number + 1).returncode, CONFLICT)
         self.assertEqual(json.loads(site.ctl("--json", "get", KEY))["version"], 2)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """No step succeeds and hosts read the old value. Nothing expires, so the publication works afterwards."""
         site = self.team(members=3, agents=1)

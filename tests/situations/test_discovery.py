@@ -5,8 +5,9 @@ import shutil
 import time
 
 import harness
-import situations
+import pytest
 from harness import eventually
+from situations import situations
 
 PASSING = {"ttl": "1h", "status": "passing"}
 
@@ -46,7 +47,7 @@ class Discovery(situations.Row):
         self.expect(site.leader, "pay mail new", "new@web1 pay@web1")
         self.assertEqual(stored(site.leader), before)
 
-    @situations.slow
+    @pytest.mark.long
     def test_new_leader(self):
         """The instances stay, and a failure is published."""
         site = self.site(members=3)
@@ -58,7 +59,7 @@ class Discovery(situations.Row):
         self.expect(site.leader, "pay mail", "pay@web1")
         self.assertEqual(stored(site.leader), before)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Look-ups give the last answer. Changes are pending, and are published afterwards."""
         site = self.site(ttl="3s", members=3)
@@ -134,7 +135,7 @@ class Discovery(situations.Row):
         self.expect(original, "bound job pay", "bound@web1 job@web1 pay@web1")
         self.assertEqual(stored(site.leader), before)
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """Its instances disappear after its TTL, and a replacement with its name then publishes its own."""
         site = self.site(ttl="2s")
@@ -145,7 +146,7 @@ class Discovery(situations.Row):
         self.expect(site.leader, "mail pay", "pay@web1")
         eventually(lambda: "127.0.0.12" in site.ctl("service", "find", "pay"))
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """An instance that its host may no longer write ends with the TTL, and returns with the permission. The
         host's other instances are still kept current."""

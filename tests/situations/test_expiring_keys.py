@@ -3,7 +3,8 @@ import struct
 import time
 
 import harness
-import situations
+import pytest
+from situations import situations
 
 WEEK = 7 * 24 * 3600
 
@@ -58,7 +59,7 @@ class ExpiringKeys(situations.Row):
         site.new_leader()
         self.assert_time_went_on(site)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Nothing expires, and a write says that the store is unreachable. Keys that are due end afterwards."""
         site = self.site(members=3, agents=1)
@@ -88,7 +89,7 @@ class ExpiringKeys(situations.Row):
         site.free()
         site.host.ctl("put", "/late", "1", "--ttl", 60)
 
-    @situations.slow
+    @pytest.mark.long
     def test_a_busy_cache_leaves_room_for_a_change_and_a_rollback(self):
         site = self.site(members=3, agents=1, flags=("--auto-compaction-retention", "24h"))
         site.host.ctl("put", "/shop/limit", "1")
@@ -104,7 +105,7 @@ class ExpiringKeys(situations.Row):
         site.host.ctl("rollback", "--prefix", "/shop/", "--to", revision)
         self.assertEqual(site.host.ctl("get", "/shop/limit").strip(), "1")
 
-    @situations.slow
+    @pytest.mark.long
     def test_restore(self):
         """The keys of the backup return with their whole time, and end after it."""
         site = self.site(members=1, agents=1)
@@ -124,7 +125,7 @@ class ExpiringKeys(situations.Row):
 
     test_cloned_host = situations.does_not_apply("A key belongs to no host.")
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """The keys that it wrote last for their time, and then end."""
         site = self.site(members=1, agents=2)
@@ -135,7 +136,7 @@ class ExpiringKeys(situations.Row):
         harness.eventually(lambda: is_gone(other, "/code"))
         self.assertGreaterEqual(time.monotonic() - began, 4)
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """A key ends although its writer has lost the permission. Its prefix cannot be protected until then."""
         site = self.site(members=1, agents=1)

@@ -1,8 +1,10 @@
 """Locks, and the recipes of docs/recipes.md."""
 
-import situations
-from clients import Php, PhpError, cfgstore, python
+import cfgstore
+import pytest
 from harness import BUILD, PATIENCE_SECS, eventually
+from situations import situations
+from situations.clients import Php, PhpError, python
 
 # A lock with the long time outlasts every wait of a test, so it never ends by expiry.
 LONG, SHORT = 10 * PATIENCE_SECS, 6
@@ -55,7 +57,7 @@ class LocksAndRecipes(situations.Row):
             lock.release()
         self.assert_all_pass_on(client, tokens)
 
-    @situations.slow
+    @pytest.mark.long
     def test_new_leader(self):
         """Holders keep their locks and jobs, and a waiting caller gets its turn."""
         site = self.site(members=3, agents=1)
@@ -71,7 +73,7 @@ class LocksAndRecipes(situations.Row):
         locks[1].release()
         self.assertGreater(waiter.result(), token)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Holders learn during the outage that their locks are lost. Afterwards others get them, and the job."""
         site = self.site(members=3, agents=1)
@@ -106,7 +108,7 @@ class LocksAndRecipes(situations.Row):
         site.free()
         php("[$config->lock('a'), $config->writeLock('a'), $config->semaphore('a', 1)]")
 
-    @situations.slow
+    @pytest.mark.long
     def test_restore(self):
         """Every lock ends, also one that is in the backup. Tokens go on growing, and the backup's jobs run again."""
         site = self.site(members=1, agents=1)
@@ -124,7 +126,7 @@ class LocksAndRecipes(situations.Row):
         self.assert_all_pass_on(client, tokens)
         self.assert_all_end(client, [*locks, later])
 
-    @situations.slow
+    @pytest.mark.long
     def test_restore_of_the_embedded_store(self):
         """A holder does not take its lock over into the restored store."""
         site = self.site()
@@ -148,7 +150,7 @@ class LocksAndRecipes(situations.Row):
         for lock in locks:
             client.transaction().if_held(lock).put("still", 1).commit()
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """After `ttl`, other hosts get its locks with greater tokens, and its job. A barrier stops waiting for it."""
         site = self.site(members=1, agents=2)
@@ -162,7 +164,7 @@ class LocksAndRecipes(situations.Row):
         self.assert_all_pass_on(other, tokens)
         barrier.leave()
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """A holder that loses the permission loses its locks, and cannot take new ones. Others get them."""
         site = self.site(members=1, agents=1)

@@ -5,8 +5,9 @@ import json
 import threading
 import time
 
-import situations
+import pytest
 from harness import eventually
+from situations import situations
 
 
 class Webhook(http.server.ThreadingHTTPServer):
@@ -90,7 +91,7 @@ class Notifications(situations.Row):
         site.host.start()
         self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/c")
 
-    @situations.slow
+    @pytest.mark.long
     def test_new_leader(self):
         """The new leader sends the pending messages in order, and a repeated one has the same id."""
         site = self.site_with_command(members=3)
@@ -100,7 +101,7 @@ class Notifications(situations.Row):
         self.assertLessEqual({m["delivery"] for m in webhook.refused}, {m["delivery"] for m in webhook.accepted})
         self.expect_runs(site.host, "/shop/a", "/shop/b", "/shop/c")
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Nothing is lost, and the time without a majority does not count towards giving a message up."""
         give_up_secs = 10
@@ -127,7 +128,7 @@ class Notifications(situations.Row):
         webhook.is_up = True
         self.expect(site, webhook, "put /shop/a", "put /shop/b", "delete /shop/a", "delete /shop/b")
 
-    @situations.slow
+    @pytest.mark.long
     def test_restore(self):
         """Rules go on from their position in the backup, and no new message has an old id. Commands get `missed`."""
         for bump in True, False:
@@ -160,7 +161,7 @@ class Notifications(situations.Row):
         self.expect(site, webhook, "put /shop/a", "put /shop/b")
         self.assertEqual(len(webhook.accepted), 2)
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """If it was the leader, the next one sends the pending messages. No rule waits for another host."""
         site = self.site(members=3, agents=1)
@@ -169,7 +170,7 @@ class Notifications(situations.Row):
         site.lose(site.leader)
         self.expect_the_rest(site, webhook)
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """A replaced rule gets the pending messages. A command pauses while its host may not read, and catches up."""
         site = self.site_with_command(members=1)

@@ -2,9 +2,10 @@
 
 
 import harness
-import situations
+import pytest
 from harness import eventually
-from shop import STABLE, Pool, Release, call
+from releases.shop import STABLE, Pool, Release
+from situations import situations
 
 # No request is slow on a busy machine.
 PATIENT = {"slow_ms": 600_000}
@@ -53,7 +54,7 @@ class Releases(situations.Row):
         pool.get()
         self.assert_withdrawn(release, pool, "20 of 20 requests")
 
-    @situations.slow
+    @pytest.mark.long
     def test_new_leader(self):
         """The new leader judges the requests from before the election too."""
         site, pool = self.shop(members=3, agents=1)
@@ -63,7 +64,7 @@ class Releases(situations.Row):
         pool.get()
         self.assert_withdrawn(release, pool, "20 of 20 requests")
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Hosts serve the stable values after 30 s. Afterwards, the failures from the outage withdraw the release."""
         site, pool = self.shop(members=3, agents=1)
@@ -91,7 +92,7 @@ class Releases(situations.Row):
         site.free()
         eventually(lambda: "published" in site.ctl("release", "status", others[1]))
 
-    @situations.slow
+    @pytest.mark.long
     def test_restore(self):
         """A release in the backup is withdrawn, and one that began later vanishes. Hosts serve the stable values."""
         site, pool = self.shop(members=1, agents=1)
@@ -116,7 +117,7 @@ class Releases(situations.Row):
         self.assertEqual(clone.pages(5), {None: 5})
         eventually(lambda: canary(release) == (12, 12))
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """The status names the host and the remedy. After 300 s, the release goes on if the host had no candidates,
         and is withdrawn if it had."""
@@ -128,7 +129,7 @@ class Releases(situations.Row):
             pool, _ = (Pool(self.world, host, workers=1) for host in (kept, lost))
 
             def runs_php(site=site):
-                return sum("pools" in host["report"] for host in call(site.leader, "hosts/list", {})["hosts"]) == 2
+                return sum("pools" in host["report"] for host in site.leader.call("hosts/list", {})["hosts"]) == 2
 
             eventually(runs_php)
             release = self.start(site, "better", f"label:{ring}", wait_ms=0, min_requests=1)
@@ -142,7 +143,7 @@ class Releases(situations.Row):
         self.assert_withdrawn(suspect, pool, "the change may have silenced it")
         suspect.host.ctl("put", "/shop/mode", '"free"')
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """A host that loses the permission for a key loses its candidate too, and a step does not wait for it."""
         site, pool = self.shop(members=1, agents=1)

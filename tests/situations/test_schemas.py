@@ -3,7 +3,8 @@
 import json
 
 import harness
-import situations
+import pytest
+from situations import situations
 
 KEY = "/shop/limit"
 
@@ -43,7 +44,7 @@ class Schemas(situations.Row):
         for member in site.members:
             self.assert_maximum(member, 3)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """No invalid value is accepted for later, and hosts read the valid one."""
         site = self.shop(members=3, agents=1)

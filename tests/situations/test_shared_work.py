@@ -1,8 +1,10 @@
 """The recipe of docs/shared-work.md."""
 
-import situations
-from clients import Php, PhpError, cfgstore, python
+import cfgstore
+import pytest
 from harness import PATIENCE_SECS, eventually
+from situations import situations
+from situations.clients import Php, PhpError, python
 
 # A worker with the long time outlasts every wait of a test, so it never ends by expiry.
 LONG, SHORT = 10 * PATIENCE_SECS, 6
@@ -53,7 +55,7 @@ class SharedWork(situations.Row):
         site.restart()
         self.assertEqual(self.balance(*workers), tokens)
 
-    @situations.slow
+    @pytest.mark.long
     def test_new_leader(self):
         """Workers keep their parts and tokens."""
         site = self.site(members=3, agents=1)
@@ -62,7 +64,7 @@ class SharedWork(situations.Row):
         site.new_leader()
         self.assertEqual(self.balance(*workers), tokens)
 
-    @situations.slow
+    @pytest.mark.long
     def test_outage(self):
         """Workers get `LockLost` during the outage. Those that join afterwards get all parts, with greater tokens."""
         site = self.site(members=3, agents=1)
@@ -111,7 +113,7 @@ class SharedWork(situations.Row):
         self.assertLess(original.tokens().items(), tokens.items())
         self.assert_greater(clone.tokens(), {part: tokens[part] for part in clone.tokens()})
 
-    @situations.slow
+    @pytest.mark.long
     def test_lost_host(self):
         """After `ttl`, the other workers get its parts with greater tokens, and keep their own."""
         site = self.site(members=1, agents=2)
@@ -123,7 +125,7 @@ class SharedWork(situations.Row):
         self.assert_greater(tokens, of_lost)
         self.assertLess(of_other.items(), tokens.items())
 
-    @situations.slow
+    @pytest.mark.long
     def test_changed_permission(self):
         """A worker that loses the permission ends, and the others get its parts."""
         site = self.site(members=1, agents=1)

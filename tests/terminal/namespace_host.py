@@ -3,13 +3,13 @@
 import json
 import shutil
 import subprocess
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from terminal import BUILD, PATIENCE_SECS, Store, Terminal
+from harness import BUILD, eventually, run
+from terminal.terminal import Store, Terminal
 
 # The programs are copied, so that root owns them and every user can run them.
 SET_UP = """
@@ -43,9 +43,7 @@ class Host:
 
     def run(self, script: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         command = [*self._enter, "bash", "-ec", f"umask 022; cd /srv; {script}"]
-        return subprocess.run(
-            command, input=stdin, env=ENVIRONMENT, capture_output=True, text=True, timeout=PATIENCE_SECS, check=False
-        )
+        return run(*command, stdin=stdin, env=ENVIRONMENT, check=False)
 
     def terminal(self, store: Store, script: str) -> Terminal:
         variables = [f"{name}={value}" for name, value in ENVIRONMENT.items()]
@@ -74,10 +72,10 @@ class Host:
         return ["{level} {check} {message} -> {remedy}".format(**found) for found in findings]
 
     def wait_until(self, condition: Callable[[], object]) -> None:
-        deadline = time.monotonic() + PATIENCE_SECS
-        while not condition():
-            assert time.monotonic() < deadline, f"timeout; the log:\n{self.run('cat log').stdout}"
-            time.sleep(0.05)
+        try:
+            eventually(lambda: bool(condition()))
+        except AssertionError as error:
+            raise AssertionError(f"{error}; the log:\n{self.run('cat log').stdout}") from None
 
     def start_fpm(self, pools: str, before: str = "") -> str:
         """Starts php-fpm with these pools, which need only their own directives. Returns the master's id."""

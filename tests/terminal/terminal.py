@@ -8,19 +8,20 @@
 """
 
 import os
-import shutil
-import subprocess
-import tempfile
+import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pexpect
 import pyte
+from harness import BUILD, PATIENCE_SECS, World, run
 
-BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", Path(__file__).resolve().parents[2] / "build")).resolve()
-# Only a failing test waits this long.
-PATIENCE_SECS = 120
+
+def reset_signals() -> None:
+    """A run in the background, or under nohup, ignores these, and its programs would inherit that."""
+    for number in signal.SIGINT, signal.SIGHUP:
+        signal.signal(number, signal.SIG_DFL)
 
 
 class Terminal:
@@ -32,7 +33,10 @@ class Terminal:
         # Shells such as fish ask the terminal where its cursor is.
         self.screen.write_process_input = self.send
         self._stream = pyte.ByteStream(self.screen)
-        self.process = pexpect.spawn(command[0], command[1:], env=env, cwd=cwd, dimensions=(rows, columns))
+        self.process = pexpect.spawn(
+            command[0], command[1:], env=env, cwd=cwd, dimensions=(rows, columns), use_poll=True,
+            preexec_fn=reset_signals,
+        )
         self.process.delaybeforesend = None
 
     def text(self) -> str:
@@ -63,7 +67,11 @@ class Terminal:
         return 128 + int(self.process.signalstatus) if code is None else code
 
     def close(self) -> None:
-        self.process.close(force=True)
+        # pexpect gives a program only 0.1 s to end.
+        self.process.kill(signal.SIGKILL)
+        self.process.wait()
+        self.process.ptyproc.delayafterclose = 0
+        self.process.close()
 
     def _read(self, deadline: float, what: str) -> bool:
         """Shows the next output on the screen, if some comes soon. Returns false at the end of the output."""
@@ -83,8 +91,8 @@ class Terminal:
 class Store:
     """An embedded store, which starts with its first use. `dir` is the home and working directory of all programs."""
 
-    def __init__(self) -> None:
-        self.dir = Path(tempfile.mkdtemp(prefix="cfgstore-terminal-"))
+    def __init__(self, world: World) -> None:
+        self.world, self.dir = world, world.dir
         (self.dir / "tmp").mkdir()
         self.env = {
             "PATH": f"{BUILD}:{os.environ['PATH']}",
@@ -94,12 +102,11 @@ class Store:
             "LANG": "C.UTF-8",
             "CFGSTORE_DATA_DIR": str(self.dir / "data"),
         }
-        self._terminals: list[Terminal] = []
 
     def run(self, *arguments: str, stdin: bytes = b"", code: int = 0) -> str:
         """Runs cfgctl without a terminal, checks its exit code, and returns its standard output."""
         command = [str(BUILD / "cfgctl"), "--timeout", str(PATIENCE_SECS), *arguments]
-        done = subprocess.run(command, input=stdin, env=self.env, cwd=self.dir, capture_output=True, check=False)
+        done = run(*command, stdin=stdin, env=self.env, cwd=self.dir, check=False)
         assert done.returncode == code, f"{arguments} exited with {done.returncode}: {done.stderr!r}"
         return done.stdout.decode()
 
@@ -108,12 +115,5 @@ class Store:
     ) -> Terminal:
         """Starts a program in a terminal. `cfgctl` is the one under test, and `env` adds to the environment."""
         terminal = Terminal(list(command), self.env | (env or {}), self.dir, rows, columns)
-        self._terminals.append(terminal)
+        self.world.callback(terminal.close)
         return terminal
-
-    def close(self) -> None:
-        for terminal in self._terminals:
-            terminal.close()
-        if (self.dir / "data").exists():
-            self.run("stop", "--all", "--data-dir", str(self.dir / "data"))
-        shutil.rmtree(self.dir)

@@ -3,7 +3,7 @@
 import socket
 import subprocess
 
-from terminal import BUILD
+from harness import BUILD
 
 FILES = {
     "bash": "bash-completion/completions/cfgctl",

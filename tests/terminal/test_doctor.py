@@ -2,7 +2,10 @@
 
 import re
 
-from namespace_host import FPM, new_host
+import pytest
+from terminal.namespace_host import FPM, new_host
+
+pytestmark = pytest.mark.root
 
 AS_WEB = "HOME=/var/www setpriv --reuid www-data --regid www-data --init-groups"
 WEB_STORE = "install -d -m 750 -o www-data -g www-data /var/lib/cfgstore; cfgctl --timeout 60 put a 1"

@@ -1,12 +1,8 @@
 """A bar is drawn as soon as its step begins, so these tests do not depend on how long the step takes."""
 
-import signal
-import socket
 import subprocess
-import time
-from contextlib import contextmanager
 
-from terminal import BUILD, PATIENCE_SECS
+from harness import PATIENCE_SECS, eventually, free_port
 
 CFGCTL = ["cfgctl", "--timeout", str(PATIENCE_SECS)]
 
@@ -24,23 +20,6 @@ def check(store, labels, result, arguments):
     assert piped.stderr == b"" and b"\x1b" not in piped.stdout, piped
 
 
-@contextmanager
-def member(store, name):
-    """Yields the addresses of a server for etcd's and for ZooKeeper's protocol, and its process."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        zookeeper = f"127.0.0.1:{free.getsockname()[1]}"
-    command = [BUILD / "cfgstored", "--data-dir", name, "--listen-zookeeper-urls", f"http://{zookeeper}"]
-    quiet = subprocess.DEVNULL
-    with subprocess.Popen(command, env=store.env, cwd=store.dir, stdout=quiet, stderr=quiet) as server:
-        try:
-            address = f"unix://{store.dir}/{name}/cfgstore.sock"
-            store.run("--endpoints", address, "put", f"/{name}", "1")
-            yield address, zookeeper, server
-        finally:
-            server.send_signal(signal.SIGCONT)
-            server.terminate()
-
-
 def test_snapshots_and_migrate(store):
     store.run("put", "a", "1")
     saving = ["Saving the snapshot", "Verifying the snapshot"]
@@ -51,15 +30,15 @@ def test_snapshots_and_migrate(store):
     check(store, copying, "copied 0 keys", lambda _: ["migrate", "--from", "pipe.db", "--force"])
 
 
-def test_zookeeper_import(store):
-    with member(store, "source") as (_, source, _), member(store, "target") as (target, _, _):
-        arguments = ["--endpoints", target, "zookeeper", "import", "--from", source]
-        # A member enables its tree in the background, after it has begun to serve.
-        deadline, trial = time.monotonic() + PATIENCE_SECS, [*CFGCTL, *arguments, "--dry-run"]
-        while (done := subprocess.run(trial, env=store.env, capture_output=True, check=False)).returncode:
-            assert time.monotonic() < deadline, done.stderr
-            time.sleep(0.05)
-        check(store, ["Copying nodes", "Looking for changes", "Verifying the copy"], "in sync", lambda _: arguments)
+def test_zookeeper_import(store, world):
+    source = f"127.0.0.1:{free_port()}"
+    world.store("--listen-zookeeper-urls", f"http://{source}").ctl("put", "/source", "1")
+    target = world.store("--listen-zookeeper-urls", "http://127.0.0.1:0")
+    target.ctl("put", "/target", "1")
+    arguments = ["--endpoints", target.socket, "zookeeper", "import", "--from", source]
+    # A member enables its tree in the background, after it has begun to serve.
+    eventually(lambda: store.run(*arguments, "--dry-run"))
+    check(store, ["Copying nodes", "Looking for changes", "Verifying the copy"], "in sync", lambda _: arguments)
 
 
 def test_apply_and_export(store):
@@ -71,15 +50,15 @@ def test_apply_and_export(store):
     check(store, exporting, "1", lambda name: ["export", "--prefix", "/pipe/", "--output", name])
 
 
-def test_a_bar_moves_while_the_command_waits(store):
-    with member(store, "frozen") as (address, _, server):
-        server.send_signal(signal.SIGSTOP)
-        terminal = store.terminal(*CFGCTL, "--endpoints", address, "snapshot", "save", "saved.db", columns=20)
-        for frame in "|/":
-            terminal.wait_for(f"{frame} Saving")
-        server.send_signal(signal.SIGCONT)
-        assert terminal.wait() == 0
-        assert terminal.text().replace("\n", "") == "Snapshot saved at saved.db"
+def test_a_bar_moves_while_the_command_waits(store, world):
+    host = world.store()
+    host.pause()
+    terminal = store.terminal(*CFGCTL, "--endpoints", host.socket, "snapshot", "save", "saved.db", columns=20)
+    for frame in "|/":
+        terminal.wait_for(f"{frame} Saving")
+    host.resume()
+    assert terminal.wait() == 0
+    assert terminal.text().replace("\n", "") == "Snapshot saved at saved.db"
 
 
 def test_an_error_erases_the_bar(store):

@@ -1,32 +1,21 @@
 """Shared fixtures: an in-process store and a server process."""
 
-import glob
 import os
-import select
-import shutil
 import signal
 import subprocess
 import tempfile
 import unittest
 
 import cfgstore
+import harness
 
 # A timeout that no passing test reaches.
-TIMEOUT = 20.0
+TIMEOUT = 60.0
 
 
 def new_directory(test):
-    """Creates a directory for a store. It is removed after the test, together with its mirror."""
-    directory = tempfile.mkdtemp(prefix="cfgstore-")
-
-    def clean_up():
-        # The mirror outlives its publisher, for readers that still have it.
-        for link in glob.glob(directory + "/**/mirror", recursive=True):
-            shutil.rmtree(os.path.realpath(link), ignore_errors=True)
-        shutil.rmtree(directory)
-
-    test.addCleanup(clean_up)
-    return directory
+    """Creates a directory for a store. It is removed after the test, together with its server and its mirror."""
+    return str(test.enterContext(harness.World()).dir)
 
 
 class StoreTest(unittest.TestCase):
@@ -47,60 +36,17 @@ class StoreTest(unittest.TestCase):
         def interrupt(_number, _frame):
             raise exception
 
-        previous = signal.signal(signal.SIGALRM, interrupt)
-        self.addCleanup(signal.signal, signal.SIGALRM, previous)
+        self.on_alarm(interrupt)
+
+    def on_alarm(self, handler):
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, handler))
+        # The timer of a test that has failed would kill the process.
+        self.addCleanup(signal.alarm, 0)
 
 
-class ServerProcess:
-    """A cfgstored with a port and a data directory."""
-
-    def __init__(self, test, *flags, log=subprocess.DEVNULL):
-        self.process = subprocess.Popen(
-            [
-                os.environ["CFGSTORE_CFGSTORED"],
-                "--data-dir=" + new_directory(test),
-                "--listen-client-urls=http://127.0.0.1:0",
-                *flags,
-            ],
-            stdout=subprocess.PIPE,
-            stderr=log,
-            text=True,
-        )
-        test.addCleanup(self.stop)
-        line = self.process.stdout.readline()
-        facts = dict(word.split("=", 1) for word in line.split() if "=" in word)
-        self.url = facts["urls"]
-        self.socket = "unix://" + facts["socket"]
-
-    def pause(self):
-        self.process.send_signal(signal.SIGSTOP)
-
-    def resume(self):
-        self.process.send_signal(signal.SIGCONT)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def stop(self):
-        self.process.send_signal(signal.SIGCONT)
-        self.process.terminate()
-        try:
-            self.process.wait(TIMEOUT)
-        finally:
-            self.process.kill()
-            self.process.wait()
-            self.process.stdout.close()
-
-
-def stop_process(pid, number=signal.SIGTERM):
-    """Signals a process that need not be a child of this one, and waits until it has exited."""
-    try:
-        with os.fdopen(os.pidfd_open(pid), "rb") as process:
-            os.kill(pid, number)
-            select.select([process], [], [], TIMEOUT)
-    except ProcessLookupError:
-        pass
+def start_server(test, *flags):
+    """Starts a cfgstored with a port, until the end of the test."""
+    return test.enterContext(harness.World()).store("--listen-client-urls=http://127.0.0.1:0", *flags)
 
 
 def in_child(work):

@@ -6,7 +6,7 @@ import threading
 import time
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, run_program
+from .support import TIMEOUT, StoreTest, run_program, start_server
 
 
 def run(coroutine):
@@ -60,7 +60,7 @@ class Asyncio(StoreTest):
         self.assertEqual(self.config["count"], 40)
 
     def test_calls_that_wait_for_no_other_client_are_limited(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.socket, call_timeout=3 * TIMEOUT)
 
         async def main():

@@ -2,10 +2,9 @@
 
 import asyncio
 import base64
-import unittest
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest
+from .support import TIMEOUT, StoreTest, start_server
 
 
 def encoded(data):
@@ -14,7 +13,7 @@ def encoded(data):
 
 class CallTest(StoreTest):
     def test_a_rejected_token_is_replaced_and_the_write_happens_once(self):
-        server = ServerProcess(self, "--bcrypt-cost=4")
+        server = start_server(self, "--bcrypt-cost=4")
         root = self.open(server.url, user="root", password="secret", call_timeout=TIMEOUT)
         for name in ["root", "shop"]:
             root.call("auth/user/add", {"name": name, "password": "secret"})
@@ -31,7 +30,7 @@ class CallTest(StoreTest):
             self.open(server.socket, user="shop", password="secret", call_timeout=TIMEOUT).call("hosts/list")
 
     def test_the_sizes_are_limited(self):
-        config = self.open(ServerProcess(self).url, call_timeout=3 * TIMEOUT)
+        config = self.open(start_server(self).url, call_timeout=3 * TIMEOUT)
         with self.assertRaises(cfgstore.TooLarge):
             config.call("kv/put", {"key": encoded(b"k"), "value": encoded(bytes(4 << 20))})
         # Each change has its value and the previous one.
@@ -44,7 +43,3 @@ class CallTest(StoreTest):
 
     def test_a_coroutine_and_a_store_in_the_process(self):
         self.assertIn("retention", asyncio.run(self.config.aio.call("history/listretention")))
-
-
-if __name__ == "__main__":
-    unittest.main()

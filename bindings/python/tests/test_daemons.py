@@ -1,14 +1,14 @@
 """Programs that close their descriptors, change their directory or their user, or exit while threads run."""
 
 import os
-import signal
 import subprocess
 import sys
 import time
 import unittest
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory, run_program, stop_process
+import pytest
+from .support import TIMEOUT, StoreTest, in_child, new_directory, run_program, start_server
 
 NOBODY = 65534
 
@@ -38,7 +38,6 @@ class Daemons(StoreTest):
         first, second = new_directory(self), new_directory(self)
         with cfgstore.open(data_dir=first + "/data") as config:
             config.put("k", 1)
-            self.addCleanup(stop_process, config.status().agent_pid)
 
         def daemon():
             os.chdir(first)
@@ -53,23 +52,17 @@ class Daemons(StoreTest):
         self.assertEqual(in_child(daemon), "")
 
 
+@pytest.mark.root
 class Workers(unittest.TestCase):
     """Root opens a client with a password, and a forked worker uses it as another user."""
 
     def setUp(self):
-        self.server = ServerProcess(self)
+        self.server = start_server(self)
         self.directory = new_directory(self)
         os.chmod(self.directory, 0o755)
         # The worker may be unable to reach the built server.
         self.binary = self.directory + "/cfgstored"
         subprocess.run(["install", os.environ["CFGSTORE_CFGSTORED"], self.binary], check=True)
-        self.addCleanup(self.stop_agents)
-
-    def stop_agents(self):
-        for directory, _, files in os.walk(self.directory):
-            if "cfgstore.sock" in files:
-                with open(directory + "/lock", encoding="ascii") as lock:
-                    stop_process(int(lock.read()), signal.SIGKILL)
 
     def open(self, directory):
         options = {"user": "shop", "password": "secret", "cfgstored": self.binary, "call_timeout": TIMEOUT}
@@ -165,7 +158,7 @@ sys.modules["last"] = Last()
 """
 
     def test_a_daemon_thread_inside_a_call_does_not_abort_the_exit(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         for call in ["all", "get", "put", "argument", "tracer", "watch", "lock"]:
             with self.subTest(call=call):
                 self.assertEqual(run_program(sys.executable, self.PROGRAM, server.socket, call), (0, ""))

@@ -7,7 +7,7 @@ import time
 import urllib.request
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest
+from .support import TIMEOUT, StoreTest, start_server
 
 
 class Paths(StoreTest):
@@ -117,7 +117,7 @@ class Layers(StoreTest):
                 self.assertEqual([config["d.b"], config.entry("d").value], ["later", {"a": number}])
 
     def test_a_layer_that_may_not_be_read_is_never_a_miss(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
         def administer(path, **request):

@@ -4,7 +4,7 @@ import os
 import unittest
 
 import cfgstore
-from support import TIMEOUT, ServerProcess
+from .support import TIMEOUT, start_server
 
 KINDS = """NotFound Conflict InvalidArgument TooLarge Unavailable Timeout Denied Compacted LockLost Exhausted Corrupt
     NotSynced Unsupported Canceled Internal Sealed SchemaViolation Unauthenticated Tls Protected""".split()
@@ -31,7 +31,7 @@ class Errors(unittest.TestCase):
                 self.assertIn("127.0.0.1:1", str(raised.exception))
 
     def test_a_write_with_an_unknown_outcome(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         with cfgstore.open(server.url, call_timeout=2.0) as config:
             config.put("a", 1)
             server.pause()

@@ -5,7 +5,7 @@ import subprocess
 import sys
 import unittest
 
-from support import TIMEOUT, new_directory
+from .support import TIMEOUT, new_directory
 
 EXAMPLES = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../examples/python")
 

@@ -2,7 +2,7 @@
 
 import unittest
 
-from support import TIMEOUT, ServerProcess, run_program
+from .support import TIMEOUT, run_program, start_server
 
 # scripts/setup.sh installs gevent for Debian's interpreter. The module is the same for every version.
 PYTHON = "/usr/bin/python3"
@@ -27,7 +27,7 @@ class Gevent(unittest.TestCase):
     maxDiff = None
 
     def check(self, program):
-        server = ServerProcess(self)
+        server = start_server(self)
         self.assertEqual(run_program(PYTHON, PRELUDE + program, server.socket, str(server.process.pid)), (0, ""))
 
     def test_more_greenlets_than_pool_threads_take_a_lock_in_turn(self):

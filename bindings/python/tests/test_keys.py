@@ -1,7 +1,7 @@
 """Reading, writing, deleting, conditions and transactions."""
 
 import cfgstore
-from support import ServerProcess, StoreTest
+from .support import StoreTest, start_server
 
 
 class Keys(StoreTest):
@@ -110,7 +110,7 @@ class Remote(StoreTest):
     """The same over a cluster's port and over a host's socket."""
 
     def test_read_write_watch_lock(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         for address in [server.url, server.socket]:
             config = self.open(address, prefix=address + "/")
             revision = config.put("a", 1)

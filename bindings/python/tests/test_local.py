@@ -10,14 +10,8 @@ import threading
 import time
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory, stop_process
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline, "the condition did not become true"
-        time.sleep(0.01)
+from harness import end_process, eventually
+from .support import TIMEOUT, StoreTest, in_child, new_directory, start_server
 
 
 class Cache(StoreTest):
@@ -117,11 +111,10 @@ class Freshness(StoreTest):
     def open_agent(self, server, **options):
         config = self.open("agent:" + server.url, data_dir=new_directory(self), call_timeout=TIMEOUT, **options)
         config.revision()
-        self.addCleanup(stop_process, config.mirror_status().agent_pid)
         return config
 
     def test_reads_include_remote_writes_after_a_watch_event_or_sync(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         remote, config = self.open(server.url), self.open_agent(server)
         with config.watch("watched") as watch:
             for n in range(50):
@@ -132,7 +125,7 @@ class Freshness(StoreTest):
                 self.assertEqual(config["synced"], n)
 
     def test_a_lock_holder_sees_the_writes_of_earlier_holders(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         clients = [self.open_agent(server), self.open_agent(server), self.open(server.socket)]
         # A pinned client would certainly read an old value if the lock did not move it.
         clients[0].pin()
@@ -155,18 +148,18 @@ class Freshness(StoreTest):
             self.assertTrue(self.config.has(key))
 
     def test_a_seed_is_served_without_members(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open_agent(server)
         config.put("k", "seeded")
         status = config.status()
-        stop_process(status.agent_pid)
+        end_process(status.agent_pid)
         server.kill()
         seeded = self.open_agent(server, seed=status.data_dir + "/last.snap")
         self.assertEqual(seeded["k"], "seeded")
         self.assertTrue(seeded.mirror_status().restored)
 
     def test_a_fork_while_other_threads_read(self):
-        config = self.open(ServerProcess(self).socket)
+        config = self.open(start_server(self).socket)
         config.put("k", [0])
         config.get("k")
         done = threading.Event()
@@ -190,12 +183,12 @@ class Freshness(StoreTest):
 
 class Failures(StoreTest):
     def test_reads_continue_without_the_server_unless_staleness_is_limited(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.socket)
         config.put("k", 1)
         self.assertEqual(config["k"], 1)
         server.kill()
-        wait_until(lambda: not config.mirror_status().agent_alive)
+        eventually(lambda: not config.mirror_status().agent_alive)
         self.assertEqual((config["k"], config.all(), config.has("x")), (1, {"k": 1}, False))
         with self.assertRaisesRegex(cfgstore.Unavailable, "staleness"):
             self.open(server.socket, max_staleness=2).get("k")
@@ -212,13 +205,13 @@ class Failures(StoreTest):
         status = self.config.mirror_status()
         self.assertTrue(status.last_error and not status.synced, status)
         os.chmod(mirror, mode)
-        wait_until(lambda: self.config["k"] == 1 and self.config.mirror_status().synced)
+        eventually(lambda: self.config["k"] == 1 and self.config.mirror_status().synced)
 
     def open_with_stopped_mirror(self):
         self.config.put("k", "mirror")
         directory = new_directory(self)
         os.symlink(self.config.status().mirror_dir, directory + "/mirror")
-        os.symlink(ServerProcess(self).socket.removeprefix("unix://"), directory + "/cfgstore.sock")
+        os.symlink(start_server(self).socket.removeprefix("unix://"), directory + "/cfgstore.sock")
         config = self.open(f"unix://{directory}/cfgstore.sock")
         self.assertEqual(config["k"], "mirror")
         return config
@@ -228,16 +221,18 @@ class Failures(StoreTest):
         config.put("k", 1)
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
             read = pool.submit(config.get, "k")
-            wait_until(lambda: config.put("other", 1) and read.done())
+            deadline = time.monotonic() + TIMEOUT
+            while config.put("other", 1) and not read.done():
+                self.assertLess(time.monotonic(), deadline)
+                time.sleep(0.01)
         self.assertEqual((read.result(), config.mirror_status().synced), (1, False))
 
     def test_a_signal_cancels_a_read_that_checks_a_hung_agent(self):
         config = self.open("", data_dir=new_directory(self), call_timeout=TIMEOUT)
         config.revision()
         pid = config.status().agent_pid
-        self.addCleanup(stop_process, pid, signal.SIGKILL)
         os.kill(pid, signal.SIGSTOP)
-        wait_until(lambda: not config.mirror_status().agent_alive)
+        eventually(lambda: not config.mirror_status().agent_alive)
         self.raise_on_alarm(ZeroDivisionError())
         with self.assertRaises(ZeroDivisionError):
             signal.setitimer(signal.ITIMER_REAL, 0.05)
@@ -253,11 +248,10 @@ class Failures(StoreTest):
 
     def test_a_read_restarts_the_embedded_store(self):
         config = self.open("", data_dir=new_directory(self), call_timeout=TIMEOUT)
-        self.addCleanup(lambda: stop_process(config.status().agent_pid))
         config.put("k", 1)
         pid = config.status().agent_pid
-        stop_process(pid, signal.SIGKILL)
-        wait_until(lambda: config["k"] == 1 and config.mirror_status().agent_pid != pid)
+        end_process(pid, signal.SIGKILL)
+        eventually(lambda: config["k"] == 1 and config.mirror_status().agent_pid != pid)
         config.put("k", 2)
         self.assertEqual(config["k"], 2)
 

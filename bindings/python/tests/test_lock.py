@@ -5,7 +5,7 @@ import threading
 import time
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest
+from .support import TIMEOUT, StoreTest, start_server
 
 
 class Locks(StoreTest):
@@ -43,25 +43,27 @@ class Locks(StoreTest):
     def test_a_signal_ends_the_wait_and_leaves_no_lock(self):
         self.raise_on_alarm(KeyboardInterrupt)
         holder = self.config.lock("l")
-        signal.setitimer(signal.ITIMER_REAL, 0.05)
-        self.assertRaises(KeyboardInterrupt, self.config.lock, "l", wait=1.0)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.05)
+            self.config.lock("l", wait=1.0)
         holder.release()
         # The cancelled request may still acquire the lock, and then releases it.
         self.config.lock("l", wait=TIMEOUT).release()
 
     def test_a_signal_ends_a_call_to_a_server_that_hangs(self):
         self.raise_on_alarm(KeyboardInterrupt)
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.socket, call_timeout=10 * TIMEOUT)
         config.put("k", 1)
         server.pause()
         self.addCleanup(server.resume)
-        signal.setitimer(signal.ITIMER_REAL, 0.05)
-        self.assertRaises(KeyboardInterrupt, config.put, "k", 2)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.05)
+            config.put("k", 2)
 
     def test_a_signal_is_not_lost_when_a_lock_is_left_after_an_error(self):
         self.raise_on_alarm(SystemExit)
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.socket, call_timeout=10 * TIMEOUT)
         with self.assertRaises(SystemExit), config.lock("l"):
             server.pause()
@@ -70,7 +72,7 @@ class Locks(StoreTest):
             raise ValueError
 
     def test_a_lost_lock_raises(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         lock = self.open(server.socket).lock("l")
         server.kill()
         deadline = time.monotonic() + TIMEOUT
@@ -81,7 +83,7 @@ class Locks(StoreTest):
         self.assertRaises(cfgstore.LockLost, lock.release)
 
     def test_the_exception_of_the_with_block_is_raised(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         with self.assertRaises(ZeroDivisionError):
             with self.open(server.socket).lock("l"):
                 server.kill()

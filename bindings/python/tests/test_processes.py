@@ -7,12 +7,12 @@ import threading
 import unittest
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child, new_directory, stop_process
+from .support import TIMEOUT, StoreTest, in_child, new_directory, start_server
 
 
 class Forks(StoreTest):
     def test_a_child_can_use_inherited_objects(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         for address in [self.address, server.url, server.socket]:
             with self.subTest(address=address):
                 self.use_in_a_child(self.open(address))
@@ -157,7 +157,6 @@ class Default(unittest.TestCase):
         with cfgstore.open(data_dir=directory) as config:
             config.put("a", 1)
             pid = config.status().agent_pid
-            self.addCleanup(stop_process, pid)
             self.assertNotEqual(pid, os.getpid())
         # It outlives the client that started it.
         with cfgstore.open(data_dir=directory, autostart=False) as config:

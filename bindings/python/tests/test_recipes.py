@@ -7,7 +7,7 @@ import sys
 
 import cfgstore
 
-from support import TIMEOUT, ServerProcess, StoreTest, in_child
+from .support import TIMEOUT, StoreTest, in_child, start_server
 
 WORKER = """
 import sys, cfgstore
@@ -56,7 +56,7 @@ class Recipes(StoreTest):
         self.assertFalse(first.lock.is_held())
 
     def test_parts_end_with_their_share_and_not_with_a_unit_of_work(self):
-        config = self.open(ServerProcess(self).socket)
+        config = self.open(start_server(self).socket)
         with config.share("s", 2, ttl=600) as share:
             config.begin_request()
             parts = share.rebalance()
@@ -71,7 +71,7 @@ class Recipes(StoreTest):
         self.assertRaises(cfgstore.LockLost, share.standby_parts)
 
     def test_a_job_survives_a_killed_or_stopped_worker(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.socket)
         for address, ttl, number, output in [
             (server.socket, "600", signal.SIGKILL, ""),
@@ -94,7 +94,7 @@ class Recipes(StoreTest):
             self.assertIsNone(config.take_job("q"))
 
     def test_a_backlog_leaves_room_for_workers_and_configuration(self):
-        config = self.open(ServerProcess(self, "--quota-backend-bytes=200000").url)
+        config = self.open(start_server(self, "--quota-backend-bytes=200000").url)
         with self.assertRaisesRegex(cfgstore.Exhausted, "half of the quota"):
             for _ in range(11):
                 config.put_job("q", "x" * 20_000)

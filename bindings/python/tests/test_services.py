@@ -5,7 +5,7 @@ import collections
 import select
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child
+from .support import TIMEOUT, StoreTest, in_child, start_server
 
 
 def register(services, *arguments, **fields):
@@ -56,7 +56,7 @@ class Services(StoreTest):
         self.assertTrue(asyncio.run(follow()))
 
     def test_every_kind_of_client_finds_the_same_instances(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         services = self.open(server.socket, layers=["/a/", "/b/"]).services()
         direct = self.open(server.url, prefix="/c/")
         pinned = direct.pinned()

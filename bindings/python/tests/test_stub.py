@@ -7,7 +7,7 @@ import subprocess
 import unittest
 
 import cfgstore
-from support import new_directory
+from .support import new_directory
 
 STUB = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cfgstore.pyi")
 # Attributes that every class has.

@@ -7,7 +7,7 @@ import unittest
 from unittest import mock
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, new_directory
+from .support import TIMEOUT, start_server
 
 
 def headers(span_id):
@@ -16,10 +16,8 @@ def headers(span_id):
 
 class Trace(unittest.TestCase):
     def setUp(self):
-        path = new_directory(self) + "/log"
-        with open(path, "wb") as log:
-            self.server = ServerProcess(self, "--log-format=json", "--log-level=cfgstore_server::trace=debug", log=log)
-        self.log = open(path, encoding="utf-8")
+        self.server = start_server(self, "--log-format=json", "--log-level=cfgstore_server::trace=debug")
+        self.log = open(self.server.log_file, encoding="utf-8")
         self.addCleanup(self.log.close)
         self.config = cfgstore.open(self.server.socket, call_timeout=TIMEOUT)
         self.addCleanup(self.config.close)

@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest, in_child
+from .support import TIMEOUT, StoreTest, in_child, start_server
 
 
 def resident_bytes():
@@ -106,14 +106,14 @@ class Upgrades(StoreTest):
 
     def test_a_signal_handler_may_release_the_lock_whose_upgrade_it_interrupts(self):
         other, lock = (self.config.read_lock("r", ttl=600) for _ in range(2))
-        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, lambda *_: lock.release()))
+        self.on_alarm(lambda *_: lock.release())
         signal.setitimer(signal.ITIMER_REAL, 0.05)
         self.assertRaises(cfgstore.LockLost, lock.upgrade, 3600)
         other.release()
         self.config.write_lock("r", wait=TIMEOUT).release()
 
     def test_a_check_during_an_upgrade_waits_like_other_requests(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.url, call_timeout=TIMEOUT)
         other, lock = (config.read_lock("r", ttl=600) for _ in range(2))
         upgrade = self.start_upgrade(config, lock)
@@ -126,7 +126,7 @@ class Upgrades(StoreTest):
         lock.release()
 
     def test_a_failed_check_during_an_upgrade_is_no_loss(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.url, call_timeout=3)
         other, lock = (config.read_lock("r", ttl=600) for _ in range(2))
 
@@ -138,7 +138,8 @@ class Upgrades(StoreTest):
                 server.resume()
             raise KeyboardInterrupt
 
-        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, check_inside_the_upgrade))
-        signal.setitimer(signal.ITIMER_REAL, 0.5)
-        self.assertRaises(KeyboardInterrupt, lock.upgrade, 3600)
+        self.on_alarm(check_inside_the_upgrade)
+        with self.assertRaises(KeyboardInterrupt):
+            signal.setitimer(signal.ITIMER_REAL, 0.5)
+            lock.upgrade(3600)
         self.assertEqual([lock.is_held(), other.is_held()], [True, True])

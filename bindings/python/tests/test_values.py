@@ -5,7 +5,7 @@ import json
 import os
 
 import cfgstore
-from support import StoreTest, in_child
+from .support import StoreTest, in_child
 
 
 class Values(StoreTest):

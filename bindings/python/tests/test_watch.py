@@ -5,7 +5,7 @@ import signal
 import threading
 
 import cfgstore
-from support import TIMEOUT, ServerProcess, StoreTest
+from .support import TIMEOUT, StoreTest, start_server
 
 
 class Watches(StoreTest):
@@ -53,15 +53,17 @@ class Watches(StoreTest):
     def test_a_signal_ends_the_wait(self):
         self.raise_on_alarm(KeyboardInterrupt)
         with self.config.watch() as watch:
-            signal.setitimer(signal.ITIMER_REAL, 0.05)
-            self.assertRaises(KeyboardInterrupt, watch.next)
-            signal.setitimer(signal.ITIMER_REAL, 0.05)
-            self.assertRaises(KeyboardInterrupt, watch.next, float("inf"))
+            with self.assertRaises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_REAL, 0.05)
+                watch.next()
+            with self.assertRaises(KeyboardInterrupt):
+                signal.setitimer(signal.ITIMER_REAL, 0.05)
+                watch.next(float("inf"))
             self.config.put("a", 1)
             self.assertEqual(watch.next(TIMEOUT).value, 1)
 
     def test_a_watch_resumes_after_a_pause_of_the_server(self):
-        server = ServerProcess(self)
+        server = start_server(self)
         config = self.open(server.url)
         with config.watch() as watch:
             config.put("a", 1)

@@ -1,30 +1,26 @@
-#!/usr/bin/env python3
 """Runs the table of cases through PHP, C, Python and PHP's fake. See README.md."""
 
-import argparse
-import contextlib
 import itertools
-import os
 import queue
+import re
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-import table
-from world import BUILD, PATIENCE_SECS, World
+import pytest
+from conformance import table
+from conformance.servers import Servers
+from harness import BUILD, PATIENCE_SECS, World
 
 HERE = Path(__file__).resolve().parent
 # The options of a client, in the order of the arguments of `open`.
 OPTIONS = {"timeout": "20", "max_staleness": "0"}
 SIGNALS = {"*kill": signal.SIGKILL, "*stall": signal.SIGSTOP, "*continue": signal.SIGCONT}
-# Cases use the processor until their first fault, and mostly wait afterwards.
-STARTING = threading.Semaphore(os.cpu_count() or 1)
 
 
 @dataclass(frozen=True)
@@ -41,8 +37,9 @@ class Language:
         return not self.is_fake or (setup == case.setups[0] and not case.has_far_host() and not case.strikes_agent())
 
 
-def languages(scratch: str) -> list[Language]:
-    program = f"{scratch}/interpreter"
+@pytest.fixture(scope="module")
+def languages(shared_world: World) -> list[Language]:
+    program = f"{shared_world.dir}/interpreter"
     strict = ["-std=c99", "-Wall", "-Wextra", "-Wpedantic", "-Werror"]
     library = [f"-I{BUILD}", f"-L{BUILD}", "-lcfgstore", f"-Wl,-rpath,{BUILD}"]
     subprocess.run(["cc", *strict, "-o", program, HERE / "interpreter.c", *library], check=True)
@@ -59,13 +56,11 @@ def languages(scratch: str) -> list[Language]:
 class Process:
     """A running interpreter."""
 
-    def __init__(self, language: Language, world: World) -> None:
+    def __init__(self, language: Language, servers: Servers) -> None:
         pipe = subprocess.PIPE
-        self.child = subprocess.Popen(
-            language.command, stdin=pipe, stdout=pipe, env=world.environment(), encoding="utf-8", errors="replace"
+        self.child = servers.world.spawn(
+            *language.command, stdin=pipe, stdout=pipe, stderr=None, env=servers.env, encoding="utf-8", errors="replace"
         )
-        world.cleanup.callback(self.child.wait)
-        world.cleanup.callback(self.child.kill)
         self.results: queue.Queue[str] = queue.Queue()
         threading.Thread(target=self.read, daemon=True).start()
 
@@ -98,26 +93,26 @@ class Lane:
         self.processes: dict[str, Process] = {}
         self.failure = ""
 
-    def process(self, name: str, world: World) -> Process:
+    def process(self, name: str, servers: Servers) -> Process:
         if name not in self.processes:
-            process = self.processes[name] = Process(self.language, world)
-            address = world.far if name.startswith("far") else world.near
-            process.send(["open", str(world.directory / "fake") if self.language.is_fake else address, *self.settings])
+            process = self.processes[name] = Process(self.language, servers)
+            address = servers.far if name.startswith("far") else servers.near
+            process.send(["open", f"{servers.world.dir}/fake" if self.language.is_fake else address, *self.settings])
             if not (result := process.result()).startswith("ok"):
                 raise AssertionError(f"open: {result}")
         return self.processes[name]
 
-    def run(self, lines: list[table.Line], world: World) -> None:
+    def run(self, lines: list[table.Line], servers: Servers) -> None:
         for line in lines:
             if self.failure:
                 return
             try:
-                self.take(table.step(line, self.variables), world)
+                self.take(table.step(line, self.variables), servers)
             except (AssertionError, OSError, ValueError) as error:
                 self.failure = f"line {line.number}: {line.text}\n    got: {str(error)[:600]}"
 
-    def take(self, step: table.Step, world: World) -> None:
-        process = self.process(step.process, world)
+    def take(self, step: table.Step, servers: Servers) -> None:
+        process = self.process(step.process, servers)
         if step.words[0] in SIGNALS:
             process.child.send_signal(SIGNALS[step.words[0]])
             return
@@ -134,54 +129,35 @@ class Lane:
             time.sleep(0.1)
 
 
-def run(case: table.Case, setup: str, chosen: list[Language]) -> list[bool]:
+def run(case: table.Case, setup: str, languages: list[Language], world: World) -> None:
     """Runs all lanes side by side. Each fault waits until every lane has reached it."""
-    combinations = itertools.product([one for one in chosen if one.runs(case, setup)], case.variants)
+    combinations = itertools.product([one for one in languages if one.runs(case, setup)], case.variants)
     lanes = [Lane(case, language, variant, index) for index, (language, variant) in enumerate(combinations)]
-    if not lanes:
-        return []
-    try:
-        with contextlib.ExitStack() as cleanup, ThreadPoolExecutor(len(lanes)) as pool:
-            turn = cleanup.enter_context(contextlib.ExitStack())
-            turn.enter_context(STARTING)
-            world = World(setup, case.has_far_host(), [lane.settings[0] for lane in lanes], cleanup)
-            for are_faults, group in itertools.groupby(case.lines, table.Line.is_fault):
-                lines = list(group)
-                if are_faults:
-                    turn.close()
-                    for line in lines:
-                        world.fault(*line.text.split()[1:])
-                else:
-                    list(pool.map(Lane.run, lanes, itertools.repeat(lines), itertools.repeat(world)))
-    except (OSError, subprocess.SubprocessError) as error:
-        for lane in lanes:
-            lane.failure = lane.failure or f"its servers failed: {error}"
-    report = [f"FAIL {case.name} [{setup}, {lane.name}] {lane.failure}\n" for lane in lanes if lane.failure]
-    print("".join(report) or f"ok   {case.name} [{setup}]\n", end="", flush=True)
-    return [not lane.failure for lane in lanes]
+    servers = Servers(world, setup, case.has_far_host(), [lane.settings[0] for lane in lanes])
+    with ThreadPoolExecutor(len(lanes)) as pool:
+        for are_faults, group in itertools.groupby(case.lines, table.Line.is_fault):
+            lines = list(group)
+            if are_faults:
+                for line in lines:
+                    servers.fault(*line.text.split()[1:])
+            else:
+                list(pool.map(Lane.run, lanes, itertools.repeat(lines), itertools.repeat(servers)))
+            if report := [f"[{lane.name}] {lane.failure}" for lane in lanes if lane.failure]:
+                pytest.fail("\n".join(report), pytrace=False)
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("filter", nargs="?", default="", help="run only the cases whose name contains this text")
-    parser.add_argument("--language", action="append", help="run only this language")
-    parser.add_argument("--jobs", type=int, default=16, help="number of cases that run at a time")
-    arguments = parser.parse_args()
-    # An interrupted run must still end its servers.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    cases = [case for case in table.read(HERE / "cases.txt") if arguments.filter in case.name]
-    with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(arguments.jobs) as pool:
-        chosen = [one for one in languages(scratch) if one.name in (arguments.language or [one.name])]
-        # Cases with faults wait for leases, so they start first.
-        cases.sort(key=lambda case: not any(line.is_fault() for line in case.lines))
-        running = [pool.submit(run, case, setup, chosen) for case in cases for setup in case.setups]
-        try:
-            outcomes = [outcome for future in running for outcome in future.result()]
-        finally:
-            pool.shutdown(cancel_futures=True)
-    print(f"{outcomes.count(True)} passed, {outcomes.count(False)} failed")
-    return 0 if outcomes and all(outcomes) else 1
+def class_for(cases: list[table.Case]) -> type:
+    runs = {re.sub(r"\W+", "_", case.name) + f"-{setup}": (case, setup) for case in cases for setup in case.setups}
+    assert len(runs) == sum(len(case.setups) for case in cases), "two cases have the same name"
+
+    class Section:
+        @pytest.mark.parametrize("name", runs)
+        def test(self, name, languages, world):
+            run(*runs[name], languages, world)
+
+    return Section
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+# Each section of the table is a class, so that several workers share the waiting for leases.
+for title, cases in table.read(HERE / "cases.txt").items():
+    globals()["Test" + re.sub(r"\W", "", title.title())] = class_for(cases)

@@ -6,8 +6,9 @@ import pwd
 import signal
 from pathlib import Path
 
-import foreign
 import harness
+import pytest
+from discovery import foreign
 from harness import eventually, free_port
 
 # PostgreSQL refuses to run as root.
@@ -72,6 +73,8 @@ class Node:
         return self.host.http("GET", "/v1/kv/service/db/leader").json()[0]
 
 
+@pytest.mark.long
+@pytest.mark.fetches(*foreign.FETCH, "--full")
 class Failover(harness.Case):
     def test_a_replica_takes_over_and_the_old_primary_returns(self):
         members = None if foreign.USES_REAL_CONSUL else self.world.cluster(3)

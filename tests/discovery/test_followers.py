@@ -3,9 +3,10 @@
 import csv
 import json
 
-import foreign
 import harness
-from foreign import NODE
+import pytest
+from discovery import foreign
+from discovery.foreign import NODE
 from harness import free_port
 
 TEMPLATE = """\
@@ -47,6 +48,8 @@ def answers(port, headers=None):
     return {harness.request("GET", f"http://127.0.0.1:{port}/", headers=headers).text for _ in range(6)}
 
 
+@pytest.mark.long
+@pytest.mark.fetches(*foreign.FETCH, "--full")
 class Clients(foreign.ClientCase):
     def test_consul_template(self):
         source, output = self.world.dir / "template", self.world.dir / "rendered"

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Measures `cfgctl search` and `ls` on a temporary store, and what searches cost another client.
 
 Each time includes the start of cfgctl. The other client uses the JSON gateway on a connection that stays open.
@@ -10,15 +10,13 @@ import http.client
 import json
 import os
 import random
-import shutil
-import socket
 import statistics
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
+
+import harness
 
 VALUE_BYTES = 1024
 TXN_KEYS = 128
@@ -120,32 +118,18 @@ def measure_other_client(gateway: Gateway, searchers: int, calls: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("build", type=Path, help="the folder with cfgctl and cfgstored")
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--runs", type=int, default=7)
     arguments = parser.parse_args()
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    url = f"http://127.0.0.1:{port}"
-    os.environ["PATH"] = f"{arguments.build.resolve()}:{os.environ['PATH']}"
-    with tempfile.TemporaryDirectory(prefix="cfgstore-bench-") as folder:
-        data = Path(folder) / "data"
-        command = ["cfgstored", "--data-dir", str(data), "--listen-client-urls", url]
-        server = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        os.environ["CFGSTORE_ENDPOINTS"] = url
-        try:
-            run("cfgctl --timeout 60 ls")
-            load(Gateway(port), arguments.keys)
-            print(f"{arguments.keys} keys of {VALUE_BYTES} bytes, {arguments.runs} runs, {os.cpu_count()} cores")
-            measure_commands(arguments.keys, arguments.runs)
-            for searchers in (0, 1, 4):
-                measure_other_client(Gateway(port), searchers, 100 * arguments.runs)
-        finally:
-            server.terminate()
-            server.wait()
-            # The mirror is outside the data directory.
-            if (data / "mirror").is_symlink():
-                shutil.rmtree((data / "mirror").readlink(), ignore_errors=True)
+    with harness.World() as world:
+        port = harness.free_port()
+        host = world.store("--listen-client-urls", f"http://127.0.0.1:{port}")
+        os.environ.update(PATH=f"{harness.BUILD}:{os.environ['PATH']}", CFGSTORE_ENDPOINTS=host.url)
+        load(Gateway(port), arguments.keys)
+        print(f"{arguments.keys} keys of {VALUE_BYTES} bytes, {arguments.runs} runs, {os.cpu_count()} cores")
+        measure_commands(arguments.keys, arguments.runs)
+        for searchers in (0, 1, 4):
+            measure_other_client(Gateway(port), searchers, 100 * arguments.runs)
 
 
 if __name__ == "__main__":
