@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs tests/*.phpt with PHP's own run-tests.php against a fresh store, and prints "N passed, M failed".
+# Runs tests/*.phpt with PHP's own run-tests.php against a fresh store. tests/run and phpize's `make test` call it.
 # usage: run-tests.sh [--valgrind] [TEST.phpt …]
-#   --valgrind          runs under memcheck; skips the tests in PROCESS_TESTS unless they are named
+#   --valgrind          runs under memcheck
 #   CFGSTORE_BUILD_DIR  directory with cfgstore.so, cfgstored and cfgctl; default: build/ of the repository
 #   PHP_CONFIG          php-config of the PHP to test; default: php-config
 set -uo pipefail
@@ -30,9 +30,6 @@ trap finish EXIT
 options=(-n -q --show-diff -j"$(nproc)" --set-timeout 600
     -d "extension=$CFGSTORE_SO" -d "cfgstore.cfgstored=$CFGSTORED" -d "cfgstore.timeout=20")
 [ -e "$extension_dir/posix.so" ] && options+=(-d extension=posix)
-# These tests start and stop many processes, which takes minutes under valgrind. Other tests cover the same extension
-# code.
-PROCESS_TESTS="agent amp autostart endpoints expiring frankenphp mirror_full rights signals"
 tests=()
 for argument; do
     case $argument in
@@ -47,26 +44,15 @@ for argument; do
         *) tests+=("$argument") ;;
     esac
 done
-if [ ${#tests[@]} -eq 0 ]; then
-    for test in tests/*.phpt; do
-        name=$(basename "$test" .phpt)
-        [[ -n ${CFGSTORE_VALGRIND:-} && " $PROCESS_TESTS " == *" $name "* ]] || tests+=("$test")
-    done
-fi
-possible=$(../scripts/needs_root.py php-ext/run-tests.sh tests/*.phpt -- "${tests[@]}") || exit 2
-[ -n "$possible" ] || { echo "run-tests: these tests need root" >&2; exit 2; }
-mapfile -t tests <<<"$possible"
 
 # The runner writes files next to itself and the tests, so concurrent runs need separate copies.
 mkdir "$directory/copy"
 cp -r tests tracing cfgstore.stub.php README.md "$directory/copy"
 # Under valgrind the runner kills a test after 300 s, regardless of --set-timeout, and a busy machine may need longer.
-sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/' "$runner" >"$directory/copy/run-tests.php"
+# The runner would also repeat a failed test that reads a clock or reports a timeout.
+sed 's/$timeout = $valgrind ? 300 :/$timeout = $valgrind ? 3000 :/; /goto retry;/d' "$runner" >"$directory/copy/run-tests.php"
 cd "$directory/copy"
-"$TEST_PHP_EXECUTABLE" -n run-tests.php "${options[@]}" "${tests[@]}" 2>&1 | tee "$directory/output"
-count() { sed -n "s/^Tests $1 *: *\([0-9]*\).*/\1/p" "$directory/output" | head -1; }
-passed=$(count passed) failed=$(count failed) leaked=$(count leaked) skipped=$(count skipped)
+[ "$EUID" -eq 0 ] || { echo "NOT CHECKED: mirror_full.phpt needs root" && rm tests/mirror_full.phpt; }
+"$TEST_PHP_EXECUTABLE" -n run-tests.php "${options[@]}" -W results "${tests[@]:-tests}" || exit
 # A skipped test counts as a failure.
-failed=$((${failed:-0} + ${leaked:-0} + ${skipped:-0}))
-echo "${passed:-0} passed, $failed failed"
-[ "$failed" -eq 0 ] && [ "${passed:-0}" -gt 0 ]
+[ -s results ] && ! grep -v ^PASSED results

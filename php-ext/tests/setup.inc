@@ -78,10 +78,7 @@ function await(string $what, callable $condition, float $seconds = 60.0)
     return $result;
 }
 
-/**
- * Returns monotonic seconds. Defined here because PHP's runner retries failed tests whose own file reads a clock or
- * sleeps.
- */
+/** Returns monotonic seconds. */
 function now(): float
 {
     return hrtime(true) / 1e9;

@@ -10,6 +10,11 @@ out=$(cd "$1" && pwd)
 
 tests/foreign/consul/fetch.sh "$out"
 
+for framework in laravel:trixie symfony:forky wordpress:trixie; do
+    CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-framework.sh "${framework%:*}" "${framework#*:}" >/dev/null
+done
+CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-symfony-tests.sh >/dev/null
+
 go=$root/scripts/fetch/go.sh
 # These programs take far longer to compile than to run, so they get neither optimisation nor debug information.
 export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Prints a folder with Symfony's own test cases for lock and semaphore stores, which is unpacked into target/frameworks once.
+# Prints a folder with Symfony's own test cases for lock and semaphore stores, which is unpacked into target/foreign/frameworks once.
 # Debian's binary packages lack them, so they come from Debian 12's source package. They use only the stores' interfaces,
 # and run with every version of Symfony.
 # usage: get-symfony-tests.sh
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/frameworks")/symfony-tests
+folder=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}/frameworks")/symfony-tests
 # shellcheck source=scripts/fetch/debian-suite.sh
 . scripts/fetch/debian-suite.sh
 

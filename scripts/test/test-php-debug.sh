@@ -10,5 +10,6 @@ export PHP=$folder/bin/php PHP_CONFIG=$folder/bin/php-config
 mkdir -p "$folder/build"
 CFLAGS=-DZEND_RC_DEBUG=1 CARGO_TARGET_DIR=$folder/target cargo build --locked -p cfgstore-php
 install -m 755 "$folder/target/debug/libcfgstore_php.so" "$folder/build/cfgstore.so"
-install -m 755 build/cfgstored build/cfgctl "$folder/build/"
-CFGSTORE_BUILD_DIR=$folder/build php-ext/run-tests.sh
+install -m 755 "${CFGSTORE_BUILD_DIR:-build}"/{cfgstored,cfgctl} "$folder/build/"
+: >"$folder/build/test-programs.json" # This build has no tests in Rust.
+CFGSTORE_BUILD_DIR=$folder/build tests/run -n auto php-ext/tests -k "not valgrind"

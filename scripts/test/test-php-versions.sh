@@ -23,7 +23,7 @@ runnable_tests() {
                 continue 2
             fi
         done
-        echo "${test#php-ext/}"
+        echo "$test::plain"
     done
 }
 
@@ -37,7 +37,8 @@ for version; do
     cargo build --locked -p cfgstore-php
     install -D "$target/debug/libcfgstore_php.so" "$prefix/build/cfgstore.so"
     install "${CFGSTORE_BUILD_DIR:-build}"/{cfgstored,cfgctl} "$prefix/build/"
+    : >"$prefix/build/test-programs.json" # This build has no tests in Rust.
     mapfile -t tests < <(runnable_tests)
-    CFGSTORE_BUILD_DIR=$prefix/build php-ext/run-tests.sh "${tests[@]}" || failed+=("$version")
+    CFGSTORE_BUILD_DIR=$prefix/build tests/run -n auto "${tests[@]}" || failed+=("$version")
 done
 [ ${#failed[@]} -eq 0 ] || { echo "test-php-versions: failed with PHP ${failed[*]}" >&2; exit 1; }

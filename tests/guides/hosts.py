@@ -1,31 +1,19 @@
 """Hosts that are namespaces of this machine, and the administrator's shell on one of them."""
 
-import os
 import select
 import subprocess
-import sys
 import tempfile
+from collections.abc import Iterable
 from pathlib import Path
 
-from pages import ROOT, Failed, matches
+from guides.pages import ROOT, Failed, matches
+from harness import BUILD, World
 
 ADMIN = "10.0.0.100"
 NAMES = {"a": 1, "b": 2, "c": 3, "d": 4, "web1": 11, "web2": 12, "single": 13}
 PODS = {"cfgstore-0": "10.0.0.20", "cfgstore-1": "10.0.0.21", "cfgstore-2": "10.0.0.22", "shop": "10.0.0.23"}
 HOSTS = {"admin": ADMIN} | {name: f"10.0.0.{number}" for name, number in NAMES.items()} | PODS
-ADDRESSES = list(HOSTS.values())
 STEP_LIMIT_SECONDS = 300
-
-
-def isolate() -> None:
-    """Runs this program again in namespaces that reach no network, and whose processes and mounts end with it."""
-    if os.getppid() == 1 and os.environ.get("CFGSTORE_TEST_ISOLATED"):
-        return
-    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    # The hosts hide other places for temporary files. bash is process 1, because it reaps orphans.
-    with tempfile.TemporaryDirectory(prefix="cfgstore-guides-", dir="/tmp") as scratch:
-        command = [*unshare, "bash", "-c", 'ip link set lo up && "$@"; exit $?', "-", sys.executable, *sys.argv]
-        sys.exit(subprocess.call(command, env=os.environ | {"CFGSTORE_TEST_ISOLATED": scratch}))
 
 
 def system(line: str) -> None:
@@ -33,16 +21,18 @@ def system(line: str) -> None:
 
 
 class Hosts:
-    """The hosts of ADDRESSES on one network. The shell starts in a source directory with a build and packages."""
+    """Hosts on one network, for an `isolated` test. The shell starts in a source tree with a build and packages."""
 
-    def __init__(self, build: Path) -> None:
-        self.scratch = scratch = Path(os.environ["CFGSTORE_TEST_ISOLATED"])
+    def __init__(self, world: World, names: Iterable[str]) -> None:
+        # The hosts hide other places for temporary files.
+        self.scratch = scratch = Path(world.enter_context(tempfile.TemporaryDirectory(prefix="guides-", dir="/tmp")))
         system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
-        folders = {"build": build, "guides": ROOT / "tests/guides"} | {top: ROOT / top for top in ("deploy", "scripts")}
+        world.callback(system, f"umount --lazy {scratch}")
+        folders = {"build": BUILD, "guides": ROOT / "tests/guides"} | {top: ROOT / top for top in ("deploy", "scripts")}
         for name, path in folders.items():
             (scratch / "source" / name).mkdir(parents=True)
             subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
-        self.pids = {address: self._start(address) for address in ADDRESSES}
+        self.pids = {HOSTS[name]: self._start(HOSTS[name]) for name in ("admin", *names)}
         for name, address in HOSTS.items():
             (scratch / "hosts" / name).symlink_to(address)
         (scratch / "source/dist").mkdir()
@@ -77,6 +67,7 @@ class Hosts:
 
         In `expected`, … matches anything within a line. `typed` is the standard input.
         """
+        assert self.shell.poll() is None, "the shell has ended with the failure of an earlier test"
         script, output, keys = (self.scratch / name for name in ("script", "output", "input"))
         script.write_text(commands + "\n")
         keys.write_text(typed)
@@ -94,6 +85,6 @@ class Hosts:
     def _logs(self) -> str:
         return "".join(
             f"\n--- {address} {log.name}\n" + "\n".join(log.read_text(errors="replace").splitlines()[-6:])
-            for address in ADDRESSES
+            for address in self.pids
             for log in self.path(address, "/run/units").glob("*.log")
         )

@@ -3,7 +3,7 @@
 import re
 
 import yaml  # Debian's python3-yaml
-from pages import ROOT
+from guides.pages import ROOT
 
 NAMESPACE = "shop"
 

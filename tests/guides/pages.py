@@ -2,13 +2,13 @@
 
 import re
 import textwrap
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from harness import ROOT
+
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$|(?<=\n\n)((?:    [^\n]*\n)+)|^#+ ([^\n]+)", re.MULTILINE | re.DOTALL)
 
 
-class Failed(Exception):
+class Failed(AssertionError):
     """A failed check."""
 
 

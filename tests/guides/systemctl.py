@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -S
 """A substitute for systemctl, journalctl and Debian's wrappers that runs a service as its unit file describes it.
 
 It refuses a directive that it does not know, so that a unit cannot gain one whose effect goes untested.

@@ -11,12 +11,11 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
-import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from harness import FOREIGN, ROOT, eventually
+
 CACHE = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "containers"
 LIMIT_SECONDS = 180
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -35,23 +34,7 @@ def run(*command, check=True, timeout=LIMIT_SECONDS, **options):
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + LIMIT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            raise Failed(f"waited in vain for {what}")
-        time.sleep(0.1)
-
-
-def isolate():
-    """Runs this program again in namespaces whose processes and mounts end with it."""
-    if "CFGSTORE_TEST_SCRATCH" in os.environ:
-        return
-    unshare = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="run-", dir=CACHE) as scratch:
-        # bash is process 1, because it reaps orphans.
-        command = [*unshare, "bash", "-c", '"$@"; exit $?', "-", sys.executable, *sys.argv]
-        sys.exit(subprocess.call(command, env=os.environ | {"CFGSTORE_TEST_SCRATCH": scratch}))
+    eventually(lambda: bool(condition()), what, LIMIT_SECONDS)
 
 
 def new_directory(mode=0o755):
@@ -78,7 +61,7 @@ def debian(*packages):
             f"deb {run('apt-get', 'indextargets', '--format', '$(REPO_URI)', label).stdout.split()[0]} {suite} main"
             for label, suite in [("Label: Debian", "bookworm"), ("Label: Debian-Security", "bookworm-security")]
         ]
-        partial = new_directory() / "root.tar"
+        partial = CACHE / f"{name}.partial.tar"
         include = [f"--include={package}" for package in packages]
         run("mmdebstrap", "--variant=apt", *include, "bookworm", partial, *sources, timeout=1800)
         partial.rename(archive)
@@ -211,7 +194,7 @@ class Container:
 @functools.cache
 def tools():
     """Returns the directory of the programs from conda-forge."""
-    prefix = CACHE / "tools"
+    prefix = FOREIGN / "container-tools"
     packages = ["docker-compose=5", "kubernetes-server=1.34", "kubernetes-client=1.34", "actionlint=1.7", "shellcheck"]
     done = prefix / "made-from"
     if not done.exists() or done.read_text().split() != packages:

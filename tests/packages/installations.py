@@ -7,10 +7,10 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-import usage
-from machine import Machine
-from pages import ROOT, Failed, section
-from usage import CLIENT, DATABASE
+from guides.pages import ROOT, Failed, section
+from packages import usage
+from packages.machine import Machine
+from packages.usage import CLIENT, DATABASE
 
 SERVER_PID = "pgrep -xf '.*cfgstored --data-dir /var/lib/cfgstore'"
 MIRRORS = "find /dev/shm -maxdepth 1 -name 'cfgstore-*'"

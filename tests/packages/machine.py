@@ -1,15 +1,16 @@
 """Disposable machines for the tests of the packages: systemd-nspawn on an overlay of a root, without a network."""
 
+import contextlib
 import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-from pages import ROOT, Failed, matches
+from guides.pages import ROOT, Failed, matches
+from harness import eventually, run
 
 CACHE = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "package-roots"
 LIMIT_SECONDS = 300
@@ -19,12 +20,13 @@ SUITES = {
     "bookworm": ("systemd-sysv dbus cron procps gcc libc6-dev pkgconf cmake make python3-venv rpm", "php8.2-fpm"),
     "trixie": ("systemd-sysv dbus procps", "php8.4-fpm passwd"),
 }
+control_groups: list[str] = []
 
 
 def mirror(label: str) -> str:
     query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", f"Label: {label}"]
     if not (found := subprocess.check_output(query, text=True).split()):
-        sys.exit(f"test-packages: apt knows no mirror of {label}: add one, and run apt-get update")
+        raise Failed(f"apt knows no mirror of {label}: add one, and run apt-get update")
     return found[0]
 
 
@@ -46,31 +48,24 @@ def clean_root(suite: str) -> Path:
     return root
 
 
-def isolate() -> None:
-    """Runs this program again in namespaces that reach no network, and whose processes and mounts end with it."""
-    if os.environ.get("CFGSTORE_TEST_CGROUPS"):
-        return
+@contextlib.contextmanager
+def host():
+    """Lets an `isolated` test start machines."""
     # systemd manages the control group in which it starts, so the machines get one of their own.
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     trees = [path for _, path, kind, options, *_ in mounts if kind == "cgroup2" or "name=systemd" in options]
     if not trees or not all(os.access(tree, os.W_OK) for tree in trees):
-        sys.exit("test-packages: systemd-nspawn needs writable control groups, so run this in a virtual machine")
-    groups = [Path(tree, f"cfgstore-packages-{os.getpid()}") for tree in trees]
-    unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        raise Failed("systemd-nspawn needs writable control groups, so run this in a virtual machine")
+    subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
+    control_groups[:] = [tempfile.mkdtemp(prefix="cfgstore-packages-", dir=tree) for tree in trees]
     try:
-        for group in groups:
-            group.mkdir()
-        command = [*unshare, "bash", "-c", 'mount -t tmpfs none /run && "$@"; exit $?', "-", sys.executable, *sys.argv]
-        variables = {"CFGSTORE_TEST_CGROUPS": ":".join(map(str, groups))}
-        signal.signal(signal.SIGTERM, signal.default_int_handler)
-        sys.exit(subprocess.call(command, env=os.environ | variables))
+        for group in control_groups:
+            os.chmod(group, 0o755)
+        yield
     finally:
-        # After an interruption, the processes of the machines need a moment to end.
-        deadline = time.monotonic() + 30
-        while time.monotonic() < deadline and any(f.read_text() for g in groups for f in g.rglob("cgroup.procs")):
-            time.sleep(0.1)
-        for group in groups:
-            subprocess.run(["find", group, "-depth", "-type", "d", "-delete"], check=False)
+        # The processes of the machines need a moment to end.
+        for group in control_groups:
+            eventually(lambda group=group: run("find", group, "-depth", "-type", "d", "-delete"))
 
 
 class Machine:
@@ -90,7 +85,7 @@ class Machine:
 
     def boot(self, *, systemd: bool) -> None:
         name = f"machine-{time.monotonic_ns()}"
-        groups = [Path(tree, name) for tree in os.environ["CFGSTORE_TEST_CGROUPS"].split(":")]
+        groups = [Path(tree, name) for tree in control_groups]
         for group in groups:
             group.mkdir()
         options = ["--quiet", "--register=no", "--keep-unit", "--private-network", "--link-journal=no"]
@@ -173,8 +168,7 @@ class Machine:
 
     def wait(self, commands: str) -> None:
         """Repeats commands until they succeed."""
-        deadline = time.monotonic() + LIMIT_SECONDS / 2
-        while self.attempt(commands)[0] != 0:
-            if time.monotonic() > deadline:
-                self.run(commands)
-            time.sleep(0.1)
+        try:
+            eventually(lambda: self.attempt(commands)[0] == 0)
+        except AssertionError:
+            self.run(commands)

@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # Installs the PHP extension from source with pecl and with the steps of PIE, and uses it. It also checks the messages
 # for missing tools. A case that changes the machine has its own mounts and processes, for which it needs root.
-# usage: php_source.sh [VERSION…]        compiles for each PHP of get-php.sh; default: 8.1 8.2 8.4 8.4-zts 8.5
-#        php_source.sh --quick BUILD     takes the files from a finished build, and compiles and downloads nothing
+# usage: php_source.sh --plain-case|--case SCRATCH CASE [ARGUMENT]      (test_source.py calls it)
 set -euo pipefail
 self=$(realpath "$0")
 repository=${self%/tests/packages/*}
-if [ "${1:-}" = --quick ]; then build=$(realpath "${2:?usage: php_source.sh --quick BUILD}"); fi
 cd "$repository"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # All cases build at one path, so that cargo compiles only the extension again. pecl chooses the last name.
@@ -204,13 +202,13 @@ case_phpize() {
 }
 
 if [ "${1:-}" = --plain-case ]; then
-    scratch=$(mktemp -d -p "${2%/*}")
+    scratch=$2
     "case_$3"
-    exit
 elif [ "${1:-}" = --case ]; then
     [ $$ -eq 1 ] || fail "a case runs only in namespaces of its own"
     scratch=$2
     mount -t tmpfs tmpfs "$scratch"
+    mkdir -p "${source%/*}"
     mount -t tmpfs tmpfs "${source%/*}"
     mount -t tmpfs tmpfs /dev/shm
     overlay /usr /etc /var/lib
@@ -218,44 +216,9 @@ elif [ "${1:-}" = --case ]; then
     rm -rf /var/lib/cfgstore /etc/cfgstore /usr/{,local/}bin/{cfgstored,cfgctl}
     if [ -d /run/cfgstored ]; then mount -t tmpfs tmpfs /run; fi
     export CARGO_TARGET_DIR=$target/php-source/target
-    "case_$3" "${@:4}"
-    exit
-fi
-
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-# phpize refuses a path with a space, which that of the checkout may have.
-if [ -n "${build:-}" ]; then export CFGSTORE_TEST_SOURCES=$work/all/sources && source=$work/all/sources/cfgstore; fi
-mkdir -p "$work/scratch" "${source%/*}"
-passed=0 failed=0
-plain=(package_xml pie_options wrong_php wrong_rust)
-mapfile -t cases < <(compgen -A function case_)
-run() {
-    local start=$SECONDS command=(unshare --mount --pid --fork --kill-child --mount-proc "$self" --case) possible
-    possible=$(scripts/needs_root.py tests/packages/php_source.sh "${cases[@]#case_}" -- "$1")
-    [ -n "$possible" ] || return 0
-    [[ " ${plain[*]} " != *" $1 "* ]] || command=("$self" --plain-case)
-    if "${command[@]}" "$work/scratch" "$@" >"$work/log" 2>&1; then
-        passed=$((passed + 1)) && echo "ok      $* ($((SECONDS - start)) s)"
-    else
-        failed=$((failed + 1)) && echo "FAILED  $*" && tail -40 "$work/log"
-    fi
-}
-
-for name in "${plain[@]}" missing_tools; do run "$name"; done
-if [ -n "${build:-}" ]; then
-    run finished_build "$build"
-else
-    scripts/setup.sh php-source
-    [ $# -gt 0 ] || set -- 8.2 8.1 8.4 8.4-zts 8.5
     # The speed of the programs does not matter here.
     export CFGSTORE_PROFILE=${CFGSTORE_PROFILE:-demo}
-    run pecl
-    run configure
-    for version; do
-        if config=$(scripts/get-php.sh "$version"); then run phpize "$config"; else failed=$((failed + 1)); fi
-    done
-    echo "NOT CHECKED: PIE and install-php-extensions themselves, and PHP versions other than $*"
+    "case_$3" "${@:4}"
+else
+    fail "run it with tests/run tests/packages/test_source.py"
 fi
-echo "$passed passed, $failed failed"
-[ $failed -eq 0 ]

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the committed source with pip and with cargo, and with make on a clean Debian 13, and uses each result.
-# usage: source_routes.sh [pip_clone] [pip_git] [cargo_git] [debian13]      (default: all; debian13 needs root)
+# usage: source_routes.sh pip_clone|pip_git|cargo_git|debian13      (test_source.py calls it)
 # The routes compile without optimisation, unless CFGSTORE_PROFILE names another profile.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -81,23 +81,14 @@ debian13() {
 }
 
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-[ $# -gt 0 ] || set -- pip_clone pip_git cargo_git debian13
 mkdir -p "$cache"
-passed=0 failed=0
-for route; do
-    work=$(mktemp -d "$cache/run.XXXXXX") log=$cache/$route.log from=$SECONDS
-    # A subshell in a condition would ignore `set -e`.
-    ("$route") >"$log" 2>&1 &
-    if wait $!; then
-        echo "PASS $route ($((SECONDS - from)) s)" && passed=$((passed + 1))
-    else
-        echo "FAIL $route:" && tail -n 30 "$log" && failed=$((failed + 1))
-    fi
+work=$(mktemp -d "$cache/run.XXXXXX")
+finish() {
     for cfgctl in "$work"/{"a venv/",}bin/cfgctl; do
         [ ! -x "$cfgctl" ] || alone "$cfgctl" stop >/dev/null
     done
     [ ! -d "$work/store/mirror/" ] || rm -r "$(readlink "$work/store/mirror")"
     rm -rf --one-file-system "$work"
-done
-echo "$passed passed, $failed failed"
-[ "$failed" -eq 0 ]
+}
+trap finish EXIT
+"$1"

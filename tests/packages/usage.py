@@ -1,15 +1,14 @@
 """What users do on a machine that has cfgstore: the first examples, php-fpm, cron, and load during an upgrade."""
 
 import re
-import socket
-import struct
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from machine import LIMIT_SECONDS, Machine
-from pages import Failed, example
+from guides.pages import Failed, example
+from harness import fpm
+from packages.machine import LIMIT_SECONDS, Machine
 
 DATABASE = '{"host":"db1","port":5432}'
 CLIENT = "<?php $config = new Cfgstore\\Client(timeout: 60);"
@@ -34,23 +33,13 @@ def request(machine: Machine, script: str) -> str:
     name = f"/srv/{threading.get_ident()}.php"
     machine.write(name, script)
     settings = "display_errors=1\nhtml_errors=0\nopcache.enable=0"
-    variables = {"SCRIPT_FILENAME": name, "REQUEST_METHOD": "GET", "PHP_VALUE": settings}
-    parameters = b"".join(bytes([len(name), len(value)]) + (name + value).encode() for name, value in variables.items())
-    records = [(1, struct.pack(">HB5x", 1, 0)), (4, parameters), (4, b""), (5, b"")]
-    output = b""
-    with socket.socket(socket.AF_UNIX) as fpm:
-        fpm.settimeout(LIMIT_SECONDS)
-        try:
-            fpm.connect(str(max(machine.path("/run/php").glob("php?.*-fpm.sock"), default="/missing")))
-            fpm.sendall(b"".join(struct.pack(">BBHH2x", 1, kind, 1, len(body)) + body for kind, body in records))
-            stream = fpm.makefile("rb")
-            while header := stream.read(8):
-                _, kind, _, size, padding = struct.unpack(">BBHHBx", header)
-                body = stream.read(size + padding)[:size]
-                output += body if kind == 6 else b""
-        except OSError as error:
-            return f"no response from php-fpm: {error}"
-    return output.decode(errors="replace").partition("\r\n\r\n")[2].strip()
+    try:
+        address = max(machine.path("/run/php").glob("php?.*-fpm.sock"), default="/missing")
+        connection = fpm.send(address, name, PHP_VALUE=settings)
+        connection.settimeout(LIMIT_SECONDS)
+        return fpm.receive(connection)[1].strip()
+    except OSError as error:
+        return f"no response from php-fpm: {error}"
 
 
 def expect(machine: Machine, script: str, expected: str) -> None:

@@ -1,4 +1,4 @@
-//! Runs the commands in docs/backup.md with etcd. scripts/test-guides.py follows the page on hosts with the unit.
+//! Runs the commands in docs/backup.md with etcd. tests/guides follows the page on hosts with the unit.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

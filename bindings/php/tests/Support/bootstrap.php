@@ -1,6 +1,6 @@
 <?php
 
-/** Loads the package, the tests' own classes and the include path of the framework. scripts/test-frameworks.sh runs it. */
+/** Loads the package, the tests' own classes and the include path of the framework. ../conftest.py runs it. */
 
 declare(strict_types=1);
 

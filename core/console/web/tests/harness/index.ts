@@ -1,4 +1,4 @@
-// The harness of the browser tests. `npm test` runs each test in one world, and `npm run test:all` in both.
+// The harness of the browser tests. `tests/run core/console/web` runs each test in one world, and with --long in both.
 //
 // Tests share the worlds, so each one keeps to its own `prefix`. A test also fails on an error in the browser's log that
 // it has not allowed, on a request to another host, and on a violation of the content security policy.

@@ -2,9 +2,10 @@
 
 import shlex
 
-from hosts import PODS, Hosts
-from manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
-from pages import section
+import pytest
+from guides.hosts import PODS, Hosts
+from guides.manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
+from guides.pages import section
 
 PAGE = "docs/kubernetes.md"
 # The page's commands that need a control plane have their effect below, in Python.
@@ -57,7 +58,9 @@ class Pod:
             self.hosts.run(f"retry curl -sSf http://{PODS[self.name]}:{port}{path}")
 
 
-def kubernetes(hosts: Hosts) -> str:
+@pytest.mark.isolated
+def test_page(world) -> None:
+    hosts = Hosts(world, PODS)
     statefulset = manifests()["StatefulSet", "cfgstore"]
     domain = f"{statefulset['spec']['serviceName']}.{NAMESPACE}.svc"
     for address in PODS.values():
@@ -91,4 +94,3 @@ def kubernetes(hosts: Hosts) -> str:
     replaced.run("/run/pod/enter cfgctl --no-start --timeout 60 get /shop/colour", '"red"')
     for pod in shop, *members:
         pod.stop()
-    return "followed"

@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from pages import ROOT, Failed
+from guides.pages import ROOT, Failed
 
 FENCED = re.compile(r"^ *```.*?^ *```", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\((?!\w+:)([^)\s#]*)(?:#([^)\s]+))?\)")
@@ -36,7 +36,7 @@ def targets(file: Path) -> Iterator[tuple[Path, str]]:
         yield ROOT / path, anchor
 
 
-def check_links() -> str:
+def test_links() -> None:
     git = ["git", "-c", f"safe.directory={ROOT}", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     names = subprocess.check_output(git, cwd=ROOT, text=True).split("\0")
     links = {(name, *target) for name in names if (ROOT / name).is_file() for target in targets(ROOT / name)}
@@ -49,4 +49,3 @@ def check_links() -> str:
     broken |= {f"docs/README.md does not list {page.name}" for page in ROOT.glob("docs/*.md") if page not in indexed}
     if broken:
         raise Failed("\n    ".join(["", *sorted(broken)]))
-    return f"{len(links)} links"

@@ -1,11 +1,10 @@
-#!/usr/bin/python3
 """Builds and runs the images in deploy/, and checks the Compose file, the manifests and the release workflow.
 
-It needs root, because the containers are namespaces. The images get the programs of BUILD: the server's as a build
-context, and the compile stages from a substitute for cargo, unless --compile is given.
+The images get the programs of `make packages`: the server's as a build context, and the compile stages from a
+substitute for cargo, unless CFGSTORE_TEST_COMPILE is set. Docker, a kubelet, GitHub's runners, and the official images
+of Debian, Rust and PHP are not checked.
 """
 
-import argparse
 import functools
 import json
 import os
@@ -13,17 +12,21 @@ import re
 import shlex
 import shutil
 import subprocess
-import sys
-import time
+import tempfile
 from pathlib import Path
 
+import pytest
 import yaml  # Debian's python3-yaml
-from container_host import ROOT, Container, Failed, Network, build, debian, isolate, new_directory, run, tools, wait_for
+from guides.manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
+from guides.pages import section
+from harness import ROOT
+from packages.container_host import (
+    CACHE, Container, Failed, Network, build, debian, new_directory, run, tools, wait_for,
+)
 
-sys.path.insert(0, str(ROOT / "tests/guides"))
-from manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process  # noqa: E402
-from pages import section  # noqa: E402
-
+pytestmark = [pytest.mark.long, pytest.mark.isolated(network=True), pytest.mark.timeout(4 * 3600)]
+PORTABLE = (ROOT / "build/portable").resolve()
+COMPILE = os.environ.get("CFGSTORE_TEST_COMPILE")
 DEPLOY = ROOT / "deploy"
 COMMIT = "0123abc"
 WWW_DATA = "33:33"
@@ -47,6 +50,23 @@ install -D -t "${{CARGO_TARGET_DIR:-target}}/${{profile:-release}}" /usr/local/c
 """
 
 
+@pytest.fixture(scope="module")
+def scratch():
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix="run-", dir=CACHE) as folder:
+        os.environ["CFGSTORE_TEST_SCRATCH"] = folder
+        # All mounts of buildah end with this one.
+        run("mount", "--bind", folder, folder)
+        yield
+        run("umount", "--lazy", folder)
+
+
+@pytest.fixture(autouse=True)
+def end_containers(scratch):
+    yield
+    print(Container.end_all())
+
+
 def expect(what, found, wanted):
     if found != wanted:
         raise Failed(f"{what}: expected {wanted!r}, found {found!r}")
@@ -65,7 +85,7 @@ def rust_image():
     cargo, rustup = context / "local/cargo", context / "local/rustup"
     (cargo / "bin").mkdir(parents=True)
     rustup.mkdir()
-    if ARGUMENTS.compile:
+    if COMPILE:
         sysroot = Path(run("rustc", "--print", "sysroot", cwd=ROOT).stdout.strip())
         run("cp", "-a", sysroot / "bin", sysroot / "lib", rustup)
         for program in "cargo", "rustc":
@@ -75,9 +95,9 @@ def rust_image():
         (cargo / "config.toml").write_text(settings.replace(str(context), "/usr"))
     else:
         (cargo / "finished").mkdir()
-        extension = "php/8.2/cfgstore.so" if (ARGUMENTS.build / "php").is_dir() else "cfgstore.so"
+        extension = "php/8.2/cfgstore.so" if (PORTABLE / "php").is_dir() else "cfgstore.so"
         for source, name in ("cfgstored",) * 2, ("cfgctl",) * 2, (extension, "libcfgstore_php.so"):
-            shutil.copy(ARGUMENTS.build / source, cargo / "finished" / name)
+            shutil.copy(PORTABLE / source, cargo / "finished" / name)
         oldest = re.search(r'^rust-version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
         for program in "cargo", "rustc":
             (cargo / "bin" / program).write_text(CARGO.format(version=f"{program} {oldest}.0", commit=COMMIT))
@@ -96,7 +116,7 @@ def compile_options():
 def server_image():
     # This RUST_IMAGE has no cargo, so the build fails if it runs the compile stage.
     options = [f"--build-arg={name}={debian()}" for name in ("BASE_IMAGE", "RUST_IMAGE", "NODE_IMAGE")]
-    return build("server", DEPLOY / "Dockerfile", ROOT, *options, f"--build-context=programs={ARGUMENTS.build}")
+    return build("server", DEPLOY / "Dockerfile", ROOT, *options, f"--build-context=programs={PORTABLE}")
 
 
 @functools.cache
@@ -121,7 +141,7 @@ def use_store(writer, reader, *options):
     expect("a second lock", writer.run("cfgctl", *options, "lock", "job", "--", "sh", "-c", nested), "status 7")
 
 
-def check_server():
+def test_server():
     network, volumes = Network("server", "client"), {}
     server = Container(server_image(), network, "server", volumes=volumes)
     wait_until_healthy(server)
@@ -141,12 +161,12 @@ def check_server():
     server.stop()
 
 
-def check_compile_stage():
+def test_compile_stage():
     options = [f"--build-arg=BASE_IMAGE={debian()}", *compile_options()]
     server = Container(build("compiled", DEPLOY / "Dockerfile", ROOT, *options), Network("server"), "server")
     wait_until_healthy(server)
     use_store(server, server)
-    if ARGUMENTS.compile:
+    if COMPILE:
         expect("the commit in --version", COMMIT in server.run("cfgctl", "--version"), True)
     server.stop()
 
@@ -172,7 +192,7 @@ foreach ($changes as $change) {
 """
 
 
-def check_php():
+def test_php():
     network = Network("web")
     web = Container(php_image(), network, "web", read_only=False)
     expect("php-fpm", request(web, network, "web", USE_FROM_PHP), "colour red true")
@@ -191,7 +211,7 @@ def compose(**variables):
     return json.loads(result.stdout)["services"]
 
 
-def check_compose():
+def test_compose():
     services = compose(CFGSTORE_COMMIT=COMMIT)
     wanted = {"context": str(ROOT), "dockerfile": "deploy/Dockerfile", "args": {"CFGSTORE_COMMIT": COMMIT}}
     expect("the build", services["a"]["build"], wanted)
@@ -232,7 +252,7 @@ def check_compose():
     expect("the value in the repaired volumes", start_all()[1].run("cfgctl", "get", "older"), "1")
 
 
-def check_manifests():
+def test_manifests():
     """Gives the manifests to Kubernetes' API server, whose storage is the server image."""
     network, files = Network("control"), new_directory()
     wait_until_healthy(Container(server_image(), network, "control"))
@@ -279,7 +299,7 @@ def check_manifests():
 def secrets():
     """Returns a directory with the Secrets that the documentation creates."""
     directory, (commands,) = new_directory(), section("docs/kubernetes.md", "Create the Secrets")
-    run("bash", "-ec", CREATE_SECRETS + commands, cwd=directory, env={"PATH": f"{ARGUMENTS.build}:/usr/bin"})
+    run("bash", "-ec", CREATE_SECRETS + commands, cwd=directory, env={"PATH": f"{PORTABLE}:/usr/bin"})
     return directory / "secrets"
 
 
@@ -321,7 +341,7 @@ class Pod:
         wait_for(f"the {kind} probe of {self.host}", lambda: self.passes(name, kind))
 
 
-def check_pods():
+def test_pods():
     statefulset, deployment = manifests()["StatefulSet", "cfgstore"], manifests()["Deployment", "shop"]
     service = manifests()["Service", statefulset["spec"]["serviceName"]]
     names = [f"cfgstore-{number}" for number in range(statefulset["spec"]["replicas"])]
@@ -366,7 +386,7 @@ def check_pods():
     expect("php-fpm after a restart of all servers", request(web, network, "shop", write), "hello")
 
 
-def check_workflow():
+def test_workflow():
     """Lints the workflow, and runs the steps that need neither Docker nor GitHub."""
     file = ROOT / ".github/workflows/release.yml"
     run(tools() / "actionlint", f"-shellcheck={tools() / 'shellcheck'}", file, cwd=ROOT)
@@ -376,7 +396,7 @@ def check_workflow():
         command = ["bash", "-eo", "pipefail", "-c", steps[step]["run"]]
         return run(*command, cwd=directory, env=os.environ | variables, check=False).returncode == 0
 
-    version = run(ARGUMENTS.build / "cfgctl", "--version").stdout.split()[1]
+    version = run(PORTABLE / "cfgctl", "--version").stdout.split()[1]
     expect("the version's tag passes", passes("version", ROOT, GITHUB_REF_NAME=f"v{version}"), True)
     expect("another tag passes", passes("version", ROOT, GITHUB_REF_NAME=f"v{version}1"), False)
 
@@ -393,37 +413,3 @@ def check_workflow():
 
     expect("the collected files", collected("arm.rpm", "x86.rpm"), "arm.rpm: OK\nx86.rpm: OK\n")
     expect("two files with one name", collected("same.rpm", "same.rpm"), None)
-
-
-CHECKS = {
-    "workflow": check_workflow, "server": check_server, "compose": check_compose, "manifests": check_manifests,
-    "compile-stage": check_compile_stage, "php": check_php, "pods": check_pods,
-}
-
-
-def main():
-    isolate()
-    failed = 0
-    names = ARGUMENTS.only or list(CHECKS)
-    for name in names:
-        began = time.monotonic()
-        try:
-            CHECKS[name]()
-            Container.end_all()
-            print(f"PASS {name} ({time.monotonic() - began:.0f} s)", flush=True)
-        except (Failed, subprocess.TimeoutExpired) as failure:
-            print(f"FAIL {name}: {failure}{Container.end_all()}", flush=True)
-            failed += 1
-    print("NOT CHECKED: Docker, a kubelet, GitHub's runners, and the official images of Debian, Rust and PHP")
-    if not ARGUMENTS.compile:
-        print("NOT CHECKED: the compile stages with the real cargo (--compile)")
-    print(f"{len(names) - failed} passed, {failed} failed")
-    return 1 if failed else 0
-
-
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("build", metavar="BUILD", type=lambda path: Path(path).resolve(), help="a build for PHP 8.2")
-parser.add_argument("--compile", action="store_true", help="compile both images with this machine's Rust")
-parser.add_argument("--only", nargs="+", choices=CHECKS, help="run only these checks")
-ARGUMENTS = parser.parse_args()
-sys.exit(main())

@@ -2,13 +2,13 @@
 
 import collections
 import re
-import socket
-import struct
-import time
 
-from hosts import ADMIN, Hosts
-from pages import Failed, blocks, inline, section
+import pytest
+from guides.hosts import ADMIN, NAMES, Hosts
+from guides.pages import Failed, blocks, inline, section
+from harness import eventually, fpm
 
+pytestmark = pytest.mark.isolated
 GUIDE = "deploy/guide.md"
 MEMBERS = A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 SPARE, WEB1, WEB2, SINGLE = "10.0.0.4", "10.0.0.11", "10.0.0.12", "10.0.0.13"
@@ -18,26 +18,15 @@ READ = '<?php echo (new Cfgstore\\Client())->get("/shop/currency");'
 def request(hosts: Hosts, address: str) -> str:
     """Returns what a script that reads a key prints in the php-fpm of a host."""
     hosts.path(address, "/var/read.php").write_text(READ)
-    variables = {"SCRIPT_FILENAME": "/var/read.php", "REQUEST_METHOD": "GET"}
-    parameters = b"".join(bytes([len(name), len(value)]) + (name + value).encode() for name, value in variables.items())
-    records = [(1, struct.pack(">HB5x", 1, 0)), (4, parameters), (4, b""), (5, b"")]
-    with socket.socket(socket.AF_UNIX) as fpm:
-        fpm.settimeout(60)
-        try:
-            fpm.connect(str(hosts.path(address, "/run/php/php8.2-fpm.sock")))
-            fpm.sendall(b"".join(struct.pack(">BBHH2x", 1, kind, 1, len(body)) + body for kind, body in records))
-            return fpm.makefile("rb").read().decode(errors="replace")
-        except OSError as error:
-            return str(error)
+    return fpm.receive(fpm.send(hosts.path(address, "/run/php/php8.2-fpm.sock"), "/var/read.php"))[1]
 
 
 def wait_for_php(hosts: Hosts, currency: str, *addresses: str) -> None:
-    deadline = time.monotonic() + 120
-    for address in addresses:
-        while f"\r\n\r\n{currency}" not in (response := request(hosts, address)):
-            if time.monotonic() > deadline:
-                raise Failed(f"php-fpm on {address} does not read {currency}: {response!r}")
-            time.sleep(0.2)
+    def check() -> None:
+        for address in addresses:
+            assert request(hosts, address).startswith(currency), address
+
+    eventually(check)
 
 
 # What happens before a block of the guide: the steps that it gives in prose, the failures that it repairs, and checks.
@@ -82,7 +71,23 @@ def guide(hosts: Hosts) -> None:
     wait_for_php(hosts, "CHF", WEB1, WEB2)
 
 
-def expiry(hosts: Hosts) -> None:
+@pytest.fixture(scope="module")
+def hosts(shared_world) -> Hosts:
+    """Each test needs only the state that the guide leaves."""
+    hosts = Hosts(shared_world, NAMES)
+    guide(hosts)
+    return hosts
+
+
+def test_host_list(hosts: Hosts) -> None:
+    """It comes before the tests that replace agents."""
+    hosts.run("retry sh -c 'cfgctl hosts | grep \"current .* /var/lib/cfgstore-agent\"'")
+    commands = section("docs/hosts.md", "Waiting for a change")[0]
+    hosts.run(f"(cd; mkdir config; echo 5 >config/retries.json; {commands})")
+    hosts.run("cfgctl get /shop/retries", "5")
+
+
+def test_expiry(hosts: Hosts) -> None:
     """The guide's daily job names each kind of certificate, and the guide's renewal silences it."""
     hosts.run("""
         cfgctl tls init --dir "$TLS" --renew --days 9 --member b --client web1 --client shop
@@ -96,7 +101,7 @@ def expiry(hosts: Hosts) -> None:
     hosts.run(f"{job} | grep -v 'of a client' | wc -l", "0")
 
 
-def backup(hosts: Hosts) -> None:
+def test_backup(hosts: Hosts) -> None:
     page = "docs/backup.md"
     hosts.run("mkdir ~/backups; pushd ~/backups")
     for commands in section(page, "Save"):
@@ -116,13 +121,13 @@ def backup(hosts: Hosts) -> None:
     hosts.run("popd")
 
 
-def tls(hosts: Hosts) -> None:
+def test_tls(hosts: Hosts) -> None:
     hosts.run(section("docs/tls.md", "Create certificates")[0], on=SPARE)
     hosts.run("cfgctl tls init " + inline("docs/tls.md", "--renew --member a"), on=SPARE)
     hosts.run("openssl verify -CAfile tls/ca.crt -verify_hostname a.example.com tls/a.crt", "tls/a.crt: OK", on=SPARE)
 
 
-def users(hosts: Hosts) -> None:
+def test_users(hosts: Hosts) -> None:
     """The page begins with a store that has no users."""
     start = """
         cfgstored --data-dir "$(mktemp -d -p /root)" --listen-client-urls http://127.0.0.1:2379 --bcrypt-cost 4 &>log &
@@ -139,7 +144,7 @@ def users(hosts: Hosts) -> None:
     hosts.run("retry cfgctl --user admin:new user list")
 
 
-def connecting(hosts: Hosts) -> None:
+def test_connecting(hosts: Hosts) -> None:
     page = "docs/connecting.md"
     command, ini, python = section(page, "Connecting with TLS and a user")
     hosts.run("""
@@ -158,14 +163,7 @@ def connecting(hosts: Hosts) -> None:
     hosts.run(section(page, "Users with rights on one prefix")[0])
 
 
-def host_list(hosts: Hosts) -> None:
-    hosts.run("retry sh -c 'cfgctl hosts | grep \"current .* /var/lib/cfgstore-agent\"'")
-    commands = section("docs/hosts.md", "Waiting for a change")[0]
-    hosts.run(f"(cd; mkdir config; echo 5 >config/retries.json; {commands})")
-    hosts.run("cfgctl get /shop/retries", "5")
-
-
-def agent(hosts: Hosts) -> None:
+def test_agent(hosts: Hosts) -> None:
     """A seed from the page lets a new agent serve PHP while no member responds."""
     save = section("docs/agent.md", "Seeds")[0].replace("http://", "https://")
     hosts.run("install build/cfgstored /usr/bin/")
@@ -180,7 +178,7 @@ def agent(hosts: Hosts) -> None:
     hosts.run("mv /etc/cfgstore/agent.env{.saved,}; systemctl restart cfgstore-agent", on=WEB1)
 
 
-def monitoring(hosts: Hosts) -> None:
+def test_monitoring(hosts: Hosts) -> None:
     page = "docs/monitoring.md"
     flag, variable = inline(page, "--listen-metrics-urls http://ADDRESS"), inline(page, "ETCD_LISTEN_METRICS_URLS")
     setting = f"{variable}={flag.split()[1]}".replace("ADDRESS", A)
@@ -193,7 +191,7 @@ def monitoring(hosts: Hosts) -> None:
         hosts.run(f"{command} 2>/dev/null | grep -c ^cfgstore_build_info", "1", on=A)
 
 
-def single_host(hosts: Hosts) -> None:
+def test_single_host(hosts: Hosts) -> None:
     """Installs without packages, restores that store, and then gives it a user of its own."""
     source = f"cd {hosts.scratch}/source\n"
     _, enable = section("docs/install.md", "make install")
@@ -211,7 +209,3 @@ def single_host(hosts: Hosts) -> None:
     hosts.run("""cfgctl put /shop/currency '"CHF"'; cfgctl put /other 1""", on=SINGLE)
     wait_for_php(hosts, "CHF", SINGLE)
     hosts.run("runuser -u www-data cfgctl get /other 2>&1 | grep -c denied", "1", on=SINGLE)
-
-
-# Each step needs the state that the guide leaves. `host_list` comes before agents are replaced.
-STEPS = [guide, host_list, expiry, backup, tls, users, connecting, agent, monitoring, single_host]

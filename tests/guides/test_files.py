@@ -1,0 +1,84 @@
+"""Runs the first example of each language, and checks the files in deploy/ against the flags of the programs."""
+
+import pathlib
+import re
+import subprocess
+import tempfile
+
+import harness
+from guides.pages import Failed, example, matches
+from harness import BUILD, ROOT
+
+DEPLOY = ROOT / "deploy"
+
+
+def test_first_examples(world):
+    """Runs the first PHP, Python and C examples in order, against one fresh store."""
+    php = 'php8.2 -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"'
+    c = 'cc -Wall -Werror -xc - -I"$BUILD" -L"$BUILD" -lcfgstore -Wl,-rpath,"$BUILD" && ./a.out'
+    checks = {
+        "php": (php, "db1\n5432\nfeatures changed"),
+        "python": ("python3", "db1"),
+        "c": (c, '{"host":"db1","port":5432}'),
+    }
+    env = world.host("store").env(BUILD=BUILD)
+    for language, (command, expected) in checks.items():
+        done = harness.run("sh", "-c", command, stdin=example(language), cwd=world.dir, env=env)
+        assert matches(expected, done.stdout)
+
+
+def known_flags():
+    text = subprocess.run([BUILD / "cfgstored", "--help"], capture_output=True, text=True, check=True).stdout
+    return set(re.findall(r"^\s+(?:-\w, )?--([a-z0-9-]+)", text, re.MULTILINE))
+
+
+def check_command(words, where, flags):
+    if words[0] != "/usr/bin/cfgstored":
+        raise Failed(f"{where}: {words[0]} is not the program")
+    for word in words[1:]:
+        if word.startswith("--") and word[2:].split("=")[0] not in flags:
+            raise Failed(f"{where}: cfgstored has no {word}")
+
+
+def check_variables(names, where, flags):
+    for name in names:
+        if name.startswith("ETCD_") and name[5:].lower().replace("_", "-") not in flags:
+            raise Failed(f"{where}: no flag of cfgstored for {name}")
+
+
+def test_units():
+    flags, units = known_flags(), sorted((DEPLOY / "systemd").glob("*.service"))
+    for unit in units:
+        (command,) = re.findall(r"^ExecStart=(.*)$", unit.read_text(), re.MULTILINE)
+        check_command(command.split(), unit.name, flags)
+        # systemd looks for the program where the unit says: here it is in the build folder.
+        with tempfile.TemporaryDirectory() as folder:
+            copy = pathlib.Path(folder) / unit.name
+            copy.write_text(unit.read_text().replace("/usr/bin/cfgstored", str(BUILD / "cfgstored")))
+            verified = subprocess.run(["systemd-analyze", "verify", copy], capture_output=True, text=True, check=False)
+        if verified.returncode != 0 or unit.name in verified.stderr:
+            raise Failed(f"{unit.name}: {verified.stderr}")
+    for file in sorted((DEPLOY / "systemd").glob("*.env")):
+        lines = [line for line in file.read_text().splitlines() if line and not line.startswith("#")]
+        check_variables([line.split("=", 1)[0] for line in lines], file.name, flags)
+
+
+def test_compose():
+    import yaml  # Debian's python3-yaml
+
+    flags, compose = known_flags(), yaml.safe_load((DEPLOY / "compose.yaml").read_text())
+    if sorted(compose["services"]) != ["a", "b", "c"]:
+        raise Failed("compose.yaml does not have three members")
+    for name, service in compose["services"].items():
+        where = f"compose.yaml, {name}"
+        check_command(service["command"], where, flags)
+        check_variables(service["environment"], where, flags)
+        # tests/packages/test_containers.py runs the check. The image has no other program that could do it.
+        if service["healthcheck"]["test"][:2] != ["CMD", "/usr/bin/cfgctl"]:
+            raise Failed(f"{where}: the health check does not use cfgctl")
+        for volume in service["volumes"]:
+            if volume["source"] not in compose["volumes"]:
+                raise Failed(f"{where}: no volume {volume}")
+    build = compose["services"]["a"]["build"]
+    if not (DEPLOY / build["context"] / build["dockerfile"]).is_file():
+        raise Failed(f"compose.yaml builds {build['dockerfile']}, which does not exist")
