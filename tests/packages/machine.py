@@ -20,7 +20,7 @@ SUITES = {
     "bookworm": ("systemd-sysv dbus cron procps gcc libc6-dev pkgconf cmake make python3-venv rpm", "php8.2-fpm"),
     "trixie": ("systemd-sysv dbus procps", "php8.4-fpm passwd"),
 }
-control_groups: list[str] = []
+control_groups: list[Path] = []
 
 
 def mirror(label: str) -> str:
@@ -57,10 +57,12 @@ def host():
     if not trees or not all(os.access(tree, os.W_OK) for tree in trees):
         raise Failed("systemd-nspawn needs writable control groups, so run this in a virtual machine")
     subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
-    control_groups[:] = [tempfile.mkdtemp(prefix="cfgstore-packages-", dir=tree) for tree in trees]
+    # systemd-nspawn expects the same path in every tree.
+    name = f"cfgstore-packages-{time.monotonic_ns()}"
+    control_groups[:] = [Path(tree, name) for tree in trees]
     try:
         for group in control_groups:
-            os.chmod(group, 0o755)
+            group.mkdir()
         yield
     finally:
         # The processes of the machines need a moment to end.
