@@ -47,5 +47,9 @@ class Test(pytest.Item):
     def runtest(self):
         self.call()
 
+    def repr_failure(self, excinfo):
+        # The traceback would consist of pytest's own frames.
+        return excinfo.exconly()
+
     def reportinfo(self):
         return self.path, 0, f"{self.path.name}::{self.name}"

@@ -49,8 +49,15 @@ def run(file, method, part, suite=""):
         }.items():
             folder.mkdir()
             (folder / "php.ini").write_text("\n".join(lines))
+        if framework:
+            # Each command would compile the framework again. The tests' own files change too fast for a cache.
+            (ini / "uncached").write_text(f"{world.dir.resolve()}/\n")
+            cache = ["enable_cli=1", "file_cache_only=1", "optimization_level=0", "file_cache_consistency_checks=0"]
+            cache += [f"file_cache={ini}", f"blacklist_filename={ini}/uncached"]
+            lines = [*SETTINGS, "zend_extension=opcache", *(f"opcache.{setting}" for setting in cache)]
+            (ini / "php-cli.ini").write_text("\n".join(lines))
         env = harness.environment(
-            PHPRC=ini / "php.ini", PHP_INI_SCAN_DIR=f"{ini}/php:{ini}/ours", CFGSTORE_PHP=php, CFGSTORE_SO=extension,
+            PHPRC=ini, PHP_INI_SCAN_DIR=f"{ini}/php:{ini}/ours", CFGSTORE_PHP=php, CFGSTORE_SO=extension,
             CFGSTORE_BUILD_DIR=BUILD, CFGSTORE_FOREIGN_DIR=FOREIGN, CFGSTORE_FRAMEWORK=framework,
             CFGSTORE_TEST_DIR=world.dir, CFGSTORE_DATA_DIR=world.dir / "store",
         )
