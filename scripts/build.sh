@@ -2,7 +2,7 @@
 # Builds the named parts (default: all) with one call of cargo, and copies the files that users install into one
 # directory. It installs no package.
 # usage: build.sh DIRECTORY [--lto | --pgo] [server] [php] [c] [python]
-# --lto links the programs with link-time optimisation, and --pgo adds profile-guided optimisation of cfgstored.
+# --lto links cfgstored with link-time optimisation, and --pgo adds profile-guided optimisation.
 # CFGSTORE_PROFILE names another profile of Cargo.toml.
 set -euo pipefail
 out=$(realpath -m "${1:-$(dirname "$0")/../build}")
@@ -32,6 +32,10 @@ if [[ " $* " == *" php "* && -n ${PHP_CONFIG:-} && -z ${PHP:-} ]] && [ -x "$("$P
     export PHP
 fi
 [[ " $* " != *" server "* ]] || scripts/build-console.sh --optional
+if [ "$profile" = server ]; then
+    # Without the flag, a crate that only the programs use would have no machine code for cfgctl.
+    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/build/rustc-lto.sh RUSTFLAGS="${RUSTFLAGS:-} -Clinker-plugin-lto=no"
+fi
 "${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
 target=${CARGO_TARGET_DIR:-target}/$profile
 

@@ -44,10 +44,4 @@ for config in "${configs[@]}"; do
     sed -n 's/^#define ZEND_MODULE_API_NO //p' "$("$config" --include-dir)/Zend/zend_modules.h" >"$folder/api"
 done
 
-# maturin asks for the cdylib alone. Cargo would then apply link-time optimisation, and compile everything again for it.
-# shellcheck disable=SC2016
-printf '#!/usr/bin/env bash\nexec cargo "${@/#cdylib/cdylib,rlib}"\n' >"$tools/bin/cargo-for-maturin"
-chmod +x "$tools/bin/cargo-for-maturin"
-CARGO=$tools/bin/cargo-for-maturin CFGSTORE_PROGRAMS=$out \
-    pip wheel --disable-pip-version-check --no-build-isolation --no-deps --wheel-dir "$out/wheel" \
-    --config-settings "maturin.build-args=--compatibility manylinux_${glibc/./_}" .
+CFGSTORE_WHEEL_BUILD=$out CFGSTORE_WHEEL_SYSTEM=manylinux_${glibc/./_} hatchling build --target wheel --directory "$out/wheel"

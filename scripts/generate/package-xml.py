@@ -18,7 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 SOURCES = [
     *("Cargo.toml", "Cargo.lock", "LICENSE-*", ".cargo", "core", "patches"),
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
-    *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "install")),
+    *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "build/rustc-lto", "install")),
     "scripts/build/npm-packages.mjs",
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/")

@@ -1,0 +1,37 @@
+"""Adds the module, cfgstored and cfgctl to the wheel.
+
+scripts/build.sh builds them, unless CFGSTORE_WHEEL_BUILD names the result of it. CFGSTORE_WHEEL_SYSTEM names the
+systems on which that runs, such as manylinux_2_28.
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+
+class Hook(BuildHookInterface):  # type: ignore[type-arg]
+    def run(self, *command: str | Path) -> None:
+        if subprocess.call(command, cwd=self.root) != 0:
+            sys.exit(f"cfgstore: `{' '.join(map(str, command))}` failed; see its messages above")
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        if version == "editable":
+            sys.exit("cfgstore: the module is compiled, so it cannot be editable; install it without -e")
+        work = Path(self.root, "build/wheel-parts")
+        build = Path(os.environ.get("CFGSTORE_WHEEL_BUILD", work))
+        if build == work:
+            self.run("bash", "scripts/build.sh", build, "server", "python")
+        stripped, programs, module = work / "stripped", ("cfgstored", "cfgctl"), "cfgstore.abi3.so"
+        for file in (*(build / name for name in programs), build / "python" / module):
+            self.run("install", "-D", "--strip", file, stripped / file.name)
+        build_data["shared_scripts"] = {str(stripped / name): name for name in programs}
+        build_data["force_include"] = {str(stripped / module): f"cfgstore/{module}"}
+        build_data["pure_python"] = False
+        build_data["tag"] = f"cp39-abi3-{os.environ.get('CFGSTORE_WHEEL_SYSTEM', 'linux')}_{platform.machine()}"
