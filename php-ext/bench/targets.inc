@@ -19,7 +19,7 @@ function percentile(array $values, float $share): float
     return (float) $values[(int) ((count($values) - 1) * $share)];
 }
 
-/** Prints a ratio within this run and its upper limit. A miss fails the run at the end. */
+/** Prints a ratio within this run and its upper limit. The run lists the misses at its end. */
 function target(string $what, float $ratio, float $limit): void
 {
     printf("  %-92s %9.3f x  (target %s: %s)\n", $what, $ratio, $limit, $ratio <= $limit ? 'met' : 'MISSED');
