@@ -3,17 +3,17 @@ SHELL := /bin/bash
 CARGO ?= cargo
 BUILD := build
 WEB := core/console/web
-FOREIGN := target/foreign
+BENCH := PYTHONPATH=tests CFGSTORE_BUILD_DIR=$(BUILD)
 # The parts to build or install, out of server, php, c and python. Default: all.
 PARTS ?=
-# LTO=no leaves out the link-time optimisation of cfgstored and cfgctl.
+# LTO=no leaves out the link-time optimisation of cfgstored.
 LTO ?= yes
 # PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
 PGO ?= no
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
 export GIT_OPTIONAL_LOCKS := 0
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-php-debug test-php-memory test-php-versions test-monitoring
+.PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
@@ -29,7 +29,8 @@ help:
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
-	@echo "make test               Builds and runs every test (up to 35 minutes on 2 cores). Without root, it names those that it leaves out."
+	@echo "make test               Builds and runs the tests. Without root, it names those that it leaves out."
+	@echo "make test-all           Runs each test-… target below that this machine can run, with one summary (hours)."
 	@echo "make setup-test         Installs the Debian packages for make test. Root can run it without a Rust toolchain."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
@@ -42,7 +43,7 @@ help:
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test runs the quick cells."
-	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default 194d852a; needs root)."
+	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default 194d852a)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make fuzz               Fuzzes the parser of each file format for ten minutes."
@@ -103,8 +104,9 @@ audit:
 	@scripts/setup.sh console
 	@scripts/lint/audit.sh
 
+# Most tests wait for elections, leases and processes, so there are more workers than cores.
 test:
-	@scripts/test.sh
+	@tests/run -q -n 8 --junitxml target/test-results.xml
 
 fuzz:
 	@scripts/test/fuzz.sh
@@ -112,50 +114,42 @@ fuzz:
 soak: setup-test
 	@scripts/test/soak.sh
 
+test-all:
+	@scripts/test/test-all.sh
+
 test-packages:
 	@scripts/setup.sh test-packages
 	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
-	@scripts/test-packages.py dist
-	@tests/packages/containers.py $(BUILD)/portable
-	@tests/packages/php_source.sh
-	@tests/packages/source_routes.sh
+	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long tests/packages
 
-test-php-debug: setup-test build
-	@scripts/test/test-php-debug.sh
+test-php-debug test-php-versions:
+	@scripts/test/prepare.sh
+	@CFGSTORE_BUILD_DIR=$(CURDIR)/build/test scripts/test/$@.sh
 
-test-php-memory: setup-test build
-	@php-ext/run-tests.sh --valgrind
+test-php-memory:
+	@tests/run --long -n auto php-ext/tests -k valgrind
 
-test-php-versions: setup-test build
-	@scripts/test/test-php-versions.sh
+test-console:
+	@tests/run --long $(WEB)
 
-test-console: setup-test console build
-	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent test:all
+test-frameworks:
+	@tests/run --long -n 4 bindings/php
 
-test-frameworks: setup-test build
-	@scripts/test-frameworks.sh --all
+test-monitoring test-zookeeper: test-%:
+	@tests/run --long -n 2 tests/foreign/$*
 
-test-monitoring: setup-test build
-	@scripts/test-monitoring.sh --full
+test-consul:
+	@tests/run --long -n 4 tests/discovery
 
-test-zookeeper: setup-test build
-	@scripts/test-zookeeper.sh --full
+test-releases test-situations: test-%:
+	@tests/run --long -n 4 tests/$*
 
-test-consul: setup-test build
-	@tests/foreign/consul/fetch.sh $(FOREIGN) --full
-	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/run.py --full
+test-upgrade:
+	@CFGSTORE_OLD_COMMIT=$(OLD) tests/run --long -s tests/compat/test_upgrade.py
 
-test-releases: setup-test build
-	@CFGSTORE_BUILD_DIR=$(BUILD) tests/releases/run.py --full
-
-test-situations: setup-test build
-	@CFGSTORE_BUILD_DIR=$(BUILD) tests/situations/run.py --full
-
-test-upgrade: setup-test build
-	@scripts/test-upgrade.sh $(OLD)
-
-freeze-release: setup-test build
-	@scripts/test-compat.sh freeze $(RELEASE)
+freeze-release:
+	@[ "$$(id -u)" -eq 0 ] || { echo "freeze-release: run this as root, because it creates namespaces" >&2; exit 1; }
+	@CFGSTORE_RELEASE=$(RELEASE) tests/run -rP tests/compat/freeze.py
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh
@@ -169,17 +163,16 @@ bench-cluster: setup-test build
 
 bench-monitoring: setup-test build
 	@scripts/setup.sh bench-monitoring
-	@unshare --net --mount tests/foreign/monitoring/bench.py
+	@$(BENCH) unshare --net tests/foreign/monitoring/bench.py
 
 bench-cfgctl: build
-	@scripts/bench/bench-cfgctl.py $(BUILD)
+	@$(BENCH) tests/terminal/bench.py
 
 bench-discovery: build
-	@tests/foreign/consul/fetch.sh $(FOREIGN) --server
-	@CFGSTORE_BUILD_DIR=$(BUILD) CFGSTORE_FOREIGN_DIR=$(FOREIGN) tests/discovery/bench.py
+	@$(BENCH) tests/discovery/bench.py
 
 bench-releases: setup-test build
-	@CFGSTORE_BUILD_DIR=$(BUILD) tests/releases/bench.py
+	@$(BENCH) tests/releases/bench.py
 
 bench-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench

@@ -345,7 +345,7 @@ def write_deb(release: Release, package: Package) -> None:
     is_foreign = package.php and not Path("/usr/lib/php", package.php.api).is_dir()
     folder = release.out / "other-php" if is_foreign else release.out
     folder.mkdir(exist_ok=True)
-    compression = ["-Zgzip", "-z1"] if release.is_fast else ["-Zxz", "-z3"]
+    compression = ["-Znone"] if release.is_fast else ["-Zxz", "-z3"]
     name = f"{package.deb}_{release.full_version}_{architecture}.deb"
     run("dpkg-deb", "--root-owner-group", *compression, "--build", tree, folder / name)
 

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Checks that each tool of lint.py accepts a clean file and refuses a faulty one, and that older files are left out."""
 
 import subprocess
@@ -25,7 +24,7 @@ def refusals(files):
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["git", "init", "-q", root], check=True)
         for name, text in {**OTHERS, **files}.items():
-            Path(root, name).parent.mkdir(exist_ok=True)
+            Path(root, name).parent.mkdir(parents=True, exist_ok=True)
             Path(root, name).write_text(text)
         result = subprocess.run([Path(__file__).with_name("lint.py"), root], text=True, stdout=subprocess.PIPE)
     failed = {line[5:] for line in result.stdout.splitlines() if line.startswith("FAIL ")}
@@ -33,8 +32,13 @@ def refusals(files):
     return failed
 
 
-failed = refusals({name: clean for name, _, clean, _ in FILES})
-assert not failed, f"clean files were refused by {failed}"
-failed = refusals({name: faulty for name, _, _, faulty in FILES})
-assert failed == {check for _, check, _, _ in FILES}, f"faulty files were refused only by {failed}"
-print(f"{len(FILES)} passed, 0 failed")
+def test_the_repository_is_clean():
+    assert subprocess.call([Path(__file__).with_name("lint.py")]) == 0
+
+
+def test_clean_files_pass():
+    assert not refusals({name: clean for name, _, clean, _ in FILES})
+
+
+def test_each_tool_refuses_its_faulty_file():
+    assert refusals({name: faulty for name, _, _, faulty in FILES}) == {check for _, check, _, _ in FILES}

@@ -4,5 +4,4 @@
 set -euo pipefail
 RUSTC_WORKSPACE_WRAPPER=$(realpath "$(dirname "$0")")/checked-rustc.sh
 export RUSTC_WORKSPACE_WRAPPER
-# The test of the generated header parses only a few files, so these crates take far longer to compile than to run.
-exec cargo --config=profile.release.package.{cbindgen,syn,toml}.opt-level=0 "$@"
+exec cargo "$@"

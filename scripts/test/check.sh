@@ -12,24 +12,20 @@ cargo fmt --all --check
 echo "check: lints"
 cargo clippy --locked --workspace --all-targets -- -D warnings
 
-packages=()
+sources=()
 for manifest in $(git ls-files --cached --others --exclude-standard '*/Cargo.toml'); do
-    if [ -e "$manifest" ] && grep -qE "^(${manifest%Cargo.toml}|Cargo\.(toml|lock)$)" <<<"$changed"; then
-        packages+=("$(sed -n '0,/^name = /s/^name = "\(.*\)"/\1/p' "$manifest")")
+    if [ -d "${manifest%Cargo.toml}src" ] && grep -qE "^(${manifest%Cargo.toml}|Cargo\.(toml|lock)$)" <<<"$changed"; then
+        sources+=("${manifest%Cargo.toml}src")
     fi
 done
-if [ ${#packages[@]} -eq 0 ]; then
+if [ ${#sources[@]} -eq 0 ]; then
     echo "check: passed in $SECONDS s. No crate differs from ${1:-HEAD}, so no tests ran; try \`make check BASE=HEAD~1\`."
     exit 0
 fi
 
-echo "check: unit tests of ${packages[*]}"
-export CFGSTORE_TEST_PROGRAMS=${CARGO_TARGET_DIR:-$PWD/target}/unit-tests.json
-cargo test --locked --workspace --lib --bins --no-run --message-format=json-render-diagnostics >"$CFGSTORE_TEST_PROGRAMS"
-for package in "${packages[@]}"; do
-    # A crate that disables unit tests has no test program.
-    grep -q "#$package@.*\"test\":true},\"features\"" "$CFGSTORE_TEST_PROGRAMS" || continue
-    # Simulated and real clusters take minutes, so only `make test` runs them.
-    scripts/test-package.py "$package" -- --quiet --skip simulation::runs --skip simulation::scenarios --skip cluster_tests::
-done
+echo "check: unit tests of ${sources[*]}"
+export CFGSTORE_BUILD_DIR=${CARGO_TARGET_DIR:-target}/debug
+cargo test --locked --workspace --lib --bins --no-run --message-format=json-render-diagnostics >"$CFGSTORE_BUILD_DIR/test-programs.json"
+# Simulated and real clusters take minutes, so only `make test` runs them. The status 5 means that these crates have no unit tests.
+tests/run -q -n auto "${sources[@]}" --deselect=core/replica/src/lib.rs::simulation::{runs,scenarios} -k 'not cluster_tests' || [ $? -eq 5 ]
 echo "check: passed in $SECONDS s"

@@ -16,10 +16,9 @@ from .selection import needing_root
 
 @functools.cache
 def programs():
-    """Returns cargo's message about each test program, by its main file."""
+    """Returns cargo's message about each test program, by its main file. A build of `make build` has none."""
     listing = BUILD / "test-programs.json"
-    assert listing.exists(), f"{BUILD} is not a build of tests/run, so it has no tests in Rust"
-    messages = map(json.loads, listing.read_text().splitlines())
+    messages = map(json.loads, listing.read_text().splitlines() if listing.exists() else [])
     tests = (message for message in messages if message.get("executable") and message["profile"]["test"])
     return {Path(test["target"]["src_path"]): test for test in tests if test["target"]["kind"] != ["bench"]}
 

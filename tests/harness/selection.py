@@ -60,3 +60,7 @@ def pytest_runtest_makereport(item, call):
 def pytest_terminal_summary(terminalreporter):
     for report in terminalreporter.stats.get("skipped", []):
         terminalreporter.line(f"NOT CHECKED {report.nodeid}: {report.longrepr[2].removeprefix('Skipped: ')}")
+    for report in terminalreporter.stats.get("passed", []):
+        for name, text in report.user_properties:
+            if name == "not checked":
+                terminalreporter.line(f"NOT CHECKED {text}")
