@@ -54,22 +54,91 @@
    <file name="core/cli/src/arguments/users.rs" role="src"/>
    <file name="core/cli/src/arguments/wait.rs" role="src"/>
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
-   <file name="core/cli/src/browse.rs" role="src"/>
-   <file name="core/cli/src/browse/list.rs" role="src"/>
-   <file name="core/cli/src/browse/search.rs" role="src"/>
-   <file name="core/cli/src/browse/tree.rs" role="src"/>
-   <file name="core/cli/src/change.rs" role="src"/>
-   <file name="core/cli/src/change/copy.rs" role="src"/>
-   <file name="core/cli/src/change/draft.rs" role="src"/>
-   <file name="core/cli/src/change/edit.rs" role="src"/>
-   <file name="core/cli/src/change/editor.rs" role="src"/>
-   <file name="core/cli/src/change/exec.rs" role="src"/>
-   <file name="core/cli/src/change/merge.rs" role="src"/>
-   <file name="core/cli/src/change/text.rs" role="src"/>
-   <file name="core/cli/src/change/variables.rs" role="src"/>
-   <file name="core/cli/src/change_sets.rs" role="src"/>
-   <file name="core/cli/src/change_sets/json.rs" role="src"/>
-   <file name="core/cli/src/change_sets/text.rs" role="src"/>
+   <file name="core/cli/src/clients.rs" role="src"/>
+   <file name="core/cli/src/commands/browse.rs" role="src"/>
+   <file name="core/cli/src/commands/browse/list.rs" role="src"/>
+   <file name="core/cli/src/commands/browse/search.rs" role="src"/>
+   <file name="core/cli/src/commands/browse/tree.rs" role="src"/>
+   <file name="core/cli/src/commands/change.rs" role="src"/>
+   <file name="core/cli/src/commands/change/copy.rs" role="src"/>
+   <file name="core/cli/src/commands/change/draft.rs" role="src"/>
+   <file name="core/cli/src/commands/change/edit.rs" role="src"/>
+   <file name="core/cli/src/commands/change/editor.rs" role="src"/>
+   <file name="core/cli/src/commands/change/exec.rs" role="src"/>
+   <file name="core/cli/src/commands/change/merge.rs" role="src"/>
+   <file name="core/cli/src/commands/change/text.rs" role="src"/>
+   <file name="core/cli/src/commands/change/variables.rs" role="src"/>
+   <file name="core/cli/src/commands/change_sets.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/external.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/files.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/finding.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/fpm.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/php.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/pools.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/program.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/python.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/service.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/start.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/versions.rs" role="src"/>
+   <file name="core/cli/src/commands/documents.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/apply.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/consul.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/directory.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/export.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/names.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/source.rs" role="src"/>
+   <file name="core/cli/src/commands/history.rs" role="src"/>
+   <file name="core/cli/src/commands/history/blame.rs" role="src"/>
+   <file name="core/cli/src/commands/history/compare.rs" role="src"/>
+   <file name="core/cli/src/commands/history/log.rs" role="src"/>
+   <file name="core/cli/src/commands/history/retention.rs" role="src"/>
+   <file name="core/cli/src/commands/hosts.rs" role="src"/>
+   <file name="core/cli/src/commands/keyring.rs" role="src"/>
+   <file name="core/cli/src/commands/keyring/file.rs" role="src"/>
+   <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
+   <file name="core/cli/src/commands/keyring/values.rs" role="src"/>
+   <file name="core/cli/src/commands/keys.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/set.rs" role="src"/>
+   <file name="core/cli/src/commands/migrate.rs" role="src"/>
+   <file name="core/cli/src/commands/migrate/leases.rs" role="src"/>
+   <file name="core/cli/src/commands/migrate/source.rs" role="src"/>
+   <file name="core/cli/src/commands/migrate/target.rs" role="src"/>
+   <file name="core/cli/src/commands/mirror.rs" role="src"/>
+   <file name="core/cli/src/commands/mod.rs" role="src"/>
+   <file name="core/cli/src/commands/notify.rs" role="src"/>
+   <file name="core/cli/src/commands/operate.rs" role="src"/>
+   <file name="core/cli/src/commands/operate/endpoint.rs" role="src"/>
+   <file name="core/cli/src/commands/operate/lease.rs" role="src"/>
+   <file name="core/cli/src/commands/protect.rs" role="src"/>
+   <file name="core/cli/src/commands/releases.rs" role="src"/>
+   <file name="core/cli/src/commands/releases/follow.rs" role="src"/>
+   <file name="core/cli/src/commands/releases/text.rs" role="src"/>
+   <file name="core/cli/src/commands/schema.rs" role="src"/>
+   <file name="core/cli/src/commands/services.rs" role="src"/>
+   <file name="core/cli/src/commands/services/registration.rs" role="src"/>
+   <file name="core/cli/src/commands/services/stored.rs" role="src"/>
+   <file name="core/cli/src/commands/services/text.rs" role="src"/>
+   <file name="core/cli/src/commands/snapshot.rs" role="src"/>
+   <file name="core/cli/src/commands/stop.rs" role="src"/>
+   <file name="core/cli/src/commands/tls.rs" role="src"/>
+   <file name="core/cli/src/commands/ui.rs" role="src"/>
+   <file name="core/cli/src/commands/ui/browser.rs" role="src"/>
+   <file name="core/cli/src/commands/users.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/copier.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/copier/transfer.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/dialer.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/problems.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/scope.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/source.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/target.rs" role="src"/>
+   <file name="core/cli/src/commands/zookeeper/version.rs" role="src"/>
    <file name="core/cli/src/completion.rs" role="src"/>
    <file name="core/cli/src/completion/bash.sh" role="src"/>
    <file name="core/cli/src/completion/ids.rs" role="src"/>
@@ -78,102 +147,42 @@
    <file name="core/cli/src/completion/script.zsh" role="src"/>
    <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
-   <file name="core/cli/src/doctor.rs" role="src"/>
-   <file name="core/cli/src/doctor/cluster.rs" role="src"/>
-   <file name="core/cli/src/doctor/external.rs" role="src"/>
-   <file name="core/cli/src/doctor/files.rs" role="src"/>
-   <file name="core/cli/src/doctor/finding.rs" role="src"/>
-   <file name="core/cli/src/doctor/fpm.rs" role="src"/>
-   <file name="core/cli/src/doctor/host_server.rs" role="src"/>
-   <file name="core/cli/src/doctor/php.rs" role="src"/>
-   <file name="core/cli/src/doctor/pools.rs" role="src"/>
-   <file name="core/cli/src/doctor/probe.rs" role="src"/>
-   <file name="core/cli/src/doctor/python.rs" role="src"/>
-   <file name="core/cli/src/doctor/service.rs" role="src"/>
-   <file name="core/cli/src/doctor/start.rs" role="src"/>
-   <file name="core/cli/src/doctor/versions.rs" role="src"/>
-   <file name="core/cli/src/documents.rs" role="src"/>
-   <file name="core/cli/src/documents/apply.rs" role="src"/>
-   <file name="core/cli/src/documents/consul.rs" role="src"/>
-   <file name="core/cli/src/documents/difference.rs" role="src"/>
-   <file name="core/cli/src/documents/directory.rs" role="src"/>
-   <file name="core/cli/src/documents/export.rs" role="src"/>
-   <file name="core/cli/src/documents/names.rs" role="src"/>
-   <file name="core/cli/src/documents/plan.rs" role="src"/>
-   <file name="core/cli/src/documents/show.rs" role="src"/>
-   <file name="core/cli/src/documents/source.rs" role="src"/>
-   <file name="core/cli/src/endpoint.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
-   <file name="core/cli/src/hints.rs" role="src"/>
-   <file name="core/cli/src/history.rs" role="src"/>
-   <file name="core/cli/src/history/blame.rs" role="src"/>
-   <file name="core/cli/src/history/compare.rs" role="src"/>
-   <file name="core/cli/src/history/log.rs" role="src"/>
-   <file name="core/cli/src/history/retention.rs" role="src"/>
-   <file name="core/cli/src/hosts.rs" role="src"/>
-   <file name="core/cli/src/hosts/wait.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
-   <file name="core/cli/src/keyring.rs" role="src"/>
-   <file name="core/cli/src/keyring/file.rs" role="src"/>
-   <file name="core/cli/src/keyring/proposals.rs" role="src"/>
-   <file name="core/cli/src/keyring/values.rs" role="src"/>
-   <file name="core/cli/src/keys.rs" role="src"/>
-   <file name="core/cli/src/lease.rs" role="src"/>
-   <file name="core/cli/src/leased.rs" role="src"/>
-   <file name="core/cli/src/lock.rs" role="src"/>
    <file name="core/cli/src/main.rs" role="src"/>
-   <file name="core/cli/src/migrate.rs" role="src"/>
-   <file name="core/cli/src/migrate/leases.rs" role="src"/>
-   <file name="core/cli/src/migrate/source.rs" role="src"/>
-   <file name="core/cli/src/migrate/target.rs" role="src"/>
-   <file name="core/cli/src/mirror.rs" role="src"/>
-   <file name="core/cli/src/notify.rs" role="src"/>
-   <file name="core/cli/src/operate.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
-   <file name="core/cli/src/paths.rs" role="src"/>
+   <file name="core/cli/src/prefixes.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
-   <file name="core/cli/src/protect.rs" role="src"/>
-   <file name="core/cli/src/releases.rs" role="src"/>
-   <file name="core/cli/src/releases/follow.rs" role="src"/>
-   <file name="core/cli/src/releases/json.rs" role="src"/>
-   <file name="core/cli/src/releases/text.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
-   <file name="core/cli/src/schema.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
    <file name="core/cli/src/server_process.rs" role="src"/>
-   <file name="core/cli/src/services.rs" role="src"/>
-   <file name="core/cli/src/services/registration.rs" role="src"/>
-   <file name="core/cli/src/services/stored.rs" role="src"/>
-   <file name="core/cli/src/services/text.rs" role="src"/>
    <file name="core/cli/src/signals.rs" role="src"/>
-   <file name="core/cli/src/snapshot.rs" role="src"/>
-   <file name="core/cli/src/stop.rs" role="src"/>
+   <file name="core/cli/src/stderr.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/host.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
-   <file name="core/cli/src/tls.rs" role="src"/>
-   <file name="core/cli/src/ui.rs" role="src"/>
-   <file name="core/cli/src/ui/browser.rs" role="src"/>
-   <file name="core/cli/src/users.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
-   <file name="core/cli/src/zookeeper.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/copier.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/copier/transfer.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/dialer.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/problems.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/scope.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/source.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/target.rs" role="src"/>
-   <file name="core/cli/src/zookeeper/version.rs" role="src"/>
+   <file name="core/cli/src/views/author.rs" role="src"/>
+   <file name="core/cli/src/views/change_set.rs" role="src"/>
+   <file name="core/cli/src/views/change_set/json.rs" role="src"/>
+   <file name="core/cli/src/views/change_set/release_json.rs" role="src"/>
+   <file name="core/cli/src/views/change_set/text.rs" role="src"/>
+   <file name="core/cli/src/views/difference.rs" role="src"/>
+   <file name="core/cli/src/views/hints.rs" role="src"/>
+   <file name="core/cli/src/views/hosts.rs" role="src"/>
+   <file name="core/cli/src/views/leased.rs" role="src"/>
+   <file name="core/cli/src/views/mod.rs" role="src"/>
+   <file name="core/cli/src/views/paths.rs" role="src"/>
+   <file name="core/cli/src/views/proposal.rs" role="src"/>
+   <file name="core/cli/src/views/rules.rs" role="src"/>
+   <file name="core/cli/src/views/show.rs" role="src"/>
+   <file name="core/cli/src/views/wait.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
-   <file name="core/client/src/address.rs" role="src"/>
-   <file name="core/client/src/apply.rs" role="src"/>
    <file name="core/client/src/autostart/backoff.rs" role="src"/>
    <file name="core/client/src/autostart/binary.rs" role="src"/>
    <file name="core/client/src/autostart/mod.rs" role="src"/>
    <file name="core/client/src/autostart/spawn.rs" role="src"/>
-   <file name="core/client/src/blame.rs" role="src"/>
    <file name="core/client/src/blocking/driver.rs" role="src"/>
    <file name="core/client/src/blocking/lock.rs" role="src"/>
    <file name="core/client/src/blocking/mod.rs" role="src"/>
@@ -183,63 +192,68 @@
    <file name="core/client/src/blocking/watch.rs" role="src"/>
    <file name="core/client/src/blocking/watch/background.rs" role="src"/>
    <file name="core/client/src/blocking/watch/on_call.rs" role="src"/>
-   <file name="core/client/src/browse/by_ranges.rs" role="src"/>
-   <file name="core/client/src/browse/excerpt.rs" role="src"/>
-   <file name="core/client/src/browse/listing.rs" role="src"/>
-   <file name="core/client/src/browse/mod.rs" role="src"/>
-   <file name="core/client/src/browse/search.rs" role="src"/>
-   <file name="core/client/src/browse/spans.rs" role="src"/>
-   <file name="core/client/src/by_path.rs" role="src"/>
-   <file name="core/client/src/call.rs" role="src"/>
-   <file name="core/client/src/change_sets/mod.rs" role="src"/>
-   <file name="core/client/src/change_sets/releases.rs" role="src"/>
-   <file name="core/client/src/change_sets/types.rs" role="src"/>
+   <file name="core/client/src/calls/apply.rs" role="src"/>
+   <file name="core/client/src/calls/blame.rs" role="src"/>
+   <file name="core/client/src/calls/browse/by_ranges.rs" role="src"/>
+   <file name="core/client/src/calls/browse/excerpt.rs" role="src"/>
+   <file name="core/client/src/calls/browse/listing.rs" role="src"/>
+   <file name="core/client/src/calls/browse/mod.rs" role="src"/>
+   <file name="core/client/src/calls/browse/search.rs" role="src"/>
+   <file name="core/client/src/calls/browse/spans.rs" role="src"/>
+   <file name="core/client/src/calls/by_path.rs" role="src"/>
+   <file name="core/client/src/calls/change_sets/mod.rs" role="src"/>
+   <file name="core/client/src/calls/change_sets/releases.rs" role="src"/>
+   <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
+   <file name="core/client/src/calls/cluster.rs" role="src"/>
+   <file name="core/client/src/calls/difference.rs" role="src"/>
+   <file name="core/client/src/calls/expiring.rs" role="src"/>
+   <file name="core/client/src/calls/fleet.rs" role="src"/>
+   <file name="core/client/src/calls/fleet/merge.rs" role="src"/>
+   <file name="core/client/src/calls/fleet/report.rs" role="src"/>
+   <file name="core/client/src/calls/follow.rs" role="src"/>
+   <file name="core/client/src/calls/history.rs" role="src"/>
+   <file name="core/client/src/calls/json_call.rs" role="src"/>
+   <file name="core/client/src/calls/keys.rs" role="src"/>
+   <file name="core/client/src/calls/leases.rs" role="src"/>
+   <file name="core/client/src/calls/maintenance.rs" role="src"/>
+   <file name="core/client/src/calls/metrics.rs" role="src"/>
+   <file name="core/client/src/calls/mod.rs" role="src"/>
+   <file name="core/client/src/calls/notification_kind.rs" role="src"/>
+   <file name="core/client/src/calls/notification_target.rs" role="src"/>
+   <file name="core/client/src/calls/notifications.rs" role="src"/>
+   <file name="core/client/src/calls/protection.rs" role="src"/>
+   <file name="core/client/src/calls/readable.rs" role="src"/>
+   <file name="core/client/src/calls/revision.rs" role="src"/>
+   <file name="core/client/src/calls/schemas.rs" role="src"/>
+   <file name="core/client/src/calls/services/instance.rs" role="src"/>
+   <file name="core/client/src/calls/services/mod.rs" role="src"/>
+   <file name="core/client/src/calls/services/query.rs" role="src"/>
+   <file name="core/client/src/calls/services/registration.rs" role="src"/>
+   <file name="core/client/src/calls/status.rs" role="src"/>
+   <file name="core/client/src/calls/transfer.rs" role="src"/>
+   <file name="core/client/src/calls/users.rs" role="src"/>
+   <file name="core/client/src/calls/watch.rs" role="src"/>
+   <file name="core/client/src/calls/watch/events.rs" role="src"/>
+   <file name="core/client/src/calls/watch/merge.rs" role="src"/>
+   <file name="core/client/src/calls/watch/types.rs" role="src"/>
+   <file name="core/client/src/calls/zookeeper.rs" role="src"/>
    <file name="core/client/src/client.rs" role="src"/>
-   <file name="core/client/src/cluster.rs" role="src"/>
-   <file name="core/client/src/comment.rs" role="src"/>
-   <file name="core/client/src/connection.rs" role="src"/>
-   <file name="core/client/src/connections.rs" role="src"/>
-   <file name="core/client/src/credentials.rs" role="src"/>
-   <file name="core/client/src/difference.rs" role="src"/>
-   <file name="core/client/src/endpoint.rs" role="src"/>
-   <file name="core/client/src/environment.rs" role="src"/>
+   <file name="core/client/src/client/attempts.rs" role="src"/>
+   <file name="core/client/src/data/comment.rs" role="src"/>
+   <file name="core/client/src/data/key_difference.rs" role="src"/>
+   <file name="core/client/src/data/keyspace.rs" role="src"/>
+   <file name="core/client/src/data/kv.rs" role="src"/>
+   <file name="core/client/src/data/mod.rs" role="src"/>
+   <file name="core/client/src/data/txn.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
-   <file name="core/client/src/etcd.rs" role="src"/>
-   <file name="core/client/src/expiring.rs" role="src"/>
-   <file name="core/client/src/first_read.rs" role="src"/>
-   <file name="core/client/src/fleet.rs" role="src"/>
-   <file name="core/client/src/fleet/merge.rs" role="src"/>
-   <file name="core/client/src/fleet/report.rs" role="src"/>
-   <file name="core/client/src/follow.rs" role="src"/>
    <file name="core/client/src/fork.rs" role="src"/>
-   <file name="core/client/src/gathering.rs" role="src"/>
-   <file name="core/client/src/history.rs" role="src"/>
-   <file name="core/client/src/host.rs" role="src"/>
-   <file name="core/client/src/host/denial.rs" role="src"/>
-   <file name="core/client/src/host/process.rs" role="src"/>
-   <file name="core/client/src/http.rs" role="src"/>
-   <file name="core/client/src/interrupt.rs" role="src"/>
-   <file name="core/client/src/json_call.rs" role="src"/>
-   <file name="core/client/src/keyspace.rs" role="src"/>
-   <file name="core/client/src/kv.rs" role="src"/>
-   <file name="core/client/src/leases.rs" role="src"/>
+   <file name="core/client/src/kinds.rs" role="src"/>
    <file name="core/client/src/lib.rs" role="src"/>
-   <file name="core/client/src/listed_members.rs" role="src"/>
    <file name="core/client/src/lock.rs" role="src"/>
    <file name="core/client/src/lock/agent.rs" role="src"/>
    <file name="core/client/src/lock/dependent.rs" role="src"/>
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
-   <file name="core/client/src/login.rs" role="src"/>
-   <file name="core/client/src/maintenance.rs" role="src"/>
-   <file name="core/client/src/metrics.rs" role="src"/>
-   <file name="core/client/src/notification_kind.rs" role="src"/>
-   <file name="core/client/src/notification_target.rs" role="src"/>
-   <file name="core/client/src/notifications.rs" role="src"/>
-   <file name="core/client/src/options.rs" role="src"/>
-   <file name="core/client/src/pin.rs" role="src"/>
-   <file name="core/client/src/protection.rs" role="src"/>
-   <file name="core/client/src/readable.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
    <file name="core/client/src/recipes/latch.rs" role="src"/>
@@ -254,17 +268,17 @@
    <file name="core/client/src/recipes/share/rule.rs" role="src"/>
    <file name="core/client/src/recipes/share/worker.rs" role="src"/>
    <file name="core/client/src/recipes/waiter.rs" role="src"/>
-   <file name="core/client/src/refusal.rs" role="src"/>
-   <file name="core/client/src/replaced.rs" role="src"/>
-   <file name="core/client/src/revision.rs" role="src"/>
-   <file name="core/client/src/schemas.rs" role="src"/>
-   <file name="core/client/src/security.rs" role="src"/>
-   <file name="core/client/src/selection.rs" role="src"/>
-   <file name="core/client/src/services/instance.rs" role="src"/>
-   <file name="core/client/src/services/mod.rs" role="src"/>
-   <file name="core/client/src/services/query.rs" role="src"/>
-   <file name="core/client/src/services/registration.rs" role="src"/>
-   <file name="core/client/src/status.rs" role="src"/>
+   <file name="core/client/src/settings/address.rs" role="src"/>
+   <file name="core/client/src/settings/credentials.rs" role="src"/>
+   <file name="core/client/src/settings/environment.rs" role="src"/>
+   <file name="core/client/src/settings/host.rs" role="src"/>
+   <file name="core/client/src/settings/host/denial.rs" role="src"/>
+   <file name="core/client/src/settings/host/process.rs" role="src"/>
+   <file name="core/client/src/settings/mod.rs" role="src"/>
+   <file name="core/client/src/settings/options.rs" role="src"/>
+   <file name="core/client/src/settings/security.rs" role="src"/>
+   <file name="core/client/src/settings/selection.rs" role="src"/>
+   <file name="core/client/src/settings/trust.rs" role="src"/>
    <file name="core/client/src/sys/daemon.rs" role="src"/>
    <file name="core/client/src/sys/fork_local.rs" role="src"/>
    <file name="core/client/src/sys/inherited.rs" role="src"/>
@@ -272,18 +286,26 @@
    <file name="core/client/src/sys/mod.rs" role="src"/>
    <file name="core/client/src/sys/poll.rs" role="src"/>
    <file name="core/client/src/sys/process.rs" role="src"/>
-   <file name="core/client/src/tls.rs" role="src"/>
    <file name="core/client/src/trace.rs" role="src"/>
-   <file name="core/client/src/transfer.rs" role="src"/>
-   <file name="core/client/src/trust.rs" role="src"/>
-   <file name="core/client/src/txn.rs" role="src"/>
-   <file name="core/client/src/upstream.rs" role="src"/>
-   <file name="core/client/src/users.rs" role="src"/>
-   <file name="core/client/src/watch.rs" role="src"/>
-   <file name="core/client/src/watch/events.rs" role="src"/>
-   <file name="core/client/src/watch/merge.rs" role="src"/>
-   <file name="core/client/src/watch/types.rs" role="src"/>
-   <file name="core/client/src/zookeeper.rs" role="src"/>
+   <file name="core/client/src/transport/call.rs" role="src"/>
+   <file name="core/client/src/transport/connection.rs" role="src"/>
+   <file name="core/client/src/transport/connections.rs" role="src"/>
+   <file name="core/client/src/transport/endpoint.rs" role="src"/>
+   <file name="core/client/src/transport/etcd.rs" role="src"/>
+   <file name="core/client/src/transport/first_read.rs" role="src"/>
+   <file name="core/client/src/transport/gathering.rs" role="src"/>
+   <file name="core/client/src/transport/http.rs" role="src"/>
+   <file name="core/client/src/transport/interrupt.rs" role="src"/>
+   <file name="core/client/src/transport/listed_members.rs" role="src"/>
+   <file name="core/client/src/transport/login.rs" role="src"/>
+   <file name="core/client/src/transport/mod.rs" role="src"/>
+   <file name="core/client/src/transport/pin.rs" role="src"/>
+   <file name="core/client/src/transport/refusal.rs" role="src"/>
+   <file name="core/client/src/transport/replaced.rs" role="src"/>
+   <file name="core/client/src/transport/tls.rs" role="src"/>
+   <file name="core/client/src/transport/token.rs" role="src"/>
+   <file name="core/client/src/transport/upstream.rs" role="src"/>
+   <file name="core/client/src/violations.rs" role="src"/>
    <file name="core/common/Cargo.toml" role="src"/>
    <file name="core/common/src/duration.rs" role="src"/>
    <file name="core/common/src/hash.rs" role="src"/>
@@ -512,6 +534,52 @@
    <file name="core/consul/src/session/holdings.rs" role="src"/>
    <file name="core/consul/src/session/mod.rs" role="src"/>
    <file name="core/consul/src/stream.rs" role="src"/>
+   <file name="core/daemon/Cargo.toml" role="src"/>
+   <file name="core/daemon/src/allocator.rs" role="src"/>
+   <file name="core/daemon/src/flags/agent.rs" role="src"/>
+   <file name="core/daemon/src/flags/auth.rs" role="src"/>
+   <file name="core/daemon/src/flags/discovery.rs" role="src"/>
+   <file name="core/daemon/src/flags/etcd_only.rs" role="src"/>
+   <file name="core/daemon/src/flags/limits.rs" role="src"/>
+   <file name="core/daemon/src/flags/logs.rs" role="src"/>
+   <file name="core/daemon/src/flags/metrics.rs" role="src"/>
+   <file name="core/daemon/src/flags/mod.rs" role="src"/>
+   <file name="core/daemon/src/flags/notifications.rs" role="src"/>
+   <file name="core/daemon/src/flags/otlp.rs" role="src"/>
+   <file name="core/daemon/src/flags/peers.rs" role="src"/>
+   <file name="core/daemon/src/flags/services.rs" role="src"/>
+   <file name="core/daemon/src/flags/sources.rs" role="src"/>
+   <file name="core/daemon/src/flags/tls.rs" role="src"/>
+   <file name="core/daemon/src/flags/values.rs" role="src"/>
+   <file name="core/daemon/src/flags/zookeeper.rs" role="src"/>
+   <file name="core/daemon/src/hooks/command.rs" role="src"/>
+   <file name="core/daemon/src/hooks/mod.rs" role="src"/>
+   <file name="core/daemon/src/hooks/position.rs" role="src"/>
+   <file name="core/daemon/src/hooks/runs.rs" role="src"/>
+   <file name="core/daemon/src/lib.rs" role="src"/>
+   <file name="core/daemon/src/listeners/console.rs" role="src"/>
+   <file name="core/daemon/src/listeners/consul.rs" role="src"/>
+   <file name="core/daemon/src/listeners/dns.rs" role="src"/>
+   <file name="core/daemon/src/listeners/mod.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/charge.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/connection.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/convert.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/end.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/handshake.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/hub.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/link.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/metrics.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/mod.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/reads.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/sessions.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/transport.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/watch_requests.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/watches.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/words.rs" role="src"/>
+   <file name="core/daemon/src/listeners/zookeeper/writes.rs" role="src"/>
+   <file name="core/daemon/src/main.rs" role="src"/>
+   <file name="core/daemon/src/sys.rs" role="src"/>
+   <file name="core/daemon/src/trace_ids.rs" role="src"/>
    <file name="core/discovery/Cargo.toml" role="src"/>
    <file name="core/discovery/src/caller.rs" role="src"/>
    <file name="core/discovery/src/catalogue.rs" role="src"/>
@@ -905,7 +973,6 @@
    <file name="core/server/src/agent/services.rs" role="src"/>
    <file name="core/server/src/agent/small_file.rs" role="src"/>
    <file name="core/server/src/agent/stored_copy.rs" role="src"/>
-   <file name="core/server/src/allocator.rs" role="src"/>
    <file name="core/server/src/audit.rs" role="src"/>
    <file name="core/server/src/auth/call.rs" role="src"/>
    <file name="core/server/src/auth/jwt/keys.rs" role="src"/>
@@ -985,22 +1052,6 @@
    <file name="core/server/src/features/releases/plan.rs" role="src"/>
    <file name="core/server/src/features/releases/steps.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
-   <file name="core/server/src/flags/agent.rs" role="src"/>
-   <file name="core/server/src/flags/auth.rs" role="src"/>
-   <file name="core/server/src/flags/discovery.rs" role="src"/>
-   <file name="core/server/src/flags/etcd_only.rs" role="src"/>
-   <file name="core/server/src/flags/limits.rs" role="src"/>
-   <file name="core/server/src/flags/logs.rs" role="src"/>
-   <file name="core/server/src/flags/metrics.rs" role="src"/>
-   <file name="core/server/src/flags/mod.rs" role="src"/>
-   <file name="core/server/src/flags/notifications.rs" role="src"/>
-   <file name="core/server/src/flags/otlp.rs" role="src"/>
-   <file name="core/server/src/flags/peers.rs" role="src"/>
-   <file name="core/server/src/flags/services.rs" role="src"/>
-   <file name="core/server/src/flags/sources.rs" role="src"/>
-   <file name="core/server/src/flags/tls.rs" role="src"/>
-   <file name="core/server/src/flags/values.rs" role="src"/>
-   <file name="core/server/src/flags/zookeeper.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -1009,10 +1060,6 @@
    <file name="core/server/src/grpc/request.rs" role="src"/>
    <file name="core/server/src/grpc/response.rs" role="src"/>
    <file name="core/server/src/grpc/unread.rs" role="src"/>
-   <file name="core/server/src/hooks/command.rs" role="src"/>
-   <file name="core/server/src/hooks/mod.rs" role="src"/>
-   <file name="core/server/src/hooks/position.rs" role="src"/>
-   <file name="core/server/src/hooks/runs.rs" role="src"/>
    <file name="core/server/src/host/data_dir.rs" role="src"/>
    <file name="core/server/src/host/guard.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>
@@ -1039,13 +1086,9 @@
    <file name="core/server/src/http/vars.rs" role="src"/>
    <file name="core/server/src/lib.rs" role="src"/>
    <file name="core/server/src/listeners/accept.rs" role="src"/>
-   <file name="core/server/src/listeners/console.rs" role="src"/>
-   <file name="core/server/src/listeners/consul.rs" role="src"/>
-   <file name="core/server/src/listeners/dns.rs" role="src"/>
    <file name="core/server/src/listeners/endpoint.rs" role="src"/>
    <file name="core/server/src/listeners/mod.rs" role="src"/>
    <file name="core/server/src/listeners/socket.rs" role="src"/>
-   <file name="core/server/src/main.rs" role="src"/>
    <file name="core/server/src/metrics/aliases.rs" role="src"/>
    <file name="core/server/src/metrics/body.rs" role="src"/>
    <file name="core/server/src/metrics/call_page.rs" role="src"/>
@@ -1128,7 +1171,6 @@
    <file name="core/server/src/tasks/leader_loss.rs" role="src"/>
    <file name="core/server/src/tasks/mod.rs" role="src"/>
    <file name="core/server/src/trace/call.rs" role="src"/>
-   <file name="core/server/src/trace/log.rs" role="src"/>
    <file name="core/server/src/trace/messages.rs" role="src"/>
    <file name="core/server/src/trace/method.rs" role="src"/>
    <file name="core/server/src/trace/mod.rs" role="src"/>
@@ -1151,27 +1193,12 @@
    <file name="core/server/src/watch/stream.rs" role="src"/>
    <file name="core/server/src/watch/wake_flag.rs" role="src"/>
    <file name="core/server/src/workers.rs" role="src"/>
-   <file name="core/server/src/zookeeper/charge.rs" role="src"/>
-   <file name="core/server/src/zookeeper/connection.rs" role="src"/>
-   <file name="core/server/src/zookeeper/convert.rs" role="src"/>
    <file name="core/server/src/zookeeper/enable_tree.rs" role="src"/>
-   <file name="core/server/src/zookeeper/end.rs" role="src"/>
-   <file name="core/server/src/zookeeper/handshake.rs" role="src"/>
-   <file name="core/server/src/zookeeper/hub.rs" role="src"/>
    <file name="core/server/src/zookeeper/identity.rs" role="src"/>
    <file name="core/server/src/zookeeper/import.rs" role="src"/>
-   <file name="core/server/src/zookeeper/link.rs" role="src"/>
-   <file name="core/server/src/zookeeper/metrics.rs" role="src"/>
    <file name="core/server/src/zookeeper/mod.rs" role="src"/>
    <file name="core/server/src/zookeeper/port.rs" role="src"/>
-   <file name="core/server/src/zookeeper/reads.rs" role="src"/>
    <file name="core/server/src/zookeeper/reaper.rs" role="src"/>
-   <file name="core/server/src/zookeeper/sessions.rs" role="src"/>
-   <file name="core/server/src/zookeeper/transport.rs" role="src"/>
-   <file name="core/server/src/zookeeper/watch_requests.rs" role="src"/>
-   <file name="core/server/src/zookeeper/watches.rs" role="src"/>
-   <file name="core/server/src/zookeeper/words.rs" role="src"/>
-   <file name="core/server/src/zookeeper/writes.rs" role="src"/>
    <file name="core/store/Cargo.toml" role="src"/>
    <file name="core/store/benches/bulk.rs" role="src"/>
    <file name="core/store/benches/scale.rs" role="src"/>
@@ -1396,6 +1423,7 @@
    <file name="scripts/build.sh" role="src"/>
    <file name="scripts/build/check-tools.sh" role="src"/>
    <file name="scripts/build/npm-packages.mjs" role="src"/>
+   <file name="scripts/build/rustc-lto.sh" role="src"/>
    <file name="scripts/install.sh" role="src"/>
    <file name="tests/Cargo.toml" role="src"/>
    <file name="tests/src/lib.rs" role="src"/>

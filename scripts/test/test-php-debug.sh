@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the extension's tests in the PHP that php-debug.sh builds. There a test fails on a leak, a wrong reference count
-# or a write to an immutable value. Needs cfgstored and cfgctl in build/.
+# or a write to an immutable value. Needs cfgstored and cfgctl in $CFGSTORE_BUILD_DIR (default: build).
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 scripts/setup.sh php-debug
@@ -11,5 +11,4 @@ mkdir -p "$folder/build"
 CFLAGS=-DZEND_RC_DEBUG=1 CARGO_TARGET_DIR=$folder/target cargo build --locked -p cfgstore-php
 install -m 755 "$folder/target/debug/libcfgstore_php.so" "$folder/build/cfgstore.so"
 install -m 755 "${CFGSTORE_BUILD_DIR:-build}"/{cfgstored,cfgctl} "$folder/build/"
-: >"$folder/build/test-programs.json" # This build has no tests in Rust.
 CFGSTORE_BUILD_DIR=$folder/build tests/run -n auto php-ext/tests -k "not valgrind"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the extension for other PHP versions and runs its tests with each. Needs cfgstored in build/.
+# Builds the extension for other PHP versions and runs its tests with each. Needs cfgstored in $CFGSTORE_BUILD_DIR (default: build).
 # get-php.sh fetches them.
 # usage: test-php-versions.sh [VERSION…]    default: 8.1 8.4 8.5 (`make test` covers 8.2)
 set -euo pipefail
@@ -37,7 +37,6 @@ for version; do
     cargo build --locked -p cfgstore-php
     install -D "$target/debug/libcfgstore_php.so" "$prefix/build/cfgstore.so"
     install "${CFGSTORE_BUILD_DIR:-build}"/{cfgstored,cfgctl} "$prefix/build/"
-    : >"$prefix/build/test-programs.json" # This build has no tests in Rust.
     mapfile -t tests < <(runnable_tests)
     CFGSTORE_BUILD_DIR=$prefix/build tests/run -n auto "${tests[@]}" || failed+=("$version")
 done
