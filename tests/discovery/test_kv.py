@@ -370,6 +370,13 @@ class Permissions(harness.SharedCase):
             self.assertTrue(second.put(f"{other_name}?acquire={rival}"))
             second.destroy(rival)
 
+    def test_a_lock_ends_after_the_last_host_of_its_prefix(self):
+        flags = "--consul-prefix", "/shop/last/", "--service-host", "last", "--service-host-ttl", "5s"
+        api = Api(self.world.agent(self.cluster, *CONSUL, *self.world.login("shop"), *flags), "shop")
+        self.assertTrue(api.put(f"a?acquire={api.session(Behavior='delete')}"))
+        api.host.kill()
+        harness.eventually(lambda: self.root.entry("shop/last/a") is None)
+
     def test_a_query_beyond_the_rights_of_the_agent_still_wakes(self):
         api = Api(self.world.agent(self.cluster, *CONSUL, *self.world.login("shop")), "root")
         self.root.put("secret/later", "1")

@@ -25,6 +25,7 @@ const MIN_LEASE: Duration = Duration::from_secs(2);
 /// The time that other hosts leave to the session's own host, so that they do not all write.
 const DEFERENCE_MS: std::ops::Range<u64> = 100..600;
 const RETRY: Duration = Duration::from_secs(1);
+const FOREIGN_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_CALLS: usize = 16;
 
 fn unix_ms() -> u128 {
@@ -41,7 +42,7 @@ pub(crate) fn is_delayed(record: &[u8]) -> bool {
 
 impl Sessions {
     pub async fn run(&self) {
-        tokio::join!(self.renew_own(), self.release_abandoned());
+        tokio::join!(self.renew_own(), self.release_abandoned(), self.release_foreign());
     }
 
     async fn renew_own(&self) {
@@ -71,7 +72,7 @@ impl Sessions {
         let (mut holdings, mut has_failed) = (self.follower.holdings.subscribe(), false);
         let prefix = self.layout.prefix();
         loop {
-            let mut abandoned = holdings.borrow_and_update().abandoned(&prefix);
+            let mut abandoned = holdings.borrow_and_update().abandoned(&prefix).0;
             if abandoned.is_empty() {
                 let _ = holdings.changed().await;
                 continue;
@@ -80,7 +81,7 @@ impl Sessions {
             abandoned.retain(|(_, holder)| holder.node == *host);
             let mut outcome = self.release_all(abandoned).await;
             sleep(Duration::from_millis(rand::random_range(DEFERENCE_MS))).await;
-            let mut rest = holdings.borrow().abandoned(&prefix);
+            let mut rest = holdings.borrow().abandoned(&prefix).0;
             rest.retain(|(_, holder)| holder.node != *host);
             outcome = outcome.and(self.release_all(rest).await);
             if let Err(Refusal { text: error, .. }) = &outcome {
@@ -90,6 +91,15 @@ impl Sessions {
                 sleep(RETRY).await;
             }
             has_failed = outcome.is_err();
+        }
+    }
+
+    /// The last host of another prefix may be gone, and this host's watch does not report its sessions.
+    async fn release_foreign(&self) {
+        loop {
+            sleep(FOREIGN_INTERVAL).await;
+            let (_, foreign) = self.follower.holdings.borrow().abandoned(&self.layout.prefix());
+            let _ = self.release_all(foreign).await;
         }
     }
 

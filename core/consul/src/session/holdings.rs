@@ -13,6 +13,8 @@ pub(super) const MAX_SESSIONS: usize = 10_000;
 /// The host renews a lease for each of these.
 const MAX_SESSIONS_WITHOUT_TTL: usize = 1_000;
 
+type Held = Vec<(Bytes, Holder)>;
+
 #[derive(Default)]
 pub(crate) struct Holdings {
     /// For each id, the lease if this host must renew it.
@@ -75,13 +77,12 @@ impl Holdings {
         own.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Returns the names whose holder has ended. This host does not see the sessions of other prefixes.
-    pub(super) fn abandoned(&self, prefix: &str) -> Vec<(Bytes, Holder)> {
+    /// Returns the names whose holder has ended, and those whose holder has another prefix and so cannot be seen.
+    pub(super) fn abandoned(&self, prefix: &str) -> (Held, Held) {
         let ended = self.holders().filter(|(_, holder)| self.has_ended(holder));
         ended
-            .filter(|(_, holder)| holder.prefix.as_ref().is_none_or(|own| own == prefix))
             .map(|(name, holder)| (name.clone(), holder.clone()))
-            .collect()
+            .partition(|(_, holder)| holder.prefix.as_ref().is_none_or(|own| own == prefix))
     }
 }
 
@@ -104,7 +105,7 @@ mod tests {
             Some(br#"{"holder":{"session":"t","prefix":"/a/"}}"#),
         );
         assert_eq!(
-            ["/", "/a/"].map(|prefix| holdings.abandoned(prefix).len()),
+            ["/", "/a/"].map(|prefix| holdings.abandoned(prefix).0.len()),
             [2, 3]
         );
         holdings.apply(&Meaning::Side(b"a"), Some((b"{}", 0)), "own");
