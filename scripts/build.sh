@@ -33,8 +33,8 @@ if [[ " $* " == *" php "* && -n ${PHP_CONFIG:-} && -z ${PHP:-} ]] && [ -x "$("$P
 fi
 [[ " $* " != *" server "* ]] || scripts/build-console.sh --optional
 if [ "$profile" = server ]; then
-    # Without the flag, a crate that only the programs use would have no machine code for cfgctl.
-    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/build/rustc-lto.sh RUSTFLAGS="${RUSTFLAGS:-} -Clinker-plugin-lto=no"
+    export CFGSTORE_OTHER_WRAPPER=${RUSTC_WRAPPER:-}
+    export RUSTC_WRAPPER=$PWD/scripts/build/rustc-lto.sh CARGO_PROFILE_SERVER_LTO=false
 fi
 "${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
 target=${CARGO_TARGET_DIR:-target}/$profile

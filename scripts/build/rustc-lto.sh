@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Leaves cfgctl, which mostly waits for the network, out of link-time optimisation. A profile cannot do that for one
-# package, and a second profile would compile every dependency again.
+# Gives link-time optimisation to cfgstored alone, because cfgctl mostly waits for the network. A profile cannot do that
+# for one package, and a second profile would compile every dependency again.
 # usage: rustc-lto.sh RUSTC ARGUMENT…
-[ "${CARGO_BIN_NAME:-}" != cfgctl ] || set -- "$@" -Clto=off
-exec "$@"
+set -- "${@/#embed-bitcode=no/embed-bitcode=yes}"
+[ "${CARGO_BIN_NAME:-}" != cfgstored ] || set -- "$@" -Clto=fat
+exec ${CFGSTORE_OTHER_WRAPPER:+"$CFGSTORE_OTHER_WRAPPER"} "$@"
