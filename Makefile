@@ -120,7 +120,7 @@ test-all:
 test-packages:
 	@scripts/setup.sh test-packages
 	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
-	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long tests/packages
+	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/packages
 
 test-php-debug test-php-versions:
 	@scripts/test/prepare.sh

@@ -27,7 +27,7 @@ finish() {
 }
 trap finish EXIT
 
-options=(-n -q --show-diff -j"$(nproc)" --set-timeout 600
+options=(-n -q --show-diff --show-mem -j"$(nproc)" --set-timeout 600
     -d "extension=$CFGSTORE_SO" -d "cfgstore.cfgstored=$CFGSTORED" -d "cfgstore.timeout=20")
 [ -e "$extension_dir/posix.so" ] && options+=(-d extension=posix)
 tests=()

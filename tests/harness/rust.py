@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from . import BUILD
+from . import BUILD, ROOT
 from .selection import needing_root
 
 
@@ -21,6 +21,11 @@ def programs():
     messages = map(json.loads, listing.read_text().splitlines() if listing.exists() else [])
     tests = (message for message in messages if message.get("executable") and message["profile"]["test"])
     return {Path(test["target"]["src_path"]): test for test in tests if test["target"]["kind"] != ["bench"]}
+
+
+def pytest_terminal_summary(terminalreporter):
+    if not any(path.is_relative_to(ROOT) for path in programs()):
+        terminalreporter.line(f"NOT CHECKED any test in Rust, because {BUILD} has none for this source")
 
 
 def pytest_collect_file(file_path, parent):

@@ -1,4 +1,4 @@
-"""Chooses the tests of a run. A test never skips itself: it is left out here, and the summary names it."""
+"""Chooses the tests of a run. The summary names each one that this machine cannot run."""
 
 import fnmatch
 import os
@@ -51,10 +51,14 @@ def pytest_runtest_setup(item):
     item.cpu_secs_before = cpu_secs()
 
 
-@pytest.hookimpl(tryfirst=True)
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):
     if call.when == "teardown" and hasattr(item, "cpu_secs_before"):
         item.user_properties.append(("cpu_secs", round(cpu_secs() - item.cpu_secs_before, 2)))
+    report = yield
+    if report.skipped and not any(reason in str(report.longrepr) for reason in (NEEDS_ROOT, "micromamba")):
+        report.outcome, report.longrepr = "failed", f"only the lack of root or micromamba may skip: {report.longrepr}"
+    return report
 
 
 def pytest_terminal_summary(terminalreporter):
