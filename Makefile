@@ -105,8 +105,11 @@ audit:
 	@scripts/lint/audit.sh
 
 # Most tests wait for elections, leases and processes, so there are more workers than cores.
+# Those of freshness compare the times of writes and reads, so nothing runs beside them.
+FRESH := tests/tests/system/main.rs::fpm::fresh
 test:
-	@tests/run -q -n 8 --junitxml target/test-results.xml
+	@CFGSTORE_BUILD_DIR= tests/run -q $(FRESH)
+	@CFGSTORE_BUILD_DIR=build/test tests/run -q -n 8 --deselect $(FRESH) --junitxml target/test-results.xml
 
 fuzz:
 	@scripts/test/fuzz.sh

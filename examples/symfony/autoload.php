@@ -5,7 +5,7 @@
 declare(strict_types=1);
 
 $symfony = getenv('CFGSTORE_FRAMEWORK')
-    ?: throw new RuntimeException('Set CFGSTORE_FRAMEWORK to the output of `scripts/fetch/get-framework.sh symfony forky`.');
+    ?: throw new RuntimeException('Set CFGSTORE_FRAMEWORK=$(scripts/fetch/get-framework.sh symfony forky).');
 require_once "$symfony/autoload.php";
 require_once __DIR__ . '/../../bindings/php/autoload.php';
 foreach (['Framework', 'Twig', 'WebProfiler'] as $name) {

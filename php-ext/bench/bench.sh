@@ -57,7 +57,7 @@ fi
 [[ $parts == *" laravel "* ]] && "$php" php-ext/bench/laravel.php "$rounds"
 
 if [[ $parts == *" visible "* ]]; then
-    (cd tests/foreign/go && ../../../scripts/fetch/go.sh build -o "$directory/" ./watchers)
+    (cd tests/foreign/go && ../../../scripts/fetch/go.sh --optimised build -o "$directory/" ./watchers)
     run visible.php
 fi
 [[ $parts == *" mirror "* ]] && run mirror.php

@@ -2,7 +2,7 @@
 
 /**
  * Compares Laravel with and without the package, behind php-fpm with opcache, cached configuration and Composer's
- * optimised autoloader. CFGSTORE_FRAMEWORK selects the version (see scripts/fetch/get-framework.sh); default: Laravel 10.
+ * optimised autoloader. CFGSTORE_FRAMEWORK selects the version (scripts/fetch/get-framework.sh); default: Laravel 10.
  * usage: laravel.php [ROUNDS]
  */
 

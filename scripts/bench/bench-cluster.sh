@@ -13,7 +13,7 @@ export CFGSTORE_BUILD_DIR CFGSTORE_FOREIGN_DIR
 if [[ " $* " != *" alone "* && " $* " != *" baseline "* ]]; then
     tests/foreign/zookeeper/fetch.sh zookeeper
     # Like etcd's releases, and unlike the programs of foreign.sh, this build is optimised.
-    (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/fetch/go.sh" build -gcflags=all=-dwarf=false -ldflags=-w \
+    (cd tests/foreign/etcd && CGO_ENABLED=0 "$root/scripts/fetch/go.sh" --optimised build -gcflags=all=-dwarf=false -ldflags=-w \
         -o "$CFGSTORE_FOREIGN_DIR/etcd/etcd" go.etcd.io/etcd/server/v3)
 fi
 # The load generator shares the cores with the servers, so it must be fast.

@@ -16,8 +16,6 @@ done
 CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-symfony-tests.sh >/dev/null
 
 go=$root/scripts/fetch/go.sh
-# These programs take far longer to compile than to run, so they get neither optimisation nor debug information.
-export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"
 (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
 (cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./crowd ./kubernetes ./restricted)
 (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)

@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
 # Runs the Go version that go.mod in the current directory requires.
-# usage: go.sh ARGUMENT…
+# usage: go.sh [--optimised] ARGUMENT…
 set -euo pipefail
+
+# The tests' programs take far longer to compile than to run. With equal flags, all builds and `go vet` share Go's cache.
+if [ "$1" = --optimised ]; then shift; else export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"; fi
 
 # Go before 1.21 cannot fetch the version that go.mod requires, but it can download the toolchain as a module.
 go=go

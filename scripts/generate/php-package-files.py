@@ -63,7 +63,7 @@ def main() -> int:
     differing = sorted(path for path in {*wanted, *present} if wanted.get(path) != present.get(path))
     if sys.argv[1:]:
         for path in differing:
-            print(f"{path.relative_to(ROOT)} is out of date: run scripts/generate/php-package-files.py", file=sys.stderr)
+            print(f"{path.relative_to(ROOT)} is out of date: run {sys.argv[0]}", file=sys.stderr)
         return 1 if differing else 0
     for path in differing:
         if path in wanted:

@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
 # The help shows neither the flags that only etcd implements nor the environment, so they are read from the source.
 FLAGS = ROOT / "core/daemon/src/flags"
-MARKER = "<!-- scripts/generate/references.py writes the rest of this page. Change the help in the program's source. -->\n"
+MARKER = "<!-- scripts/generate/references.py writes the rest of this page. Change the help in the source. -->\n"
 ARGUMENT = re.compile(r"^ {2,6}([-<\[].*)\n((?: {10}.*\n|\n)*)", re.MULTILINE)
 NOTE = re.compile(r" ?\[(default|env|possible values|alias|aliases): (.*?)\](?= |$)")
 

@@ -16,11 +16,11 @@ selection+='|Connection(Multiplexing|Reject)|MoveLeaderScenarios|NoErrorLogs|Pee
 
 mkdir -p "$out"/{bin,logs}
 install "$cfgstored" "$out/bin/etcd"
-"$go" -C tests/foreign/go build -o "$out/bin/" go.etcd.io/etcd/{etcdctl,etcdutl}/v3
+"$go" --optimised -C tests/foreign/go build -o "$out/bin/" go.etcd.io/etcd/{etcdctl,etcdutl}/v3
 cd tests/foreign/e2e
 # The tests expect the server to report the version with which they were linked.
 version=$("$cfgstored" --version | sed -n 's/^etcd Version: //p')
-"$go" test -c -vet=off -tags e2e -ldflags "-s -X go.etcd.io/etcd/api/v3/version.Version=$version" \
+"$go" --optimised test -c -vet=off -tags e2e -ldflags "-s -X go.etcd.io/etcd/api/v3/version.Version=$version" \
     -o "$out/" "$suite"/{common,e2e}
 sources=$("$go" list -m -f '{{.Dir}}' "$suite")
 exceptions=$(sed -E '/^(#|$)/d; s/.*/^&$/' exceptions.txt | paste -sd'|')

@@ -37,8 +37,6 @@ conda consul 1.7.3
 [ "$mode" != --server ] || exit 0
 
 go=$PWD/../../../scripts/fetch/go.sh
-# These are the flags of scripts/fetch/foreign.sh, so both share Go's cache.
-export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"
 venv python requirements.txt
 (cd go && "$go" build -o "$out/bin/consul-api" .)
 [ "$mode" = --full ] || exit 0

@@ -30,8 +30,7 @@ fi
 pins=$(sha256sum go/go.sum go/grafana/main.go collector/go.sum collector/main.go)
 if [ "${1:-}" = --long ] && [ "$(cat "$tools/bin/made-from" 2>/dev/null)" != "$pins" ]; then
     (cd go && "$root/scripts/fetch/go.sh" build -o "$tools/bin/" ./grafana github.com/prometheus/statsd_exporter)
-    # The flags only shorten the build: they omit optimisation and Prometheus' service discovery.
-    (cd collector && "$root/scripts/fetch/go.sh" build -tags remove_all_sd -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' \
-        -o "$tools/bin/" .)
+    # The tag only shortens the build: it omits Prometheus' service discovery.
+    (cd collector && "$root/scripts/fetch/go.sh" build -tags remove_all_sd -o "$tools/bin/" .)
     echo "$pins" >"$tools/bin/made-from"
 fi

@@ -188,13 +188,5 @@ fn base64(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn contains(content: &[u8], needle: &[u8]) -> bool {
-    let (first, rest) = (needle[0], &needle[1..]);
-    let mut from = 0;
-    while let Some(at) = content[from..].iter().position(|&byte| byte == first) {
-        from += at + 1;
-        if content[from..].starts_with(rest) {
-            return true;
-        }
-    }
-    false
+    memchr::memmem::find(content, needle).is_some()
 }

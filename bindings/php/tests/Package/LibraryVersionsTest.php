@@ -18,7 +18,8 @@ final class LibraryVersionsTest extends TestCase
 
     public static function setUpBeforeClass(): void
     {
-        $output = (new Process([__DIR__ . '/../../../../scripts/fetch/get-framework.sh', 'laravel', 'trixie']))->succeed();
+        $script = __DIR__ . '/../../../../scripts/fetch/get-framework.sh';
+        $output = (new Process([$script, 'laravel', 'trixie']))->succeed();
         self::$new = array_slice(explode("\n", trim($output)), -1)[0] . '/usr/share/php';
     }
 

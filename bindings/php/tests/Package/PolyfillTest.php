@@ -14,7 +14,8 @@ final class PolyfillTest extends TestCase
 
     public function testTheGeneratedFilesAreCurrent(): void
     {
-        $this->assertSame('', (new Process([self::ROOT . '/scripts/generate/php-package-files.py', '--check']))->succeed());
+        $script = self::ROOT . '/scripts/generate/php-package-files.py';
+        $this->assertSame('', (new Process([$script, '--check']))->succeed());
     }
 
     public function testPolyfillAndStubsTogetherMatchTheExtension(): void

@@ -10,7 +10,8 @@ require_once 'Symfony/Component/Lock/autoload.php';
 require_once 'Symfony/Component/Semaphore/autoload.php';
 
 (static function (): void {
-    $lines = explode("\n", trim((new Process([__DIR__ . '/../../../../../scripts/fetch/get-symfony-tests.sh']))->succeed()));
+    $script = __DIR__ . '/../../../../../scripts/fetch/get-symfony-tests.sh';
+    $lines = explode("\n", trim((new Process([$script]))->succeed()));
     foreach (glob(end($lines) . '/*/Tests/Store/{AbstractStoreTestCase,*TestTrait}.php', GLOB_BRACE) as $file) {
         require_once $file;
     }
