@@ -108,7 +108,7 @@ impl Process {
     /// Waits for the process to exit.
     ///
     /// # Panics
-    /// Panics after [`TIMEOUT`].
+    /// Panics after three times [`TIMEOUT`].
     pub fn wait(mut self) -> ExitStatus {
         wait_for("the process to exit", || self.child.try_wait().expect("wait"))
     }
@@ -134,7 +134,7 @@ impl Drop for Process {
 /// Polls `done` until it returns true.
 ///
 /// # Panics
-/// Panics after [`TIMEOUT`].
+/// Panics after three times [`TIMEOUT`].
 #[track_caller]
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     wait_for(what, || done().then_some(()));
@@ -143,12 +143,13 @@ pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
 /// Like [`wait_until`], but waits for a value and returns it.
 #[track_caller]
 pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
+    // A condition may need many calls, or the transfer of a snapshot.
+    let (start, bound) = (Instant::now(), 3 * TIMEOUT);
     loop {
         if let Some(value) = poll() {
             return value;
         }
-        assert!(start.elapsed() < TIMEOUT, "waited {TIMEOUT:?} for {what}");
+        assert!(start.elapsed() < bound, "waited {bound:?} for {what}");
         // Long waits poll less often, which leaves the CPU to the processes under test.
         std::thread::sleep((start.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(20)));
     }

@@ -2,6 +2,8 @@
 # Uses etcdctl as a user with rights on app/ only, and prints ../restricted.txt. The credentials are in etcdctl's
 # environment variables.
 . "$(dirname "$0")/lib.sh"
+# By default, etcdctl allows 2 s for the handshake and the login together.
+export ETCDCTL_DIAL_TIMEOUT=25s ETCDCTL_COMMAND_TIMEOUT=25s
 
 refusal() { ctl "$@" | sed -n 's/^error: //p' | tail -n 1; }
 

@@ -448,10 +448,12 @@ impl Cluster {
         };
         let first = oldest();
         let value = vec![b'v'; 1 << 20];
-        wait_until("the leader to purge its log", || {
-            let _ = client.put(b"bulk", &value);
+        // The bound is on the bytes, because one on the whole time would demand a throughput.
+        let is_purged = (0..1024).any(|_| {
+            wait_until("a large put", || client.put(b"bulk", &value).is_ok());
             oldest() != first
         });
+        assert!(is_purged, "the leader has not purged its log after 1 GiB");
     }
 
     /// Returns one of a member's [`metrics`](Cluster::metrics).
