@@ -3,14 +3,13 @@
 import functools
 import json
 import os
-import signal
 import subprocess
 import tempfile
 from pathlib import Path
 
 import pytest
 
-from . import BUILD, ROOT
+from . import BUILD, ROOT, kill_group
 from .selection import needing_root
 
 
@@ -79,8 +78,7 @@ def run(path, *arguments, **variables):
         try:
             process.wait()
         finally:
-            if process.poll() is None:
-                os.killpg(process.pid, signal.SIGKILL)
+            kill_group(process)
             output.seek(0)
             print(text := output.read())
     if process.returncode or "test result: ok. " not in text or "test result: ok. 0 passed" in text:
