@@ -105,11 +105,8 @@ audit:
 	@scripts/lint/audit.sh
 
 # Most tests wait for elections, leases and processes, so there are more workers than cores.
-# Those of freshness compare the times of writes and reads, so nothing runs beside them.
-FRESH := tests/tests/system/main.rs::fpm::fresh
 test:
-	@CFGSTORE_BUILD_DIR= tests/run -q $(FRESH)
-	@CFGSTORE_BUILD_DIR=build/test tests/run -q -n 8 --deselect $(FRESH) --junitxml target/test-results.xml
+	@CFGSTORE_BUILD_DIR= tests/run -q -n 8 --junitxml target/test-results.xml
 
 fuzz:
 	@scripts/test/fuzz.sh
@@ -126,7 +123,7 @@ test-packages:
 	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/packages
 
 test-php-debug test-php-versions:
-	@scripts/test/prepare.sh
+	@PATH=$$PATH:/usr/sbin:/sbin scripts/test/prepare.sh
 	@CFGSTORE_BUILD_DIR=$(CURDIR)/build/test scripts/test/$@.sh
 
 test-php-memory:

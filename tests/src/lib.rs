@@ -32,8 +32,8 @@ pub use load::{Load, LoadOptions, LoadReport};
 pub use netns::{Bridge, Namespace};
 pub use paused_requests::PausedRequests;
 pub use process::{
-    Process, TIMEOUT, all_threads_in_state, children, cpu_wait_ns, descriptors, is_root, mappings,
-    memory_kib, monotonic_ns, processes_in_group, processes_matching, sockets, wait_for, wait_until,
+    Process, TIMEOUT, all_threads_in_state, children, descriptors, is_root, mappings, memory_kib,
+    monotonic_ns, processes_in_group, processes_matching, sockets, wait_for, wait_until,
 };
 pub use remote::Remote;
 pub use sink::{HttpSink, Mail, Posted, SmtpSink};

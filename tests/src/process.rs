@@ -175,15 +175,6 @@ pub fn all_threads_in_state(pid: i32, expected: char) -> bool {
     thread_files(pid, "stat").all(|stat| state(&stat) == Some(expected))
 }
 
-/// Returns the total time that the threads of a process were runnable but had no CPU, in nanoseconds.
-///
-/// The kernel adds a wait when it ends. The result is 0 if the kernel keeps no scheduler statistics.
-pub fn cpu_wait_ns(pid: i32) -> i64 {
-    thread_files(pid, "schedstat")
-        .filter_map(|stat| stat.split(' ').nth(1)?.parse::<i64>().ok())
-        .sum()
-}
-
 /// Returns the clock that PHP's `hrtime(true)` reads, in nanoseconds.
 pub fn monotonic_ns() -> i64 {
     let mut now = libc::timespec {

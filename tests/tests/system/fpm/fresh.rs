@@ -1,13 +1,9 @@
-//! Each request sees one revision and its own writes, and every worker sees a write within 50 ms.
-//!
-//! A busy machine does not count against that limit. A write is timed after its response and a request before
-//! its first read, and the time that `cfgstored` waited for a CPU is subtracted.
+//! Each request sees one revision and its own writes, and every worker sees each write. `make bench-php` measures how soon.
 
 use crate::fpm::pair::{Seen, Write, write_first_pair, write_pair, write_pairs_until};
 use cfgstore_client::blocking::Client;
 use cfgstore_tests::{
-    Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, client_of, cpu_wait_ns, free_port, mappings,
-    monotonic_ns, wait_until,
+    Fpm, FpmOptions, Host, HttpConnection, StopOnDrop, client_of, free_port, mappings, wait_until,
 };
 use serde_json::Value;
 use std::collections::HashSet;
@@ -17,7 +13,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-const STALE_AT_MOST_NS: i64 = 50_000_000;
+/// The server responds to a write after this time, even if the mirror does not show it yet.
+const MIRROR_WAIT_NS: i64 = 1_000_000_000;
 /// The load runs longer than planned if necessary to reach this number of writes.
 const MIN_WRITES: u64 = 720;
 const WORKERS: usize = 8;
@@ -34,12 +31,19 @@ fn requests_under_load_see_one_revision_each_and_it_is_fresh() {
         200,
         "the first request starts the store"
     );
-    check_freshness(&host, &fpm, &host.client());
+    let (written, seen) = write_and_read(&host, &fpm, &host.client());
+    for read in seen {
+        let missed = written.iter().skip(read.number as usize + 1);
+        for write in missed.take_while(|write| write.acknowledged_ns < read.at_ns) {
+            let waited_ns = write.acknowledged_ns - write.sent_ns;
+            assert!(waited_ns >= MIRROR_WAIT_NS, "{read:?} has missed {write:?}");
+        }
+    }
 }
 
-/// A write over TCP does not wait for the mirror, so this test measures the publishing delay.
+/// A write over TCP does not wait for the mirror.
 #[test]
-fn writes_over_tcp_become_visible_in_time() {
+fn writes_over_tcp_become_visible() {
     let host = Host::new();
     let fpm = Fpm::start(&host, &FpmOptions::default());
     let port = free_port();
@@ -54,7 +58,7 @@ fn writes_over_tcp_become_visible_in_time() {
             .gid(owner.gid()),
     );
     let client = client_of(&url);
-    check_freshness(&host, &fpm, &client);
+    write_and_read(&host, &fpm, &client);
     assert_eq!(
         host.servers(),
         [server.pid()],
@@ -62,14 +66,12 @@ fn writes_over_tcp_become_visible_in_time() {
     );
 }
 
-fn check_freshness(host: &Host, fpm: &Fpm, client: &Client) {
+/// Runs the load until every worker has shown the last write. Each write has its number as its index.
+fn write_and_read(host: &Host, fpm: &Fpm, client: &Client) -> (Vec<Write>, Vec<Seen>) {
     let mut written = vec![write_first_pair(client, fpm)];
     let (stop_writing, stop) = (AtomicBool::new(false), AtomicBool::new(false));
     let seen: Mutex<Vec<Seen>> = Mutex::default();
     let writes = AtomicU64::new(0);
-    let server = host.servers()[0];
-    let mut cpu_waits = CpuWaits::default();
-    cpu_waits.sample(server);
     std::thread::scope(|scope| {
         let _stop_all = (StopOnDrop(&stop_writing), StopOnDrop(&stop));
         let writer = scope.spawn(|| write_pairs_until(client, &writes, &stop_writing));
@@ -87,7 +89,6 @@ fn check_freshness(host: &Host, fpm: &Fpm, client: &Client) {
         let is_enough = || Instant::now() >= until && writes.load(Ordering::Relaxed) >= MIN_WRITES;
         while !is_enough() && !writer.is_finished() && !a_thread_has_exited() {
             std::thread::sleep(Duration::from_millis(10));
-            cpu_waits.sample(server);
         }
         stop_writing.store(true, Ordering::Relaxed);
         written.extend(writer.join().expect("the writer thread"));
@@ -110,18 +111,6 @@ fn check_freshness(host: &Host, fpm: &Fpm, client: &Client) {
         }
     });
 
-    let seen = seen.into_inner().expect("lock");
-    cpu_waits.sample(server);
-    let worst_ns = seen
-        .iter()
-        .map(|read| stale_ns(read, &seen, &written, &cpu_waits))
-        .max();
-    println!(
-        "{} requests, {} transactions; the stalest read missed a write of {:.2} ms before",
-        seen.len(),
-        written.len(),
-        worst_ns.unwrap_or(0) as f64 / 1e6
-    );
     let mirror = std::fs::read_link(host.data_dir().join("mirror")).expect("the mirror's link");
     for worker in fpm.workers() {
         let mapped = mappings(worker, &mirror.display().to_string());
@@ -130,66 +119,19 @@ fn check_freshness(host: &Host, fpm: &Fpm, client: &Client) {
             "worker {worker} maps {mapped} files of the mirror"
         );
     }
-}
-
-/// Samples of the server's [`cpu_wait_ns`], as pairs of monotonic time and total wait.
-#[derive(Default)]
-struct CpuWaits(Vec<(i64, i64)>);
-
-impl CpuWaits {
-    fn sample(&mut self, pid: i32) {
-        self.0.push((monotonic_ns(), cpu_wait_ns(pid)));
-    }
-
-    /// Returns the wait between the two samples that enclose this interval.
-    fn between(&self, from_ns: i64, to_ns: i64) -> i64 {
-        let first = self.0.partition_point(|&(at, _)| at < from_ns).saturating_sub(1);
-        let last = self
-            .0
-            .partition_point(|&(at, _)| at < to_ns)
-            .min(self.0.len() - 1);
-        // The total decreases when a thread exits.
-        self.0[first..=last]
-            .windows(2)
-            .map(|pair| (pair[1].1 - pair[0].1).max(0))
-            .sum()
-    }
-}
-
-/// Returns the age of the oldest acknowledged write that this request missed, or 0 if it missed none.
-///
-/// # Panics
-/// Panics if the age exceeds the limit by more than the server waited for a CPU.
-fn stale_ns(seen: &Seen, all: &[Seen], written: &[Write], cpu_waits: &CpuWaits) -> i64 {
-    let missed = written.partition_point(|write| write.number <= seen.number);
-    let Some(write) = written.get(missed) else {
-        return 0;
-    };
-    let stale_ns = seen.at_ns - write.acknowledged_ns;
-    if stale_ns > STALE_AT_MOST_NS {
-        // The kernel records a wait only when it ends, so measure until a request has seen the write.
-        let visible = all
-            .iter()
-            .find(|other| other.number >= write.number)
-            .expect("the last write was seen");
-        let waited_ns = cpu_waits.between(write.acknowledged_ns, visible.received_ns);
-        assert!(
-            stale_ns - waited_ns <= STALE_AT_MOST_NS,
-            "worker {} saw {}, {} ms after {} was written; the server waited {} ms for a CPU",
-            seen.worker,
-            seen.number,
-            stale_ns / 1_000_000,
-            write.number,
-            waited_ns / 1_000_000
-        );
-    }
-    stale_ns.max(0)
+    (written, seen.into_inner().expect("lock"))
 }
 
 fn read_pairs(fpm: &Fpm, path: &str, seen: &Mutex<Vec<Seen>>, stop: &AtomicBool) {
     let mut connection = HttpConnection::open(fpm.port()).expect("connect");
+    let mut newest = 0;
     while !stop.load(Ordering::Relaxed) {
         let one = Seen::parse(&connection.get(path).expect("request"));
+        assert!(
+            one.number >= newest,
+            "{one:?} follows a request that saw {newest}"
+        );
+        newest = one.number;
         seen.lock().expect("lock").push(one);
     }
 }

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 /// Target interval between writes.
 const WRITE_EVERY: Duration = Duration::from_millis(10);
 
-/// A write and the monotonic time of its acknowledgement.
+/// A write and the monotonic times of its call and its acknowledgement.
 #[derive(Debug, Clone, Copy)]
 pub struct Write {
     pub number: i64,
+    pub sent_ns: i64,
     pub acknowledged_ns: i64,
 }
 
@@ -22,8 +23,6 @@ pub struct Write {
 pub struct Seen {
     /// Monotonic time just before its first read.
     pub at_ns: i64,
-    /// Monotonic time when the test received the response.
-    pub received_ns: i64,
     /// The number in both keys.
     pub number: i64,
     pub worker: i32,
@@ -45,7 +44,6 @@ impl Seen {
         };
         Seen {
             at_ns: number("at"),
-            received_ns: monotonic_ns(),
             number: number("a"),
             worker: number("pid") as i32,
         }
@@ -55,9 +53,11 @@ impl Seen {
 pub fn write_pair(client: &Client, number: i64) -> Write {
     let value = number.to_string();
     let txn = Txn::new().put("pair/a", value.clone()).put("pair/b", value);
+    let sent_ns = monotonic_ns();
     client.txn(txn).expect("transaction");
     Write {
         number,
+        sent_ns,
         acknowledged_ns: monotonic_ns(),
     }
 }
