@@ -374,7 +374,11 @@ fn erase_tail(
     bytes: &[u8],
     end: usize,
 ) -> Result<Option<TailCut>, OpenError> {
-    let tail = bytes.get(end..).unwrap_or(&[]);
+    let mut tail = bytes.get(end..).unwrap_or(&[]);
+    // Most of a segment is unused, and comparing blocks is far faster than testing each byte.
+    while let Some(rest) = tail.strip_suffix(&[0; 4096]) {
+        tail = rest;
+    }
     let Some(last) = tail.iter().rposition(|byte| *byte != 0) else {
         return Ok(None);
     };
