@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Fetches and builds the clients of other projects that the tests run, unpatched, in pinned versions: etcdctl and etcdutl, a
-# program over etcd's Go client, jetcd, python-etcd3, Consul and its clients, ZooKeeper and Kafka. A second run reuses the downloads.
+# program over etcd's Go client, jetcd, python-etcd3, and Consul and ZooKeeper with their clients. A second run reuses the downloads.
 # usage: foreign.sh FOLDER
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -47,5 +47,5 @@ if ! fresh "$out/python" requirements.txt; then
     sha256sum requirements.txt >"$out/python/made-from"
 fi
 
-CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/zookeeper/fetch.sh" zookeeper kafka kazoo go-zookeeper
+CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/zookeeper/fetch.sh" zookeeper kazoo go-zookeeper
 CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/monitoring/fetch.sh"

@@ -83,6 +83,7 @@ def start_broker(world, ensemble):
     return broker, eventually(lambda: broker_epoch(ensemble), "the broker to register")
 
 
+@pytest.mark.long
 @needs("kafka")
 def test_kafka(world):
     ensemble = Ensemble(world)
