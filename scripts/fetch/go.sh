@@ -6,6 +6,9 @@ set -euo pipefail
 # The tests' programs take far longer to compile than to run. With equal flags, all builds and `go vet` share Go's cache.
 if [ "$1" = --optimised ]; then shift; else export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"; fi
 
+# Collecting garbage takes about a quarter of the compiler's time.
+export GOGC=${GOGC:-400}
+
 # Go before 1.21 cannot fetch the version that go.mod requires, but it can download the toolchain as a module.
 go=go
 toolchain=go1.26.8

@@ -13,6 +13,7 @@ for argument; do
     esac
 done
 if [ "$run_tests" -eq 1 ]; then
-    rustdoc "${documentation[@]}" -D warnings --out-dir "${CARGO_TARGET_DIR:-target}/doc"
+    # In a shared folder, each crate would write the search index of all others again.
+    rustdoc "${documentation[@]}" -D warnings --out-dir "${CARGO_TARGET_DIR:-target}/checked/doc/$CARGO_PKG_NAME"
 fi
 exec rustdoc "$@"

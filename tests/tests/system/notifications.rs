@@ -217,9 +217,7 @@ fn writes_by_etcdctl_notify_all_targets_without_leaking_secrets() {
         let bytes = std::fs::read(&entry).expect("a file");
         searched += bytes.len();
         for secret in [SECRET, slack_secret] {
-            let found = bytes
-                .windows(secret.len())
-                .any(|window| window == secret.as_bytes());
+            let found = memchr::memmem::find(&bytes, secret.as_bytes()).is_some();
             assert!(!found, "a secret is in {}", entry.display());
         }
     }
