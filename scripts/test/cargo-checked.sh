@@ -3,4 +3,5 @@
 # usage: cargo-checked.sh ARGUMENT…
 set -euo pipefail
 wrapper=$(realpath "$(dirname "$0")")/checked-rustc.sh
-CFGSTORE_OTHER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$wrapper exec cargo "$@"
+export CFGSTORE_OTHER_WRAPPER=${RUSTC_WRAPPER:-}
+RUSTC_WRAPPER=$wrapper exec cargo "$@"

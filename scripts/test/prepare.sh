@@ -5,8 +5,8 @@ cd "$(dirname "$0")/../.."
 scripts/setup.sh test
 mkdir -p build/test
 
-# These downloads and builds use the time in which the compiler leaves a core idle.
-nice scripts/fetch/foreign.sh "${CFGSTORE_FOREIGN_DIR:-target/foreign}" >build/test/foreign.log 2>&1 &
+# The compiler uses the time in which these downloads wait for the network.
+scripts/fetch/foreign.sh "${CFGSTORE_FOREIGN_DIR:-target/foreign}" >build/test/foreign.log 2>&1 &
 trap wait EXIT
 scripts/build-console.sh --with-tools
 scripts/test/cargo-checked.sh build --locked --profile checked --workspace --all-targets \
