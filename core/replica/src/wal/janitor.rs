@@ -24,6 +24,8 @@ struct Work {
     remove: Vec<u64>,
     /// The writer waits for a segment.
     is_awaited: bool,
+    /// The writer has filled a segment since the start.
+    has_rotated: bool,
     closed: bool,
 }
 
@@ -104,6 +106,7 @@ impl Janitor {
                 let mut work = shared.lock();
                 if !is_large && let Some(spare) = work.spare.take() {
                     work.is_awaited = false;
+                    work.has_rotated = true;
                     shared.wake.notify_one();
                     return Ok(spare);
                 }
@@ -219,7 +222,9 @@ impl Shared {
         if disk.free_bytes(dir).is_some_and(|free| free < needed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        let spare = prepare_spare(&self.settings, self.next_number(), *segment_size_bytes, true)?;
+        // Many stores never fill a segment, and so would never gain from the zeros.
+        let zeroed = self.lock().has_rotated;
+        let spare = prepare_spare(&self.settings, self.next_number(), *segment_size_bytes, zeroed)?;
         self.report_space();
         self.lock().spare = Some(spare);
         self.ready.notify_one();
