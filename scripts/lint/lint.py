@@ -54,7 +54,8 @@ def source(files: list[Path]) -> list[Path]:
 
 
 def python(files: list[Path]) -> Iterator[Check]:
-    pip: list[str | Path] = ["bin/pip", "install", "-q", "--disable-pip-version-check", "-r", "requirements.txt"]
+    pip: list[str | Path] = ["bin/pip", "install", "-q", "--no-compile", "--disable-pip-version-check"]
+    pip += ["-r", "requirements.txt"]
     tools = installed("requirements.txt", [sys.executable, "-m", "venv", "."], pip) / "bin"
     yield Check("ruff", [tools / "ruff", "check", "--no-cache", "--config", HERE / "ruff.toml", *files])
     # Scripts of different directories may have the same name, which one run of mypy refuses.

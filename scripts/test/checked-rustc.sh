@@ -10,6 +10,8 @@ case "${CARGO_CRATE_NAME:-} $* " in
     "cfgstore_replica "*) ;;
     *" --test "* | */benches/*.rs" "* | */examples/*.rs" "*) set -- "${@/#opt-level=s/opt-level=0}" -Ccodegen-units=16 ;;
 esac
+# The tests start the two programs thousands of times, and relocating them is much of a start.
+[[ ${CARGO_CRATE_NAME:-} != @(cfgctl|cfgstored) ]] || set -- "$@" -Crelocation-model=static
 # These few passes of LLVM compile a quarter faster than all, and their code is only a tenth slower.
 passes='always-inline function(sroa,simplifycfg)'
 passes+=' cgscc(inline,function(sroa,early-cse<memssa>,instcombine<no-verify-fixpoint>,memcpyopt,simplifycfg)) globaldce'

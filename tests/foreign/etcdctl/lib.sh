@@ -12,7 +12,7 @@ normalize() {
     for i in "${!endpoint[@]}"; do
         script+="s#${endpoint[i]}#<endpoint$i>#g;s#${endpoint[i]#http://}#<endpoint$i>#g;"
     done
-    sed -E "$script"'
+    LC_ALL=C sed -E "$script"'
         /^\{"level":/d
         /^(NAME|USAGE):/,/^(Error|GLOBAL OPTIONS):/d
         s/,"clock":[0-9]+//; s/"(cluster_id|member_id|raft_term|ID|lease)":[0-9]+/"\1":<n>/g

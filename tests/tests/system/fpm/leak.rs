@@ -8,9 +8,9 @@ use cfgstore_tests::{
 use std::path::Path;
 
 const WORKERS: usize = 4;
-const REQUESTS: usize = 1000;
+const REQUESTS: usize = 300;
 /// Every nth request writes, which creates a connection and a mirror generation.
-const WRITES_ONE_IN: usize = 10;
+const WRITES_ONE_IN: usize = 3;
 /// Normal fluctuation: the store prepares its next log file in the background, and a generation has one or
 /// two files. A leak would grow with every write or request.
 const TOLERANCE: usize = 10;
