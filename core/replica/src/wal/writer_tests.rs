@@ -306,6 +306,26 @@ fn removing_old_segments_frees_space_on_a_full_disk() {
     end(&writer);
 }
 
+#[test]
+fn only_the_spares_after_the_first_are_filled_with_zeros() {
+    let disk = SimDisk::default();
+    open(&disk).unwrap();
+    disk.set_capacity(Some(disk.used()));
+    let janitor = Janitor::start(settings(&disk), Arc::default(), Vec::new(), None).unwrap();
+    let operations = [(); 3].map(|()| {
+        let before = disk.operations();
+        disk.set_capacity(Some(disk.used() + SEGMENT_BYTES as usize));
+        block_on(janitor.take(SEGMENT_BYTES)).unwrap();
+        disk.operations() - before
+    });
+    janitor.close();
+    block_on(janitor.ended());
+    assert!(
+        operations[0] < operations[1] && operations[1] == operations[2],
+        "{operations:?}"
+    );
+}
+
 /// The next spare is prepared as soon as one is taken, and must not interfere with it.
 #[test]
 fn a_file_taken_is_not_touched_while_the_next_is_prepared() {
