@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # Compiles a crate for `make test`, and our own with assertions and overflow checks. Each library is optimised and compiled
-# once, for both the programs and the tests. Clippy acts as the compiler, because a separate lint run would check every
-# dependency again. Cargo does not notice a change of this file, so remove target/checked after one.
-# usage: checked-rustc.sh RUSTC ARGUMENT…
+# once, for both the programs and the tests. Cargo does not notice a change of this file, so remove target/checked after one.
+# usage: checked-rustc.sh [CLIPPY] RUSTC ARGUMENT…
 set -euo pipefail
 # Cargo's profiles cannot distinguish a library from its tests, which take longer to optimise than to run.
 case "${CARGO_CRATE_NAME:-} $* " in
@@ -16,6 +15,5 @@ esac
 passes='always-inline function(sroa,simplifycfg)'
 passes+=' cgscc(inline,function(sroa,early-cse<memssa>,instcombine<no-verify-fixpoint>,memcpyopt,simplifycfg)) globaldce'
 [[ " $* " != *" opt-level=s "* ]] || set -- "$@" -Cno-prepopulate-passes "-Cpasses=$passes"
-[[ ${CARGO_PKG_NAME:-} != cfgstore-* ]] ||
-    exec "$("$1" --print sysroot)/bin/clippy-driver" "$@" -Cdebug-assertions=on -Coverflow-checks=on
+[[ $1 != */clippy-driver ]] || set -- "$@" -Cdebug-assertions=on -Coverflow-checks=on
 exec ${CFGSTORE_OTHER_WRAPPER:+"$CFGSTORE_OTHER_WRAPPER"} "$@"
