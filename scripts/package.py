@@ -345,7 +345,8 @@ def write_deb(release: Release, package: Package) -> None:
     is_foreign = package.php and not Path("/usr/lib/php", package.php.api).is_dir()
     folder = release.out / "other-php" if is_foreign else release.out
     folder.mkdir(exist_ok=True)
-    compression = ["-Znone"] if release.is_fast else ["-Zxz", "-z3"]
+    # Level 3 of xz takes four times as long, and saves a tenth.
+    compression = ["-Znone"] if release.is_fast else ["-Zxz", "-z0"]
     name = f"{package.deb}_{release.full_version}_{architecture}.deb"
     run("dpkg-deb", "--root-owner-group", *compression, "--build", tree, folder / name)
 
@@ -377,7 +378,7 @@ def write_rpm(release: Release, package: Package) -> None:
     top = release.work / "rpmbuild"
     write(top / "package.spec", spec)
     macros = [f"_topdir {top}", f"_dbpath {top}/db", "__os_install_post %{nil}", "_build_id_links none"]
-    macros += [f"_binary_payload {'w1.gzdio' if release.is_fast else 'w3.xzdio'}", "_buildhost localhost"]
+    macros += [f"_binary_payload {'w1.gzdio' if release.is_fast else 'w0.xzdio'}", "_buildhost localhost"]
     macros += ["use_source_date_epoch_as_buildtime 1", "clamp_mtime_to_source_date_epoch 1"]
     run("rpmbuild", "-bb", *(f"--define={macro}" for macro in macros), top / "package.spec", TREE=str(tree))
     (release.out / "rpm").mkdir(exist_ok=True)
@@ -464,8 +465,7 @@ def main() -> None:
         if "composer" in kinds:
             run(ROOT / "scripts/composer-package.py", out / "composer")
         if "debug" in kinds:
-            compressor = "xz -0" if release.is_fast else "xz -3"
-            tar(release, out / f"debug/{name}-debug.tar.xz", compressor, work / "debug", ".")
+            tar(release, out / f"debug/{name}-debug.tar.xz", "xz -0", work / "debug", ".")
     for wheel in build.glob("wheel/*.whl"):
         write(out / wheel.name, wheel)
     write(out / "SHA256SUMS", checksums("sha256", out, results_in(out)))
