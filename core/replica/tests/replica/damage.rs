@@ -12,9 +12,15 @@ type Dump = (StateHeader, Vec<Vec<u8>>);
 
 /// Returns a cleanly closed directory with a purged log, and its state.
 async fn purged() -> (TempDir, Dump) {
+    with_two_segments(true).await
+}
+
+async fn with_two_segments(is_purged: bool) -> (TempDir, Dump) {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::open(small(&dir.path().join("data"))).await.unwrap();
-    fill_until_purged(&member).await;
+    if is_purged {
+        fill_until_purged(&member).await;
+    }
     while files(&dir.path().join("data/wal"), ".wal").len() < 2 {
         apply(&member, put("large", vec![7; 30_000])).await;
     }
@@ -188,29 +194,26 @@ async fn a_torn_tail_is_repaired() {
 
 #[tokio::test]
 async fn a_log_without_its_end_is_detected() {
-    let (dir, _) = purged().await;
-    for witness in ["checkpoint", "progress"] {
-        let data = dir.path().join(witness);
-        copy(&dir.path().join("data"), &data);
-        match witness {
-            "checkpoint" => fs::remove_file(data.join("progress")).unwrap(),
-            _ => fs::remove_dir_all(data.join("checkpoint")).unwrap(),
+    for is_purged in [false, true] {
+        let (dir, _) = with_two_segments(is_purged).await;
+        for witness in ["checkpoint", "progress"] {
+            let data = dir.path().join(witness);
+            copy(&dir.path().join("data"), &data);
+            match witness {
+                "checkpoint" => fs::remove_file(data.join("progress")).unwrap(),
+                _ => fs::remove_dir_all(data.join("checkpoint")).unwrap(),
+            }
+            fs::remove_file(files(&data.join("wal"), ".wal").last().unwrap()).unwrap();
+            match refusal(&data).await {
+                OpenError::LogTooShort { .. }
+                | OpenError::LogEndLost { .. }
+                | OpenError::StateMissing { .. } => {}
+                // If the lost segment had the record of the purge, the log seems to lack its beginning.
+                OpenError::LogDamaged(damage) if is_purged && !damage.file.exists() => {}
+                error => panic!("{error}"),
+            }
         }
-        without_its_end_is_refused(&data).await;
     }
-}
-
-async fn without_its_end_is_refused(data: &Path) {
-    let segments = files(&data.join("wal"), ".wal");
-    fs::remove_file(segments.last().unwrap()).unwrap();
-    let error = refusal(data).await;
-    assert!(
-        matches!(
-            error,
-            OpenError::LogTooShort { .. } | OpenError::LogEndLost { .. } | OpenError::StateMissing { .. }
-        ),
-        "{error}"
-    );
 }
 
 #[tokio::test]
