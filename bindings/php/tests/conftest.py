@@ -65,7 +65,8 @@ def run(file, method, part, suite=""):
         options += [f"--fail-on-{kind}" for kind in ("warning", "risky", "skipped", "incomplete")]
         options += [] if method == "all" else ["--filter", rf"/::{method}\b/"]
         native.run(php, "/usr/bin/phpunit", *options, "--log-junit", results, file, env=env)
-        assert "<testcase " in results.read_text(), "PHPUnit ended early or found no test"
+        assert results.read_text(), "PHPUnit ended early"
+        assert "<testcase " in results.read_text(), f"{file.name} has no test {method}"
 
 
 class PhpUnit(native.File):

@@ -96,6 +96,6 @@ export async function run(files: Record<string, () => Promise<unknown>>): Promis
   // The worlds share nothing, and the cluster's tests mostly wait for elections and reports.
   await Promise.all(WORLDS.map(runIn));
   await browser.close().catch(() => {});
-  console.log(`${passed} passed, ${failed} failed`);
+  console.log(passed + failed > 0 ? `${passed} passed, ${failed} failed` : "no test has such a name; a slow one needs --long");
   process.exitCode = failed > 0 || passed === 0 ? 1 : 0;
 }
