@@ -31,7 +31,7 @@ def pytest_collect_file(file_path, parent):
     if file_path.suffix == ".rs" and file_path in programs():
         return Program.from_parent(parent, path=file_path)
     if file_path.suffix == ".rs" and programs() and parent.session.isinitpath(file_path):
-        pytest.exit(f"{file_path.name} is not a main file: name the lib.rs or main.rs above it, then ::MODULE", 4)
+        raise parent.CollectError(f"{file_path.name} is no main file: name the lib.rs or main.rs, then ::MODULE")
     return None
 
 
