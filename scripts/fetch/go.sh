@@ -6,7 +6,7 @@ set -euo pipefail
 # The tests' programs take far longer to compile than to run. With equal flags, all builds and `go vet` share Go's cache.
 if [ "$1" = --optimised ]; then shift; else export GOFLAGS="${GOFLAGS:-} '-gcflags=all=-N -l -dwarf=false' -ldflags=-w"; fi
 
-# Collecting garbage takes about a quarter of the compiler's time.
+# The compiler then collects its garbage less often.
 export GOGC=${GOGC:-400}
 
 # Go before 1.21 cannot fetch the version that go.mod requires, but it can download the toolchain as a module.
