@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use cfgstore_client::AgentStatus;
 use cfgstore_client::host::HostPaths;
 
+/// `/proc/locks` can omit a line while other locks change.
+const TABLE_READINGS: u32 = 5;
+
 /// A process, which is distinct from later ones with the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
@@ -41,19 +44,23 @@ impl Process {
     /// Returns the process that has an exclusive `flock` on `file`, if this process can see it.
     pub fn locking(file: &File) -> io::Result<Option<Process>> {
         let wanted = name_in_lock_table(file)?;
-        let table = fs::read_to_string("/proc/locks")?;
-        let mut holders =
-            table
-                .lines()
-                .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-                    [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => {
-                        Process::find(id.parse().ok()?)
-                    }
-                    _ => None,
-                });
-        let first = holders.next();
-        // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
-        Ok(first.filter(|first| holders.all(|other| other == *first)))
+        for _ in 0..TABLE_READINGS {
+            let table = fs::read_to_string("/proc/locks")?;
+            let mut holders =
+                table
+                    .lines()
+                    .filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+                        [_, "FLOCK", _, "WRITE", id, locked, ..] if locked == wanted => {
+                            Process::find(id.parse().ok()?)
+                        }
+                        _ => None,
+                    });
+            if let Some(first) = holders.next() {
+                // The subvolumes of btrfs have the same device and inode numbers, so this can be ambiguous.
+                return Ok(holders.all(|other| other == first).then_some(first));
+            }
+        }
+        Ok(None)
     }
 
     pub fn is_running(&self) -> bool {

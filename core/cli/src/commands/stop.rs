@@ -20,8 +20,7 @@ use crate::sys;
 use crate::time::seconds;
 
 const POLL: Duration = Duration::from_millis(10);
-/// How often to look for the server. A client that starts one takes the lock for a moment, and `/proc/locks`
-/// can omit a line while it changes.
+/// How often to look for the server. A client that starts one takes the lock for a moment.
 const ATTEMPTS: u32 = 20;
 
 pub async fn run(connection: &Connection, stop: &Stop, output: &mut Output) -> Result<(), Failure> {
