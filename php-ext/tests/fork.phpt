@@ -21,7 +21,8 @@ check('the parent sees it', $client->get('a') === 'child');
 $value = $client->get('a');
 $client->put('b', [1, 2, 3]);
 $subscription = $client->subscribe();
-$subscription->next(0.1);
+// It begins after the last read, so it has the put.
+$subscription->next(20.0);
 $stream = $subscription->stream();
 $lock = $client->lock('l');
 echo 'after first use: ', in_child(function () use ($client, $subscription) {

@@ -142,7 +142,9 @@ class Site:
         """Does what an operator does about a full store, which includes a compaction."""
         key, end = (base64.b64encode(text.encode()).decode() for text in (FILLER, FILLER + "~"))
         deleted = self.leader.call("kv/deleterange", {"key": key, "range_end": end})
-        self.ctl("compaction", "--physical", deleted["header"]["revision"])
+        done = self.leader.try_ctl("compaction", "--physical", deleted["header"]["revision"])
+        # A store that is short of space also compacts by itself.
+        assert done.returncode == 0 or "compacted already" in done.stderr, done.stderr
         self.ctl("alarm", "disarm")
 
     def backup(self):

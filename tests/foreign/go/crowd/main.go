@@ -112,6 +112,11 @@ func main() {
 	})
 	check("connecting", err)
 
+	// An agent has a second to connect at its first call, which the burst could use up on a busy machine.
+	for _, err = client.Put(ctx, "writer", "v"); err != nil; _, err = client.Put(ctx, "writer", "v") {
+		check("waiting for the first put", ctx.Err())
+	}
+
 	var isDone atomic.Bool
 	var writer sync.WaitGroup
 	writer.Go(func() {

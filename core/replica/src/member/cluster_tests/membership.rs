@@ -624,16 +624,22 @@ async fn a_cancelled_change_is_not_applied() {
     for other in &others {
         cluster.end(*other).await;
     }
-    wait_for("the leader to notice that it is alone", || async {
-        (!cluster.member(survivor).has_leader()).then_some(())
-    })
-    .await;
     let member = cluster.member(survivor).clone();
     let urls = cluster.config(3).peer_urls;
-    let cancelled = member.add_member(urls.clone(), true);
-    tokio::time::timeout(Duration::from_millis(300), cancelled)
-        .await
-        .unwrap_err();
+    // A response that is processed late makes the survivor a leader again for a moment, and it then refuses at once.
+    wait_for("a request that waits for a leader", || async {
+        if member.has_leader() {
+            return None;
+        }
+        let request = member.add_member(urls.clone(), true);
+        let outcome = tokio::time::timeout(Duration::from_millis(300), request).await;
+        assert!(
+            !matches!(outcome, Ok(Ok(_))),
+            "a member was added without a quorum"
+        );
+        outcome.err()
+    })
+    .await;
     for other in &others {
         cluster.open_with(*other, first(&cluster, *other, 3)).await;
     }
