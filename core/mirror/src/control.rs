@@ -6,20 +6,15 @@ use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::ReadError;
+use crate::shared::{ControlWords, RETIRED_BIT};
 use crate::sys::{self, CONTROL_BYTES, ControlMapping};
 
 pub(crate) const CONTROL_NAME: &str = "control";
 pub(crate) const CONTROL_MAGIC: [u8; 8] = *b"CFGCTRL\0";
 pub(crate) const CONTROL_VERSION: u32 = 2;
-/// Lowest bit of the generation word. The other bits hold the generation. One load therefore detects both a
-/// new generation and retirement, and both change the low 32 bits, which a futex compares.
-pub(crate) const RETIRED_BIT: u64 = 1;
-/// Set after a clean shutdown of the publisher, until the next one opens the mirror.
-pub(crate) const FLAG_CLOSED: u32 = 1;
 
 const CRC_AT: usize = 28;
 const HOME_AT: usize = 1024;
@@ -112,7 +107,7 @@ impl FileId {
 /// A mapped control page.
 #[derive(Debug)]
 pub(crate) struct Control {
-    pub mapping: ControlMapping,
+    mapping: ControlMapping,
     pub fixed: Fixed,
     file_id: FileId,
 }
@@ -145,30 +140,18 @@ impl Control {
         })
     }
 
-    /// Loads the generation word, including the retired bit. Pairs with [`Control::set_generation`], so a
-    /// reader that sees a generation also sees its files.
     #[inline]
-    pub(crate) fn word(&self) -> u64 {
-        self.mapping.generation().load(Ordering::Acquire)
+    pub(crate) fn words(&self) -> &ControlWords {
+        self.mapping.words()
     }
 
     #[inline]
     pub(crate) fn generation(&self) -> u64 {
-        self.word() >> 1
-    }
-
-    /// Loads the location of the newest generation copy. Pairs with [`Control::set_generation`], so the copy
-    /// at that location is complete.
-    pub(crate) fn copy_place(&self) -> u64 {
-        self.mapping.copy_place().load(Ordering::Acquire)
+        self.words().word() >> 1
     }
 
     pub(crate) fn is_retired(&self) -> bool {
-        self.word() & RETIRED_BIT != 0
-    }
-
-    pub(crate) fn is_closed(&self) -> bool {
-        self.mapping.flags().load(Ordering::Acquire) & FLAG_CLOSED != 0
+        self.words().word() & RETIRED_BIT != 0
     }
 
     /// Maps a control page that may be damaged or of another version, only to retire it. The generation word
@@ -203,26 +186,14 @@ impl Control {
     /// Makes a generation current. The publisher must already have written its files and its copy, if any.
     pub(crate) fn set_generation(&self, generation: u64, copy_place: u64) {
         assert!(generation < 1 << 63, "a generation must fit in 63 bits");
-        self.mapping
-            .generation()
-            .store(generation << 1, Ordering::Release);
-        // Store the location second, so that it never refers to an unpublished generation, even after a
-        // crash.
-        self.mapping.copy_place().store(copy_place, Ordering::Release);
-        sys::futex_wake_all(self.mapping.generation());
-    }
-
-    /// Marks all generations before `generation` as withdrawn.
-    pub(crate) fn withdraw_before(&self, generation: u64) {
-        self.mapping
-            .withdrawn_before()
-            .store(generation, Ordering::Release);
+        self.words().set_generation(generation, copy_place);
+        sys::futex_wake_all(&self.words().generation);
     }
 
     /// Marks the mirror as permanently retired. Only the publisher may call this.
     pub(crate) fn retire(&self) {
-        self.mapping.generation().fetch_or(RETIRED_BIT, Ordering::Release);
-        sys::futex_wake_all(self.mapping.generation());
+        self.words().retire();
+        sys::futex_wake_all(&self.words().generation);
     }
 
     /// Waits until the generation differs from `seen`, the mirror is retired, `timeout` passes or a signal
@@ -231,7 +202,7 @@ impl Control {
         let seen = seen << 1;
         let deadline = Instant::now().checked_add(timeout);
         loop {
-            let word = self.word();
+            let word = self.words().word();
             if word != seen {
                 return true;
             }
@@ -240,8 +211,8 @@ impl Control {
                 // The timeout is too large for an `Instant`.
                 None => Duration::MAX,
             };
-            if left.is_zero() || !sys::futex_wait(self.mapping.generation(), word, left) {
-                return self.word() != seen;
+            if left.is_zero() || !sys::futex_wait(&self.words().generation, word, left) {
+                return self.words().word() != seen;
             }
         }
     }

@@ -29,11 +29,15 @@ mod ranges;
 mod reader;
 mod recent;
 pub mod releases;
+mod shared;
 mod snapshot;
 mod sweep;
 mod sys;
 mod trust;
 pub mod workers;
+
+// `shared` takes its atomics from its parent, so that the model checker can replace them.
+use std::sync::atomic;
 
 pub use directory::has_free_space;
 pub use error::{PublishError, ReadError};

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::control::FLAG_CLOSED;
 use crate::directory::{self, Claimed, NEXT_NAME};
 use crate::encode::{Identity, Image, Item, file_size, items_of, overlay, sort};
 use crate::file::SnapshotFile;
@@ -60,10 +59,10 @@ impl Publisher {
             });
         }
         let claimed = directory::claim(&options)?;
-        let words = &claimed.control.mapping;
-        words.publisher_pid().store(std::process::id(), Ordering::Relaxed);
-        words.alive_boot_ms().store(crate::boot_ms(), Ordering::Relaxed);
-        words.flags().fetch_and(!FLAG_CLOSED, Ordering::Release);
+        let words = claimed.control.words();
+        words.publisher_pid.store(std::process::id(), Ordering::Relaxed);
+        words.alive_boot_ms.store(crate::boot_ms(), Ordering::Relaxed);
+        words.set_closed(false);
         let generation = claimed.control.generation();
         let (mut current, mut found_damage) = (None, None);
         if generation > 0 {
@@ -76,7 +75,7 @@ impl Publisher {
         let on_disk = directory::generations(&claimed.directory.path)?;
         let mut publisher = Publisher {
             options,
-            copies: CopyWriter::after(claimed.control.copy_place()),
+            copies: CopyWriter::after(claimed.control.words().copy_place()),
             claimed,
             current,
             found_damage,
@@ -416,10 +415,10 @@ impl Publisher {
     /// Returns `Removed` if the directory or a current file is gone, or the link points elsewhere. Call
     /// [`Publisher::retire`] and open a new publisher. Returns `Io` if old files could not be removed.
     pub fn heartbeat(&mut self, boot_ms: u64, is_current: bool) -> Result<(), PublishError> {
-        let words = &self.claimed.control.mapping;
-        words.alive_boot_ms().store(boot_ms, Ordering::Relaxed);
+        let words = self.claimed.control.words();
+        words.alive_boot_ms.store(boot_ms, Ordering::Relaxed);
         if is_current {
-            words.heartbeat_boot_ms().store(boot_ms, Ordering::Relaxed);
+            words.confirm(boot_ms);
         }
         self.check_still_here()?;
         if self.lacks_a_file() {
@@ -437,11 +436,7 @@ impl Publisher {
     /// Shuts down cleanly. Readers keep the published data and can see that the publisher is closed. A new
     /// publisher can continue the mirror.
     pub fn close(self) {
-        self.claimed
-            .control
-            .mapping
-            .flags()
-            .fetch_or(FLAG_CLOSED, Ordering::Release);
+        self.claimed.control.words().set_closed(true);
     }
 
     /// Retires the mirror permanently, which signals readers to reopen the path. Their snapshots stay valid.

@@ -60,7 +60,7 @@ impl Reader {
     /// Loads the word at [`Reader::generation_ptr`] with acquire ordering.
     #[inline]
     pub fn generation_word(&self) -> u64 {
-        self.control.word()
+        self.control.words().word()
     }
 
     /// Returns the address of the generation word, which must be read with atomic acquire loads. It is valid
@@ -69,7 +69,7 @@ impl Reader {
     /// The word is `generation * 2`, plus 1 once the mirror is retired. A fast path only needs to compare it
     /// with the last value seen, and call [`Reader::is_retired`] and [`Reader::snapshot`] when it differs.
     pub fn generation_ptr(&self) -> *const u64 {
-        self.control.mapping.generation().as_ptr()
+        self.control.words().generation.as_ptr()
     }
 
     /// Returns the current generation. If it has not changed, this costs one load and returns the same `Arc`.
@@ -103,7 +103,7 @@ impl Reader {
             }
             let copy = self
                 .copies
-                .find(self.control.copy_place(), mirror_id, &self.directory);
+                .find(self.control.words().copy_place(), mirror_id, &self.directory);
             match Snapshot::open_generation(
                 &self.directory,
                 mirror_id,
@@ -145,7 +145,7 @@ impl Reader {
     /// Returns the [`boot_ms`](crate::boot_ms) time at which the publisher last confirmed that the data is up
     /// to date, or 0 if it never has.
     pub fn heartbeat_boot_ms(&self) -> u64 {
-        self.control.mapping.heartbeat_boot_ms().load(Ordering::Relaxed)
+        self.control.words().heartbeat_boot_ms()
     }
 
     /// Returns the age of the last heartbeat. Returns `None` if there has been no heartbeat, or if it lies in
@@ -159,7 +159,7 @@ impl Reader {
     /// Returns the time since the publisher last reported that it is alive, which it does even while its data
     /// may be stale. Returns `None` in the same cases as [`Reader::heartbeat_age`].
     pub fn silence(&self) -> Option<Duration> {
-        let alive_ms = self.control.mapping.alive_boot_ms().load(Ordering::Relaxed);
+        let alive_ms = self.control.words().alive_boot_ms.load(Ordering::Relaxed);
         // Publishers of earlier releases write only the heartbeat.
         let ages = [age_of(alive_ms, crate::boot_ms()), self.heartbeat_age()];
         ages.into_iter().flatten().min()
@@ -167,12 +167,12 @@ impl Reader {
 
     /// Returns the publisher's process id in the publisher's own PID namespace.
     pub fn publisher_pid(&self) -> u32 {
-        self.control.mapping.publisher_pid().load(Ordering::Relaxed)
+        self.control.words().publisher_pid.load(Ordering::Relaxed)
     }
 
     /// Returns whether the publisher shut down cleanly and has no successor yet. The data stays valid.
     pub fn is_closed(&self) -> bool {
-        self.control.is_closed()
+        self.control.words().is_closed()
     }
 
     /// Returns whether the mirror was retired, in which case the caller should reopen the path. Existing
@@ -219,12 +219,12 @@ mod tests {
         let reader = Reader::open(publisher.dir()).unwrap();
         let path = publisher.dir().join(CONTROL_NAME);
         let (file, metadata) = trust::open_file_writable(&path, reader.directory.owner).unwrap();
-        let page = Control::map(&file, &metadata, true, &path).unwrap().mapping;
+        let control = Control::map(&file, &metadata, true, &path).unwrap();
         // The field was never written, or last by a newer publisher before a downgrade.
         for alive_ms in [0, 1] {
             let now_ms = crate::boot_ms();
-            page.alive_boot_ms().store(alive_ms, Ordering::Relaxed);
-            page.heartbeat_boot_ms().store(now_ms, Ordering::Relaxed);
+            control.words().alive_boot_ms.store(alive_ms, Ordering::Relaxed);
+            control.words().confirm(now_ms);
             let silence = reader.silence().unwrap();
             assert!(silence <= Duration::from_millis(crate::boot_ms() - now_ms));
         }

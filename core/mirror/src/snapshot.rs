@@ -7,7 +7,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Acquire;
 
 use crate::control::Control;
 use crate::directory::remove_if_exists;
@@ -245,7 +244,7 @@ impl Snapshot {
     /// Returns whether readers have lost a permission since this generation, and must no longer use it.
     #[inline]
     pub fn is_withdrawn(&self) -> bool {
-        self.generation() < self.withdrawn_before().load(Acquire)
+        (self.control.as_ref()).is_some_and(|control| control.words().is_withdrawn(self.generation()))
     }
 
     /// Returns the shared word that [`Snapshot::is_withdrawn`] compares with the generation. It is read-only.
@@ -254,7 +253,7 @@ impl Snapshot {
         static NEVER: AtomicU64 = AtomicU64::new(0);
         self.control
             .as_ref()
-            .map_or(&NEVER, |control| control.mapping.withdrawn_before())
+            .map_or(&NEVER, |control| &control.words().withdrawn_before)
     }
 
     /// Returns the number of keys, without the [records of releases](releases::is_record).

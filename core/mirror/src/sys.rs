@@ -11,11 +11,13 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::ptr::NonNull;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, retry_on_intr};
+
+use crate::shared::ControlWords;
 
 #[cfg(not(all(target_os = "linux", target_endian = "little", target_pointer_width = "64")))]
 compile_error!(
@@ -163,29 +165,14 @@ impl Drop for Content {
     }
 }
 
-/// The words of the control page that change while it is mapped.
-#[repr(C)]
-struct Words {
-    fixed: [u8; 64],
-    generation: AtomicU64,
-    copy_place: AtomicU64,
-    _pad: [u8; 48],
-    heartbeat_boot_ms: AtomicU64,
-    publisher_pid: AtomicU32,
-    flags: AtomicU32,
-    alive_boot_ms: AtomicU64,
-    _pad_heartbeat: [u8; 40],
-    withdrawn_before: AtomicU64,
-}
-
-const _: () = assert!(std::mem::offset_of!(Words, generation) == 64);
-const _: () = assert!(std::mem::offset_of!(Words, copy_place) == 72);
-const _: () = assert!(std::mem::offset_of!(Words, heartbeat_boot_ms) == 128);
-const _: () = assert!(std::mem::offset_of!(Words, publisher_pid) == 136);
-const _: () = assert!(std::mem::offset_of!(Words, flags) == 140);
-const _: () = assert!(std::mem::offset_of!(Words, alive_boot_ms) == 144);
-const _: () = assert!(std::mem::offset_of!(Words, withdrawn_before) == 192);
-const _: () = assert!(std::mem::size_of::<Words>() <= CONTROL_BYTES);
+const _: () = assert!(std::mem::offset_of!(ControlWords, generation) == 64);
+const _: () = assert!(std::mem::offset_of!(ControlWords, copy_place) == 72);
+const _: () = assert!(std::mem::offset_of!(ControlWords, heartbeat_boot_ms) == 128);
+const _: () = assert!(std::mem::offset_of!(ControlWords, publisher_pid) == 136);
+const _: () = assert!(std::mem::offset_of!(ControlWords, flags) == 140);
+const _: () = assert!(std::mem::offset_of!(ControlWords, alive_boot_ms) == 144);
+const _: () = assert!(std::mem::offset_of!(ControlWords, withdrawn_before) == 192);
+const _: () = assert!(std::mem::size_of::<ControlWords>() <= CONTROL_BYTES);
 
 /// A shared mapping of a control page. A read-only mapping allows only loads.
 #[derive(Debug)]
@@ -198,41 +185,11 @@ impl ControlMapping {
     }
 
     #[inline]
-    fn words(&self) -> &Words {
-        // SAFETY: `Words` fits the mapping (asserted above), a mapping is page-aligned, every bit pattern is
+    pub(crate) fn words(&self) -> &ControlWords {
+        // SAFETY: `ControlWords` fits the mapping (asserted above), a mapping is page-aligned, every bit pattern is
         // valid for its fields, those that change are atomics, and 64-bit atomic loads are allowed on
         // read-only memory on this target.
-        unsafe { self.0.at.cast::<Words>().as_ref() }
-    }
-
-    #[inline]
-    pub(crate) fn generation(&self) -> &AtomicU64 {
-        &self.words().generation
-    }
-
-    #[inline]
-    pub(crate) fn withdrawn_before(&self) -> &AtomicU64 {
-        &self.words().withdrawn_before
-    }
-
-    pub(crate) fn copy_place(&self) -> &AtomicU64 {
-        &self.words().copy_place
-    }
-
-    pub(crate) fn heartbeat_boot_ms(&self) -> &AtomicU64 {
-        &self.words().heartbeat_boot_ms
-    }
-
-    pub(crate) fn alive_boot_ms(&self) -> &AtomicU64 {
-        &self.words().alive_boot_ms
-    }
-
-    pub(crate) fn publisher_pid(&self) -> &AtomicU32 {
-        &self.words().publisher_pid
-    }
-
-    pub(crate) fn flags(&self) -> &AtomicU32 {
-        &self.words().flags
+        unsafe { self.0.at.cast::<ControlWords>().as_ref() }
     }
 }
 
@@ -284,7 +241,7 @@ fn byte_lock_call(file: &File, command: libc::c_int, offset: u64) -> io::Result<
 /// `word` again.
 pub(crate) fn futex_wait(word: &AtomicU64, seen: u64, timeout: Duration) -> bool {
     let timeout = libc::timespec {
-        tv_sec: timeout.as_secs().min(i32::MAX as u64) as libc::time_t,
+        tv_sec: timeout.as_secs().min(i32::MAX as u64) as i64,
         tv_nsec: libc::c_long::from(timeout.subsec_nanos() as i32),
     };
     // SAFETY: on a little-endian machine the address of a u64 is that of its low u32, aligned and mapped; the

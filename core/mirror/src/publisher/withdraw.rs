@@ -16,7 +16,7 @@ impl Publisher {
     /// data until the next full copy.
     pub fn withdraw(&mut self, kept: &KeyRanges) -> Result<(), PublishError> {
         // The arena holds earlier generations, and a former reader that has mapped it would see later ones.
-        self.copies = CopyWriter::after(self.claimed.control.copy_place());
+        self.copies = CopyWriter::after(self.claimed.control.words().copy_place());
         directory::remove_arenas(self.dir());
         let current = self.current.take();
         let published = current
@@ -25,11 +25,11 @@ impl Publisher {
         let control = &self.claimed.control;
         match self.generation() {
             0 => {}
-            generation if self.current.is_some() => control.withdraw_before(generation),
+            generation if self.current.is_some() => control.words().withdraw_before(generation),
             generation => {
-                control.withdraw_before(generation + 1);
+                control.words().withdraw_before(generation + 1);
                 // Readers that follow the newest generation check nothing but its number.
-                control.set_generation(generation + 1, control.copy_place());
+                control.set_generation(generation + 1, control.words().copy_place());
             }
         }
         // The next publish or heartbeat retries failed removals.

@@ -83,6 +83,10 @@ pub mod counter {
 }
 
 const _: () = assert!(COUNTERS + counter::EXCEPTIONS.end <= USER);
+const _: () = assert!(
+    SERIES == 0 && POOL.start == 1,
+    "`shared::restart_slot` assumes this"
+);
 
 /// A copy of a slot. A worker may have written any numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]

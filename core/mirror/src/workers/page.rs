@@ -7,11 +7,11 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::format::{
-    PAGE_BYTES, PAGE_NAME, Record, SLOT_BYTES, SLOTS, offset_of, page_of_user, user_of_page,
+    PAGE_BYTES, PAGE_NAME, Record, SERIES, SLOT_BYTES, SLOTS, offset_of, page_of_user, user_of_page,
 };
 use crate::acl::Grantee;
 use crate::directory::{open_or_create, set_permissions};
-use crate::{PublishError, PublisherOptions, acl, sys};
+use crate::{PublishError, PublisherOptions, acl, shared, sys};
 
 const SLOTS_PER_READ: usize = 64;
 /// The workers of further unix users stay in the common file.
@@ -69,13 +69,16 @@ impl Page {
     /// Fails if a file is truncated during the call.
     pub fn read(&mut self) -> io::Result<Vec<(usize, Record)>> {
         let mut records = Vec::new();
-        let mut buffer = vec![0; SLOTS_PER_READ * SLOT_BYTES];
+        let series = |slot: &[u8; SLOT_BYTES]| u64::from_le_bytes(slot.as_chunks().0[SERIES]);
         for (index, file) in self.files.iter().enumerate() {
             restore_size(file, PAGE_BYTES)?;
             for first in (0..SLOTS).step_by(SLOTS_PER_READ) {
-                file.read_exact_at(&mut buffer, offset_of(first))?;
-                for (number, slot) in (index * SLOTS + first..).zip(buffer.chunks_exact(SLOT_BYTES)) {
-                    records.extend(Record::decode(slot).map(|record| (number, record)));
+                let copy = || {
+                    let mut slots = vec![[0; SLOT_BYTES]; SLOTS_PER_READ];
+                    (file.read_exact_at(slots.as_flattened_mut(), offset_of(first))).map(|()| slots)
+                };
+                for (at, slot) in shared::read_slots(copy, series)? {
+                    records.extend(Record::decode(&slot).map(|record| (index * SLOTS + first + at, record)));
                 }
             }
         }

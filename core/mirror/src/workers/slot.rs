@@ -3,18 +3,17 @@
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering::{Relaxed, Release};
-use std::sync::atomic::fence;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, fstatfs};
 
 use super::format::{
-    COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL, POOL_BYTES,
-    REVISION, Record, SERIES, SLOT_BYTES, SLOTS, USER, counter, offset_of, page_of_user, pool_name,
+    COUNTERS, DURATION_BOUNDS_US, IS_HELD, MEMORY_BOUNDS_KIB, PAGE_BYTES, PAGE_NAME, POOL_BYTES, REVISION,
+    Record, SERIES, SLOT_BYTES, SLOTS, USER, counter, offset_of, page_of_user, pool_name,
 };
 use super::storage::Storage;
-use crate::sys;
+use crate::{shared, sys};
 
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
@@ -152,19 +151,13 @@ fn open(path: &Path) -> Option<File> {
     (is_page && fstatfs(&file).ok()?.f_type == TMPFS_MAGIC).then_some(file)
 }
 
-/// Resets a slot. The new id is written last, so that it never appears with the old counters.
+/// Resets a slot, and returns its new series.
 fn start_series(storage: &Storage, pool: &str) -> Option<u64> {
-    let words = storage.get();
     let series = sys::random_u64().ok()?.max(1);
-    words[SERIES].store(0, Relaxed);
-    fence(Release);
-    words.iter().for_each(|word| word.store(0, Relaxed));
-    let mut name = [0; POOL_BYTES];
-    name[..pool.len()].copy_from_slice(pool.as_bytes());
-    for (word, bytes) in words[POOL].iter().zip(name.as_chunks().0) {
-        word.store(u64::from_le_bytes(*bytes), Relaxed);
-    }
-    storage.flush();
-    words[SERIES].store(series, Release);
+    let mut name = [[0; 8]; POOL_BYTES / 8];
+    name.as_flattened_mut()[..pool.len()].copy_from_slice(pool.as_bytes());
+    shared::restart_slot(storage.get(), series, &name.map(u64::from_le_bytes), || {
+        storage.flush()
+    });
     Some(series)
 }

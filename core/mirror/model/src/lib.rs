@@ -1,0 +1,165 @@
+//! Runs the mirror's own `shared.rs` in every order of memory accesses that its atomics allow. Bytes that the kernel
+//! copies, such as a file's, are relaxed words here, which promise no order at all.
+#![cfg(test)]
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+
+use loom::sync::{Arc, atomic};
+use loom::thread;
+
+#[path = "../../src/shared.rs"]
+mod shared;
+
+use atomic::AtomicU64;
+use shared::{ControlWords, RETIRED_BIT};
+
+#[derive(Default)]
+struct Mirror {
+    control: ControlWords,
+    /// The content of each generation, which is its number once it is written.
+    files: [AtomicU64; 3],
+    /// The same in the arena. A copy's place is its generation.
+    copies: [AtomicU64; 3],
+}
+
+impl Mirror {
+    fn publish(&self, generation: u64) {
+        self.files[generation as usize].store(generation, Relaxed);
+        self.copies[generation as usize].store(generation, Relaxed);
+        self.control.set_generation(generation, generation);
+    }
+
+    fn generation(&self) -> u64 {
+        self.control.word() >> 1
+    }
+}
+
+fn race<T: Default + Send + Sync + 'static>(writer: fn(&T), reader: fn(&T)) {
+    // loom lets a load see only stores that have already run, and does not try the other start by itself.
+    for (first, second) in [(writer, reader), (reader, writer)] {
+        loom::model(move || {
+            let memory = Arc::new(T::default());
+            let other = memory.clone();
+            let thread = thread::spawn(move || second(&other));
+            first(&memory);
+            thread.join().unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_reader_sees_the_file_of_its_generation() {
+    race(
+        |mirror: &Mirror| (1..=2).for_each(|generation| mirror.publish(generation)),
+        |mirror| {
+            let generation = mirror.generation();
+            assert_eq!(mirror.files[generation as usize].load(Relaxed), generation);
+        },
+    );
+}
+
+#[test]
+fn a_copy_is_complete_and_published() {
+    race(
+        |mirror: &Mirror| (1..=2).for_each(|generation| mirror.publish(generation)),
+        |mirror| {
+            let place = mirror.control.copy_place();
+            assert_eq!(mirror.copies[place as usize].load(Relaxed), place);
+            assert!(mirror.generation() >= place);
+        },
+    );
+}
+
+#[test]
+fn a_heartbeat_confirms_no_older_generation() {
+    race(
+        |mirror: &Mirror| {
+            mirror.publish(1);
+            mirror.control.confirm(7);
+        },
+        |mirror| assert!(mirror.control.heartbeat_boot_ms() == 0 || mirror.generation() == 1),
+    );
+}
+
+#[test]
+fn a_reader_that_loses_its_generation_finds_the_next() {
+    race(
+        |mirror: &Mirror| {
+            mirror.publish(1);
+            mirror.control.withdraw_before(1);
+        },
+        |mirror| assert!(!mirror.control.is_withdrawn(0) || mirror.generation() == 1),
+    );
+}
+
+#[test]
+fn a_reader_of_a_removed_mirror_sees_the_withdrawal() {
+    race(
+        |mirror: &Mirror| {
+            mirror.control.withdraw_before(1);
+            mirror.control.retire();
+        },
+        |mirror| assert!(mirror.control.word() & RETIRED_BIT == 0 || mirror.control.is_withdrawn(0)),
+    );
+}
+
+#[test]
+fn a_closed_mirror_has_its_last_generation() {
+    race(
+        |mirror: &Mirror| {
+            mirror.publish(1);
+            mirror.control.set_closed(true);
+        },
+        |mirror| assert!(!mirror.control.is_closed() || mirror.generation() == 1),
+    );
+}
+
+/// A series and a counter. Each further word multiplies the orders to try.
+struct Slot([AtomicU64; 2]);
+
+const OLD: [u64; 2] = [1, 100];
+
+impl Default for Slot {
+    fn default() -> Slot {
+        Slot(OLD.map(AtomicU64::new))
+    }
+}
+
+fn read_slot(slot: &Slot) {
+    let copy = || Ok::<_, Infallible>(vec![slot.0.each_ref().map(|word| word.load(Relaxed))]);
+    for (_, words) in shared::read_slots(copy, |words| words[0]).unwrap() {
+        assert!(matches!(words, OLD | [2, 0 | 1]), "{words:?}");
+    }
+}
+
+#[test]
+fn a_series_never_has_the_counter_of_another() {
+    race(
+        |slot: &Slot| {
+            shared::restart_slot(&slot.0, 2, &[], || ());
+            slot.0[1].store(1, Relaxed);
+        },
+        read_slot,
+    );
+}
+
+#[test]
+fn nor_does_it_if_the_worker_writes_a_private_copy() {
+    race(
+        |slot: &Slot| {
+            let private = Slot::default();
+            let flush = || {
+                for (shared, word) in slot.0.iter().zip(&private.0).rev() {
+                    // Writing the same value again changes nothing that a reader could see.
+                    if shared.load(Relaxed) != word.load(Relaxed) {
+                        shared.store(word.load(Relaxed), Relaxed);
+                    }
+                }
+            };
+            shared::restart_slot(&private.0, 2, &[], flush);
+            flush();
+        },
+        read_slot,
+    );
+}

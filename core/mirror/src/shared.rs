@@ -1,0 +1,117 @@
+//! The order of all accesses to the words that processes share.
+//!
+//! x86 hides most mistakes in it, and so does an emulator on x86. `core/mirror/model` therefore compiles this file with
+//! loom's atomics and tries every order that ARM may produce. The file must import nothing else.
+
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+
+use super::atomic::{AtomicU32, AtomicU64, fence};
+
+/// Lowest bit of the generation word. The other bits hold the generation. One load therefore detects both a
+/// new generation and retirement, and both change the low 32 bits, which a futex compares.
+pub(crate) const RETIRED_BIT: u64 = 1;
+/// Set after a clean shutdown of the publisher, until the next one opens the mirror.
+const FLAG_CLOSED: u32 = 1;
+
+/// The start of the control page. Only the publisher writes it.
+#[derive(Default)]
+#[repr(C)]
+pub(crate) struct ControlWords {
+    _fixed: [u64; 8],
+    pub generation: AtomicU64,
+    pub copy_place: AtomicU64,
+    _pad: [u64; 6],
+    pub heartbeat_boot_ms: AtomicU64,
+    pub publisher_pid: AtomicU32,
+    pub flags: AtomicU32,
+    pub alive_boot_ms: AtomicU64,
+    _pad_heartbeat: [u64; 5],
+    pub withdrawn_before: AtomicU64,
+}
+
+impl ControlWords {
+    /// Makes a generation current. The publisher must already have written its files and its copy, if any.
+    pub fn set_generation(&self, generation: u64, copy_place: u64) {
+        self.generation.store(generation << 1, Release);
+        // Store the location second, so that it never refers to an unpublished generation, even after a crash.
+        self.copy_place.store(copy_place, Release);
+    }
+
+    /// Loads the generation word, including the retired bit. A reader that sees a generation also sees its files.
+    #[inline]
+    pub fn word(&self) -> u64 {
+        self.generation.load(Acquire)
+    }
+
+    /// Loads the location of the newest copy, which is then complete.
+    pub fn copy_place(&self) -> u64 {
+        self.copy_place.load(Acquire)
+    }
+
+    pub fn retire(&self) {
+        self.generation.fetch_or(RETIRED_BIT, Release);
+    }
+
+    /// Marks all generations before `generation` as withdrawn.
+    pub fn withdraw_before(&self, generation: u64) {
+        self.withdrawn_before.store(generation, Release);
+    }
+
+    #[inline]
+    pub fn is_withdrawn(&self, generation: u64) -> bool {
+        generation < self.withdrawn_before.load(Acquire)
+    }
+
+    /// Records that the current generation is up to date.
+    pub fn confirm(&self, boot_ms: u64) {
+        self.heartbeat_boot_ms.store(boot_ms, Release);
+    }
+
+    /// A generation that the caller loads afterwards is at least the one that was confirmed at this time.
+    pub fn heartbeat_boot_ms(&self) -> u64 {
+        self.heartbeat_boot_ms.load(Acquire)
+    }
+
+    pub fn set_closed(&self, is_closed: bool) {
+        match is_closed {
+            true => self.flags.fetch_or(FLAG_CLOSED, Release),
+            false => self.flags.fetch_and(!FLAG_CLOSED, Release),
+        };
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.flags.load(Acquire) & FLAG_CLOSED != 0
+    }
+}
+
+/// Gives a worker's slot a new series in its first word, the words of `head` after it, and zeros in the rest. `flush`
+/// passes the words on, if they are a private copy of the slot.
+pub(crate) fn restart_slot(words: &[AtomicU64], series: u64, head: &[u64], flush: impl Fn()) {
+    words[0].store(0, Relaxed);
+    flush();
+    fence(Release);
+    for (at, word) in words[1..].iter().enumerate() {
+        word.store(head.get(at).copied().unwrap_or(0), Relaxed);
+    }
+    flush();
+    fence(Release);
+    words[0].store(series, Relaxed);
+}
+
+/// Returns the used slots with their indexes, and leaves out one that is just being restarted. `copy` reads the
+/// slots' words in any order, as the kernel does, so only a copy between two others with its series belongs to that.
+pub(crate) fn read_slots<Slot, Error>(
+    mut copy: impl FnMut() -> Result<Vec<Slot>, Error>,
+    series: impl Fn(&Slot) -> u64,
+) -> Result<Vec<(usize, Slot)>, Error> {
+    let before = copy()?;
+    if before.iter().all(|slot| series(slot) == 0) {
+        return Ok(Vec::new());
+    }
+    fence(Acquire);
+    let slots = copy()?;
+    fence(Acquire);
+    let after = copy()?;
+    let is_whole = |at: usize| series(&before[at]) != 0 && series(&before[at]) == series(&after[at]);
+    Ok((slots.into_iter().enumerate().filter(|(at, _)| is_whole(*at))).collect())
+}
