@@ -28,8 +28,11 @@ static inline void cfg_freeze_string(zend_string *string, uint32_t flags)
 {
 	GC_SET_REFCOUNT(string, 1);
 	GC_TYPE_INFO(string) = GC_STRING | ((IS_STR_INTERNED | IS_STR_PERSISTENT | flags) << GC_FLAGS_SHIFT);
-	/* Otherwise the engine would write the hash into immutable memory. */
-	ZSTR_H(string) = zend_inline_hash_func(ZSTR_VAL(string), ZSTR_LEN(string));
+	/*
+	 * Otherwise the engine would write the hash into immutable memory. Only its own function will do: the hash depends
+	 * on whether char is signed, and on ARM that differs between builds of PHP.
+	 */
+	ZSTR_H(string) = zend_hash_func(ZSTR_VAL(string), ZSTR_LEN(string));
 }
 
 static inline void cfg_freeze_table(zval *value, HashTable *table)
