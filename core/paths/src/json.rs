@@ -45,7 +45,7 @@ pub(crate) fn object<N: AsRef<str>, V: AsRef<str>>(members: impl IntoIterator<It
 }
 
 /// Returns how many objects and lists of a JSON text lie inside each other.
-pub(crate) fn depth(text: &str) -> usize {
+pub fn depth(text: &str) -> usize {
     let (mut depth, mut deepest, mut is_in_string) = (0_usize, 0, false);
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
@@ -53,7 +53,7 @@ pub(crate) fn depth(text: &str) -> usize {
             (b'"', _) => is_in_string = !is_in_string,
             (b'\\', true) => drop(bytes.next()),
             (b'{' | b'[', false) => depth += 1,
-            (b'}' | b']', false) => depth -= 1,
+            (b'}' | b']', false) => depth = depth.saturating_sub(1),
             _ => {}
         }
         deepest = deepest.max(depth);

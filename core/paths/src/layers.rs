@@ -103,7 +103,7 @@ impl Layers {
         let base = Cow::Borrowed(documents.pop()?);
         let merged = documents
             .iter()
-            .rfold(base, |target, patch| merge(&target, patch, 0).into());
+            .rfold(base, |target, patch| merge(&target, patch).into());
         Some(Cow::Owned(merged.into_owned().into_bytes()))
     }
 }
@@ -146,17 +146,41 @@ pub fn search<L, T, R, E>(
     }))
 }
 
-fn merge(target: &str, patch: &str, depth: usize) -> String {
-    let members = |text| Container::of(text).filter(|container| container.is_object && depth < MAX_DEPTH);
-    let Some(changes) = members(patch) else {
-        return patch.to_owned();
-    };
-    // For each name: its text, and its last value in the target and in the patch.
-    let mut result: Vec<(&str, [Option<&str>; 2])> = Vec::new();
-    let mut positions = HashMap::new();
-    let old = members(target).map_or(Vec::new(), |container| container.items);
-    for (side, items) in [old, changes.items].into_iter().enumerate() {
-        for item in items {
+/// A name, and its last value in the target and in the patch.
+type Member<'a> = (&'a str, [Option<&'a str>; 2]);
+
+/// Merges two objects. Recursion would overflow a thread of musl, which has 128 KiB.
+fn merge(target: &str, patch: &str) -> String {
+    let mut text = String::from("{");
+    let mut open = vec![members(target, patch).into_iter()];
+    while let Some(innermost) = open.last_mut() {
+        let (name, value, target) = match innermost.next() {
+            None => {
+                open.pop();
+                text.push('}');
+                continue;
+            }
+            Some((_, [_, Some("null")] | [None, None])) => continue,
+            Some((name, [Some(old), None])) => (name, old, None),
+            Some((name, [old, Some(new)])) => (name, new, Some(old.unwrap_or("null"))),
+        };
+        text.extend([if text.ends_with('{') { "" } else { "," }, name, ":"]);
+        match target.filter(|_| value.starts_with('{') && open.len() < MAX_DEPTH) {
+            Some(target) => {
+                text.push('{');
+                open.push(members(target, value).into_iter());
+            }
+            None => text.push_str(value),
+        }
+    }
+    text
+}
+
+fn members<'a>(target: &'a str, patch: &'a str) -> Vec<Member<'a>> {
+    let (mut result, mut positions) = (Vec::<Member>::new(), HashMap::new());
+    for (side, text) in [target, patch].into_iter().enumerate() {
+        let object = Container::of(text).filter(|container| container.is_object);
+        for item in object.map_or(Vec::new(), |object| object.items) {
             let name = item.name.unwrap_or_default();
             let identity = item.decoded_name().ok_or(name);
             let position = *positions.entry(identity).or_insert(result.len());
@@ -166,9 +190,5 @@ fn merge(target: &str, patch: &str, depth: usize) -> String {
             result[position].1[side] = Some(item.value);
         }
     }
-    json::object(result.into_iter().filter_map(|(name, values)| match values {
-        [old, None] => Some((name, Cow::Borrowed(old?))),
-        [_, Some("null")] => None,
-        [old, Some(new)] => Some((name, merge(old.unwrap_or("null"), new, depth + 1).into())),
-    }))
+    result
 }

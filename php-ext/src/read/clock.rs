@@ -5,15 +5,24 @@ use std::mem::MaybeUninit;
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-type Time = unsafe extern "C" fn(*mut libc::time_t) -> libc::time_t;
+type Time = unsafe extern "C" fn(*mut i64) -> i64;
 
-static TIME: AtomicPtr<c_void> = AtomicPtr::new(libc::time as Time as *mut c_void);
+static TIME: AtomicPtr<c_void> = AtomicPtr::new(coarse_time as Time as *mut c_void);
+
+/// ARM's vDSO has no `time`, and that of musl reads the precise clock, which costs as much as a read.
+extern "C" fn coarse_time(_: *mut i64) -> i64 {
+    read_clock(libc::CLOCK_REALTIME_COARSE).tv_sec
+}
 
 /// Takes `time` from the kernel's vDSO, if it is there. A tool such as libfaketime can stop that of libc.
 pub fn find_clock() {
+    let name = match cfg!(target_env = "musl") {
+        true => c"linux-gate.so.1",
+        false => c"linux-vdso.so.1",
+    };
     // SAFETY: both names are C strings, and nothing is loaded. The vDSO stays mapped for the life of the process.
     unsafe {
-        let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
+        let vdso = libc::dlopen(name.as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
         let function = if vdso.is_null() {
             vdso
         } else {
@@ -27,7 +36,7 @@ pub fn find_clock() {
 
 /// Returns the second of the wall clock. No clock is cheaper, so a script's reads use it to notice that time has passed.
 #[inline(always)]
-pub fn wall_second() -> libc::time_t {
+pub fn wall_second() -> i64 {
     // SAFETY: both functions have this signature, and accept null.
     unsafe { std::mem::transmute::<*mut c_void, Time>(TIME.load(Ordering::Relaxed))(ptr::null_mut()) }
 }
@@ -49,7 +58,7 @@ pub fn now_ns() -> u64 {
 #[inline(always)]
 fn read_clock(clock: libc::clockid_t) -> libc::timespec {
     let mut now = MaybeUninit::uninit();
-    // SAFETY: the call cannot fail for a monotonic clock, so it initializes `now`.
+    // SAFETY: the call cannot fail for these clocks, so it initializes `now`.
     unsafe {
         libc::clock_gettime(clock, now.as_mut_ptr());
         now.assume_init()

@@ -38,7 +38,7 @@ pub struct Store {
     followed_view: Cell<u64>,
     /// The second of the wall clock in which a following read last checked the mirror's age, and the monotonic
     /// milliseconds of that check.
-    second: Cell<(libc::time_t, u64)>,
+    second: Cell<(i64, u64)>,
     /// The shared word and the generation with which a fixed view notices that it was withdrawn. The source's
     /// snapshot keeps the word mapped.
     validity: Cell<(*const AtomicU64, u64)>,

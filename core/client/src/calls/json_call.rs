@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cfgstore_paths::json;
 use cfgstore_proto::rpc::{NATIVE_HEADER, RPCS};
 use http_body_util::Full;
-use serde_json::Value;
+use serde_json::value::RawValue;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, header};
 use tonic::{Response, Status};
@@ -93,10 +93,12 @@ fn checked_name(method: &[u8]) -> Result<String> {
 
 /// The server would ignore text after the first object, or take it for a second request.
 fn check_request(name: &str, request: &[u8]) -> Result<()> {
-    let problem = match serde_json::from_slice::<Value>(request) {
+    // Decoding a deep request would overflow a small stack.
+    let follows = || matches!(json::find(request, b"follow"), Some(b"true"));
+    let problem = match serde_json::from_slice::<&RawValue>(request) {
         Err(error) => format!("the request is not JSON: {error}"),
-        Ok(value) if !value.is_object() => "the request is not a JSON object".to_owned(),
-        Ok(value) if ENDLESS.contains(&name) || (name == "history/changes" && value["follow"] == true) => {
+        Ok(value) if !value.get().starts_with('{') => "the request is not a JSON object".to_owned(),
+        Ok(_) if ENDLESS.contains(&name) || (name == "history/changes" && follows()) => {
             "its stream never ends; use a watch to follow changes".to_owned()
         }
         Ok(_) => return Ok(()),

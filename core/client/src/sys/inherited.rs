@@ -67,7 +67,14 @@ fn reset_scheduling() {
     // SAFETY: both structs consist of integers, and outlive the calls that read them.
     unsafe {
         let parameters: libc::sched_param = std::mem::zeroed();
-        libc::sched_setscheduler(0, libc::SCHED_OTHER, &parameters);
+        // musl's function of this name always fails.
+        let normal = libc::c_long::from(libc::SCHED_OTHER);
+        libc::syscall(
+            libc::SYS_sched_setscheduler,
+            this_process,
+            normal,
+            &raw const parameters,
+        );
         libc::setpriority(libc::PRIO_PROCESS, 0, 0);
         libc::syscall(libc::SYS_ioprio_set, IOPRIO_WHO_PROCESS, this_process, default);
         // The kernel limits the set to the cores of the control group.

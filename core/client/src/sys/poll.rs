@@ -31,7 +31,7 @@ impl Timer {
                 tv_nsec: 0,
             },
             it_value: libc::timespec {
-                tv_sec: after.as_secs().min(i32::MAX as u64) as libc::time_t,
+                tv_sec: after.as_secs().min(i32::MAX as u64) as i64,
                 tv_nsec: after.subsec_nanos() as libc::c_long,
             },
         };

@@ -1,10 +1,11 @@
 //! The file of a unix socket, which another program can remove or replace at any time.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::host::placed::Placed;
@@ -28,8 +29,9 @@ impl SocketFile {
             _ => {}
         }
         let listener = UnixListener::bind(&hidden)?;
-        let flags = libc::O_PATH | libc::O_NOFOLLOW;
-        let inode = OpenOptions::new().read(true).custom_flags(flags).open(&hidden)?;
+        // With musl, `OpenOptions` drops O_PATH, which is a part of O_ACCMODE there.
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let inode = File::from(rustix::fs::open(&hidden, flags, Mode::empty())?);
         let placed = Placed::of(hidden, &inode.metadata()?);
         let file = SocketFile { placed, inode };
         file.set_mode(mode)?;

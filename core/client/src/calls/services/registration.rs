@@ -15,6 +15,8 @@ use crate::error::{Error, Result};
 /// Maximum size of a registration as JSON. Every host keeps a copy of most of it.
 pub const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 const MAX_NAME_BYTES: usize = 128;
+/// Decoding takes about 1 KiB of stack for each level, and a thread of musl has 128 KiB.
+const MAX_DEPTH: usize = 64;
 const MAX_TAGS: usize = 64;
 const MAX_CHECKS: usize = 8;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,6 +92,11 @@ impl Registration {
     pub fn parse(json: &[u8]) -> Result<Registration> {
         if json.len() > 4 * MAX_REGISTRATION_BYTES {
             return Err(too_large());
+        }
+        if cfgstore_paths::json::depth(&String::from_utf8_lossy(json)) > MAX_DEPTH {
+            return Err(wrong(&format_args!(
+                "it is nested more than {MAX_DEPTH} levels deep"
+            )));
         }
         let value = serde_json::from_slice(json).map_err(|error| wrong(&error))?;
         Registration::from_value(value)
