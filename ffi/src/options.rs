@@ -277,6 +277,7 @@ fn selection(given: &cfgstore_options_t) -> Result<Selection> {
         endpoints: address.to_owned(),
         data_dir: path(given.data_dir, given.data_dir_length, "options->data_dir")?,
         security: security(given)?,
+        ..Selection::default()
     })
 }
 

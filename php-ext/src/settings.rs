@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use cfgstore_client::Selection;
+use cfgstore_client::{RequireEndpoints, Selection};
 use cfgstore_local::releases::ReleaseMode;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::flags::IniEntryPermission as Permission;
@@ -20,8 +20,9 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<25> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<26> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
+    entry(c"cfgstore.require_endpoints", c"auto", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
     entry(c"cfgstore.data_dir", c"", PER_DIRECTORY),
     entry(c"cfgstore.mirror_dir", c"", PER_DIRECTORY),
@@ -50,11 +51,14 @@ static ENTRIES: IniEntryDefs<25> = IniEntryDefs::new([
 
 /// The host's settings file. Like php.ini, it is read at startup, so that all workers use the same store.
 pub static HOST: LazyLock<cfgstore_client::Result<Selection>> = LazyLock::new(Selection::of_host);
+/// php-fpm clears the environment of its workers, so this is read at startup too.
+static REQUIRED_AT_START: LazyLock<RequireEndpoints> = LazyLock::new(RequireEndpoints::of_environment);
 
 /// The current settings, with "auto" already resolved. An empty string means "not set".
 #[derive(Default)]
 pub struct Settings {
     pub endpoints: RefCell<Vec<u8>>,
+    pub require_endpoints: Cell<RequireEndpoints>,
     pub prefix: RefCell<Vec<u8>>,
     pub data_dir: RefCell<Vec<u8>>,
     pub mirror_dir: RefCell<Vec<u8>>,
@@ -118,6 +122,13 @@ impl Settings {
         globals().registry.reconsider();
         match name {
             b"cfgstore.endpoints" => set_text(&self.endpoints, value)?,
+            b"cfgstore.require_endpoints" => {
+                let chosen = RequireEndpoints::parse(value).max(*REQUIRED_AT_START);
+                self.require_endpoints.set(chosen);
+                if chosen == RequireEndpoints::On {
+                    globals().registry.reset_default_scope();
+                }
+            }
             b"cfgstore.prefix" => set_text(&self.prefix, value)?,
             b"cfgstore.data_dir" => set_path(&self.data_dir, value)?,
             b"cfgstore.mirror_dir" => set_path(&self.mirror_dir, value)?,
@@ -172,6 +183,12 @@ pub fn is_web_request() -> bool {
         "fpm-fcgi" | "litespeed" | "cli-server" | "apache2handler" | "frankenphp" => true,
         "cgi-fcgi" => sys::cfg_has_request_method(),
         _ => false,
+    }
+}
+
+fn log_in_web_request(message: &str) {
+    if is_web_request() {
+        engine::log(message);
     }
 }
 
@@ -305,6 +322,8 @@ pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     IniEntryDef::register(ENTRIES.as_slice(), module);
     security::start();
     LazyLock::force(&HOST);
+    LazyLock::force(&REQUIRED_AT_START);
+    cfgstore_client::autostart::PROGRAM_LOG.get_or_init(|| log_in_web_request);
     boundary(warn_about_unknown_settings);
     keyring::capture_environment(&globals().settings.keyring.borrow());
     Ok(())

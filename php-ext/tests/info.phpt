@@ -29,6 +29,7 @@ Last error => none
 
 Directive => Local Value => Master Value
 cfgstore.endpoints => no value => no value
+cfgstore.require_endpoints => auto => auto
 cfgstore.prefix => no value => no value
 cfgstore.data_dir => %s/store => %s/store
 cfgstore.mirror_dir => no value => no value

@@ -30,7 +30,9 @@ def expect(findings, *patterns):
 def expect_only(findings, *patterns):
     """Every finding that is not ok must match a pattern."""
     expect(findings, *patterns)
-    others = [line for line in findings if not any(re.match(pattern, line) for pattern in ["ok ", *patterns])]
+    # The second depends on whether the tests run in a container.
+    allowed = ["ok ", "warning store .*private to this host or container", *patterns]
+    others = [line for line in findings if not any(re.match(pattern, line) for pattern in allowed)]
     assert not others, "\n".join(["unexpected:", *others])
 
 

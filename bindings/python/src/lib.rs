@@ -144,11 +144,13 @@ fn open(
         endpoints: address.to_owned(),
         data_dir,
         security: security.or(SecuritySettings::from_environment()),
+        ..Selection::default()
     };
     let Selection {
         endpoints: address,
         data_dir,
         security,
+        ..
     } = own.or_else(Selection::of_host).into_python(py)?;
     let (tls, credentials) = security.resolve().into_python(py)?;
     let mut options = Options {

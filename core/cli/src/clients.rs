@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::{Address, Client, LiveKeyring, Options, Selection};
+use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection};
 
 use crate::arguments::Connection;
 use crate::failure::Failure;
@@ -17,7 +17,7 @@ pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Fail
         data_dir: connection.data_dir,
         ..Selection::default()
     };
-    let selected = own.or_else(Selection::of_host)?;
+    let selected = own.completed(Selection::of_host)?;
     if connection.endpoints.trim().is_empty() {
         // A command reads once, so it needs no agent, and some commands must reach each member.
         connection.endpoints = selected.endpoints.trim_start_matches("agent:").to_owned();
@@ -73,6 +73,10 @@ pub fn options_for(
     (tls, credentials): security::Resolved,
     autostart: bool,
 ) -> Result<Options, Failure> {
+    // An operator must still be able to examine and stop a store that was started by accident.
+    if autostart {
+        RequireEndpoints::Auto.check(address)?;
+    }
     Ok(Options {
         address: Address::parse_with(address, &tls)?,
         tls,

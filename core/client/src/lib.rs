@@ -95,6 +95,7 @@ pub use recipes::{Assignment, DoubleBarrier, Job, LeaderLatch, Share};
 pub use settings::address::{Address, MemberAddress};
 pub use settings::credentials::{Credentials, Password, Secret, TlsOptions};
 pub use settings::options::Options;
+pub use settings::requirement::RequireEndpoints;
 pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
 pub use settings::{host, trust};

@@ -9,6 +9,7 @@ use std::io::{IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use cfgstore_client::RequireEndpoints;
 use cfgstore_daemon::{Flags, Hook, Hooks, Logging, WithTraceIds};
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{Agent, AgentConfig, Config, Listener, Server};
@@ -82,6 +83,9 @@ async fn serve(
     let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
     let serving = async {
         server.ready().await;
+        if std::env::var_os(cfgstore_client::autostart::PRIVATE_BY_DEFAULT).is_some() {
+            tracing::warn!("{}; {}", RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
+        }
         announce(
             server.data_dir(),
             server.socket(),

@@ -48,6 +48,8 @@ pub struct Settings {
     pub client_name: String,
     /// Whether to start the embedded store or the agent if it is not running.
     pub autostart: bool,
+    /// Whether a start of the embedded store logs a warning.
+    pub require_endpoints: cfgstore_client::RequireEndpoints,
 }
 
 /// Follows the mirror of one store on behalf of one thread at a time. It starts no thread.
@@ -134,6 +136,7 @@ impl Source {
             data_dir: settings.data_dir,
             mirror_dir: settings.mirror_dir,
             autostart: settings.autostart,
+            require_endpoints: settings.require_endpoints,
             cfgstored: settings.cfgstored,
             seed: settings.seed,
             keyring: settings.keyring,
@@ -234,6 +237,11 @@ impl Source {
                     .unwrap_or_else(|| paths.mirror_link())
             }
         };
+    }
+
+    /// Returns whether the settings name a store, and do not leave the choice to the host's data directory.
+    pub fn has_endpoints(&self) -> bool {
+        self.options.address != Address::Embedded
     }
 
     /// Returns whether the server has access rules. Only root and the server's user can find that out.

@@ -41,6 +41,17 @@ pub fn sapi_name() -> &'static str {
     name.to_str().unwrap_or_default()
 }
 
+/// Writes a warning to the web server's log. Unlike `error_log()`, this takes no request memory, so it cannot bail out.
+pub fn log(message: &str) {
+    let message = CString::new(message).unwrap_or_default();
+    // SAFETY: the server sets this function before it loads modules, and it takes a C string.
+    unsafe {
+        if let Some(log) = (*ffi::ext_php_rs_sapi_module()).log_message {
+            log(message.as_ptr(), libc::LOG_WARNING);
+        }
+    }
+}
+
 /// Raises a warning, which may run the script's error handler.
 pub fn warn(level: u32, message: String) -> Result {
     let message = CString::new(message).unwrap_or_default();

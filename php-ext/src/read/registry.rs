@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::paths::Layers;
-use cfgstore_client::{ErrorKind, SecuritySettings, Selection};
+use cfgstore_client::{ErrorKind, RequireEndpoints, SecuritySettings, Selection};
 use cfgstore_local::path_setting;
 use cfgstore_mirror::workers;
 
@@ -83,6 +83,8 @@ impl Registry {
             .borrow()
             .iter()
             .find(|(known, _)| known.0 == key && known.1 == security)
+            // Another application of this pool may have opened the host's own store.
+            && (globals().settings.require_endpoints.get() != RequireEndpoints::On || store.source().has_endpoints())
         {
             return Ok(store.clone());
         }
@@ -101,6 +103,7 @@ impl Registry {
             endpoints: endpoints.to_owned(),
             data_dir: path_setting(data_dir),
             security: security.clone(),
+            require_endpoints: settings.require_endpoints.get(),
         };
         let selected = own.or_else(|| HOST.clone())?;
         let store = Rc::new(Store::new(cfgstore_local::Settings {
@@ -116,6 +119,7 @@ impl Registry {
                 name => String::from_utf8_lossy(name).into_owned(),
             },
             autostart: settings.autostart.get() && !self.is_preloading_as_root(),
+            require_endpoints: selected.require_endpoints,
         })?);
         if self.preloading.get() && store.source().has_rules() {
             let message = "a preload script must not use the store as root or as its owner on a host with \

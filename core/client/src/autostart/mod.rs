@@ -24,6 +24,7 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use cfgstore_os::effective_user_id;
@@ -34,6 +35,7 @@ use crate::settings::address::Address;
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
 use crate::settings::host::{HostPaths, packaged_agent_advice};
 use crate::settings::options::Options;
+use crate::settings::requirement::RequireEndpoints;
 use crate::settings::trust::{self, private_agent_advice};
 use crate::sys::{self, FileLock};
 use backoff::Backoff;
@@ -49,6 +51,13 @@ pub const TLS_FILES: &str = "--cacert, --cert or --key";
 /// The environment variable that tells `cfgstored` that a client has started it. It is not a flag, because an
 /// older `cfgstored` would refuse that.
 pub const STARTED_BY_CLIENT: &str = "CFGSTORE_STARTED_BY_CLIENT";
+
+/// The environment variable that makes `cfgstored` log [`RequireEndpoints::WARNING`]. `cfgctl doctor` also reads it.
+pub const PRIVATE_BY_DEFAULT: &str = "CFGSTORE_PRIVATE_BY_DEFAULT";
+
+/// Writes the same warning to the log of the program. Without it, only the server's log has the warning, because
+/// test runners and cron treat output on stderr as a failure.
+pub static PROGRAM_LOG: OnceLock<fn(&str)> = OnceLock::new();
 
 const POLL: Duration = Duration::from_millis(10);
 
@@ -79,6 +88,7 @@ pub(crate) struct Autostart {
     credentials: Option<Credentials>,
     /// Whether the server acts with the identity of this client.
     is_private: bool,
+    require_endpoints: RequireEndpoints,
     binary: Option<PathBuf>,
     seed: Option<PathBuf>,
     timeout: Duration,
@@ -109,6 +119,7 @@ impl Autostart {
             tls: options.tls.clone(),
             credentials: options.credentials.clone(),
             is_private: options.has_private_agent(),
+            require_endpoints: options.require_endpoints,
             binary: options.cfgstored.clone(),
             seed: options.seed.clone(),
             timeout: options.start_timeout,
@@ -164,6 +175,7 @@ impl Autostart {
         if self.is_served().await {
             return Ok(true);
         }
+        let warns = self.members.is_empty() && self.require_endpoints.warns();
         let settings = spawn::Settings {
             paths: &self.paths,
             mirror_dir: self.mirror_dir.as_deref(),
@@ -172,9 +184,16 @@ impl Autostart {
             credentials: self.credentials.as_ref(),
             seed: self.seed.as_deref(),
             owner,
+            warns,
         };
         match spawn::start(binary, settings, deadline).await? {
-            Started::Serving => Ok(true),
+            Started::Serving => {
+                if let Some(log) = PROGRAM_LOG.get().filter(|_| warns) {
+                    let (warning, remedy) = (RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
+                    log(&format!("cfgstore has started a store: {warning}; {remedy}"));
+                }
+                Ok(true)
+            }
             Started::TimedOut => Err(self.timeout_error("cfgstored was started and is not ready yet")),
             Started::EarlyExit(_) if self.is_owned_by_another() => Ok(false),
             Started::EarlyExit(exit) => Err(exit.into_error(&self.paths)),

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{LOGIN_REFUSED, POLL, STARTED_BY_CLIENT, TLS_FILES, kind_of};
+use super::{LOGIN_REFUSED, POLL, PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT, TLS_FILES, kind_of};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
 use crate::settings::host::HostPaths;
@@ -105,6 +105,8 @@ pub(super) struct Settings<'a> {
     pub seed: Option<&'a Path>,
     /// User to run the server as. `None` keeps the current user.
     pub owner: Option<sys::User>,
+    /// Whether the server is to log that it may be private by accident.
+    pub warns: bool,
 }
 
 /// Starts the server and waits for its readiness line on stdout.
@@ -117,6 +119,7 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         credentials,
         seed,
         owner,
+        warns,
     } = settings;
     let fault = |what: &str, error: io::Error| {
         Error::new(
@@ -173,6 +176,7 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         owner.is_some(),
     ));
     command.env(STARTED_BY_CLIENT, "1");
+    command.envs(warns.then_some((PRIVATE_BY_DEFAULT, "1")));
     let mut starter = sys::Starter::spawn(&mut command, owner).map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.
     drop(command);

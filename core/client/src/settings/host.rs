@@ -15,6 +15,21 @@ pub use process::{Process, Subject};
 
 const RULE_LINK_PREFIX: &str = "mirror-for-";
 
+/// The usual place of mirrors.
+pub const SHARED_MEMORY: &str = "/dev/shm";
+/// The remedy for a [`shared_memory_fault`].
+pub const SHARED_MEMORY_REMEDY: &str = "mount a writable tmpfs at /dev/shm (in Kubernetes, an emptyDir with \
+    `medium: Memory`), or name a directory on a tmpfs in --mirror-dir and cfgstore.mirror_dir";
+
+/// Says why [`SHARED_MEMORY`] cannot hold a mirror, and what follows from that.
+pub fn shared_memory_fault() -> Option<String> {
+    let error = rustix::fs::access(SHARED_MEMORY, rustix::fs::Access::WRITE_OK).err()?;
+    Some(format!(
+        "{SHARED_MEMORY} cannot be written: {error}. The mirror is therefore kept in the data directory, where a disk \
+         makes changes slower and PHP's requests are not counted"
+    ))
+}
+
 /// Returns the default data directory.
 ///
 /// In this order: `$CFGSTORE_DATA_DIR`; `/var/lib/cfgstore` if it exists or the user is root;

@@ -9,5 +9,7 @@ pub(crate) mod security;
 
 pub mod host;
 
+pub(crate) mod requirement;
+
 pub(crate) mod options;
 pub(crate) mod selection;

@@ -11,6 +11,7 @@ use cfgstore_seal::LiveKeyring;
 use crate::settings::address::Address;
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
 use crate::settings::host::{self, HostPaths};
+use crate::settings::requirement::RequireEndpoints;
 
 /// Upper bound on timeouts, so that deadlines cannot overflow.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -41,6 +42,8 @@ pub struct Options {
     pub mirror_dir: Option<PathBuf>,
     /// Whether to start the embedded store or the agent if it is not running. Default: true.
     pub autostart: bool,
+    /// Whether a start of the embedded store logs a warning. [`Selection`](crate::Selection) does the refusing.
+    pub require_endpoints: RequireEndpoints,
     /// The `cfgstored` binary to start. Default: searched, see [`crate::autostart::find_binary`].
     pub cfgstored: Option<PathBuf>,
     /// Seed file for an autostarted agent: a copy of the store that it serves until it first reaches a
@@ -68,6 +71,7 @@ impl Default for Options {
             data_dir: None,
             mirror_dir: None,
             autostart: true,
+            require_endpoints: RequireEndpoints::Auto,
             cfgstored: None,
             seed: None,
             client_name: String::new(),

@@ -10,6 +10,7 @@ use cfgstore_common::text::{self, Encoding};
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::host;
+use crate::settings::requirement::RequireEndpoints;
 use crate::settings::security::SecuritySettings;
 
 const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
@@ -26,6 +27,8 @@ pub struct Selection {
     pub data_dir: Option<PathBuf>,
     /// The settings for TLS and the login.
     pub security: SecuritySettings,
+    /// Whether `endpoints` may stay empty. The environment can also decide that.
+    pub require_endpoints: RequireEndpoints,
 }
 
 impl Selection {
@@ -45,7 +48,7 @@ impl Selection {
 
     /// Completes a program's own settings with those of the host, unless the program has chosen a store by its
     /// endpoints or a data directory. The host's credentials therefore never reach another store.
-    pub fn or_else(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
+    pub fn completed(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
         if !self.endpoints.trim().is_empty() || self.data_dir.is_some() || host::data_dir_variable().is_some()
         {
             return Ok(self);
@@ -53,8 +56,16 @@ impl Selection {
         let host = of_host()?;
         Ok(Selection {
             security: self.security.or(host.security),
+            require_endpoints: self.require_endpoints,
             ..host
         })
+    }
+
+    /// Like [`Selection::completed`], and also fails if endpoints are required and there are none.
+    pub fn or_else(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
+        let selected = self.completed(of_host)?;
+        selected.require_endpoints.check(&selected.endpoints)?;
+        Ok(selected)
     }
 
     fn set(&mut self, name: &str, value: &str) -> std::result::Result<(), String> {

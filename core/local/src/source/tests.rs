@@ -29,6 +29,7 @@ fn mirror() -> (TempDir, Publisher, Source) {
         keyring: None,
         client_name: "test".to_owned(),
         autostart: false,
+        require_endpoints: Default::default(),
     })
     .unwrap();
     source.peek();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::host::HostPaths;
+use cfgstore_client::host::{self, HostPaths};
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_mirror::{
     Change, KeyRanges, Location, PublishError, Published, Publisher, PublisherOptions, Snapshot,
@@ -19,10 +19,6 @@ use super::releases::Releases;
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-
-/// The usual location of mirrors. Without it, the data directory is used, which is slower to publish but as
-/// fast to read.
-const TMPFS: &str = "/dev/shm";
 
 /// The modes of a mirror's directory without and with access for the server's group.
 pub(crate) const PRIVATE_MODE: u32 = 0o700;
@@ -90,11 +86,8 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
         return PublisherOptions::directory(dir);
     }
     let mut options = PublisherOptions::linked(paths.mirror_link());
-    if !Path::new(TMPFS).is_dir() {
-        tracing::warn!(
-            tmpfs = TMPFS,
-            "the tmpfs is missing, so the mirror is kept in the data directory"
-        );
+    if let Some(fault) = host::shared_memory_fault() {
+        tracing::warn!("{fault}; {}", host::SHARED_MEMORY_REMEDY);
         options.location = Location::Linked {
             link: paths.mirror_link(),
             root: paths.data_dir().to_path_buf(),

@@ -93,6 +93,7 @@ fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
 pub fn client_variables(all: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let is_read = |name: &str| {
         name.starts_with("CFGSTORE_")
+            || name == "KUBERNETES_SERVICE_HOST"
             || ["HOME", "XDG_DATA_HOME", "PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"].contains(&name)
     };
     all.into_iter().filter(|(name, _)| is_read(name)).collect()

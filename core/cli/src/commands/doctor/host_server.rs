@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use cfgstore_client::host::{HostPaths, explain_denial};
+use cfgstore_client::host::{self, HostPaths, SHARED_MEMORY, explain_denial};
 use cfgstore_client::{Address, AgentStatus, Client, Options, trust};
 use cfgstore_mirror::{ReadError, Reader};
 use tokio::net::UnixStream;
@@ -19,7 +19,6 @@ use crate::value::quoted;
 
 /// The default of `cfgstore.stale_after`.
 const STALE_AFTER: Duration = Duration::from_secs(30);
-const SHARED_MEMORY: &str = "/dev/shm";
 /// Less free space than this is a problem even for an empty store.
 const MIN_FREE_BYTES: u64 = 1 << 20;
 /// A warning needs less than this many times the space that would be a problem.
@@ -173,6 +172,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, report: &mut Report) 
     match process {
         Some(process) if is_server(&process) => {
             service::examine_control_group(&process, paths.data_dir(), report);
+            service::examine_endpoints(&process, paths.data_dir(), report);
             service::examine_remove_ipc(&process, &agent.mirror_dir, report);
         }
         // An application runs the member in its own process.
@@ -284,7 +284,12 @@ fn examine_space(paths: &HostPaths, mirror_dir: Option<&Path>, mirror_bytes: u64
             "free space on that disk, or enlarge it",
         ),
     ];
-    for (dir, reserve_bytes, remedy) in places {
+    let is_chosen = mirror_dir.is_some_and(|dir| !dir.starts_with(paths.data_dir()));
+    let fault = host::shared_memory_fault().filter(|_| !is_chosen);
+    if let Some(fault) = &fault {
+        report.warning(Check::Space, fault.clone(), host::SHARED_MEMORY_REMEDY);
+    }
+    for (dir, reserve_bytes, remedy) in places.into_iter().skip(fault.is_some().into()) {
         let existing = dir
             .ancestors()
             .find(|dir| fs::metadata(dir).is_ok())

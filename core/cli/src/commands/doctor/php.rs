@@ -52,10 +52,10 @@ impl Extension {
             let (name, values) = line.strip_prefix("cfgstore.")?.split_once(" => ")?;
             Some((name, values.split_once(" => ")?.0))
         });
-        // An empty value of autostart is PHP's form of "off".
+        // An empty value of a switch is PHP's form of "off".
         let settings = rows.filter_map(|(name, value)| {
             let value = match (name, value) {
-                ("autostart", "no value") => "0",
+                ("autostart" | "require_endpoints", "no value") => "0",
                 (_, "no value") => return None,
                 _ => value,
             };

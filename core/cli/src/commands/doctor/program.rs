@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
 
-use cfgstore_client::{Address, Options, Secret, SecuritySettings, Selection};
+use cfgstore_client::{Address, Options, RequireEndpoints, Secret, SecuritySettings, Selection};
 use serde::{Deserialize, Serialize};
 
 use super::external::own_variables;
@@ -82,6 +82,8 @@ impl Program {
             endpoints: text("endpoints").unwrap_or_default(),
             data_dir: path("data_dir"),
             security: security.or(SecuritySettings::from_environment()),
+            require_endpoints: text("require_endpoints")
+                .map_or_else(Default::default, |text| RequireEndpoints::parse(text.as_bytes())),
         };
         let selected = own.or_else(|| of_host)?;
         let (tls, credentials) = selected.security.resolve()?;
@@ -98,6 +100,7 @@ impl Program {
             mirror_dir: path("mirror_dir"),
             cfgstored: path("cfgstored"),
             autostart: !text("autostart").is_some_and(is_off),
+            require_endpoints: selected.require_endpoints,
             client_name: "cfgctl".to_owned(),
             ..Options::default()
         })

@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::autostart::STARTED_BY_CLIENT;
+use cfgstore_client::RequireEndpoints;
+use cfgstore_client::autostart::{PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT};
 
 use super::finding::{Check, Report};
 use crate::server_process::Process;
@@ -48,16 +49,34 @@ pub fn private_dirs(process: &Process) -> Vec<PathBuf> {
         .collect()
 }
 
+fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
+    let variables = fs::read(format!("/proc/{}/environ", server.id))?;
+    Ok((variables.split(|&byte| byte == 0)).any(|variable| variable.starts_with(name.as_bytes())))
+}
+
+/// Repeats the warning that the server has logged, if the client that started it asked for that.
+pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report) {
+    if matches!(has_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) {
+        let message = format!(
+            "a client has started the store in {}: {}",
+            data_dir.display(),
+            RequireEndpoints::WARNING
+        );
+        let remedy = format!(
+            "{}; then run `cfgctl stop --data-dir {}`",
+            RequireEndpoints::REMEDY,
+            quoted(data_dir)
+        );
+        report.warning(Check::Store, message, &remedy);
+    }
+}
+
 pub fn examine_control_group(server: &Process, data_dir: &Path, report: &mut Report) {
     let name = format!("cfgstored (process {})", server.id);
     let Some(unit) = service_of(server) else {
         return report.ok(Check::Service, format!("{name} is not part of another service"));
     };
-    let is_started_by_client = fs::read(format!("/proc/{}/environ", server.id)).map(|variables| {
-        variables
-            .split(|&byte| byte == 0)
-            .any(|variable| variable.starts_with(STARTED_BY_CLIENT.as_bytes()))
-    });
+    let is_started_by_client = has_variable(server, STARTED_BY_CLIENT);
     let is_other_service = OTHER_SERVICES.iter().any(|prefix| unit.starts_with(prefix));
     if !is_other_service && !matches!(is_started_by_client, Ok(true)) {
         return if is_started_by_client.is_ok() || unit.starts_with("cfgstore") {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_client::autostart::find_binary;
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::{Address, Options};
+use cfgstore_client::{Address, Options, RequireEndpoints};
 use cfgstore_os::effective_user_id;
 use rustix::fs::{Access, access};
 
@@ -77,6 +77,14 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
             existing.display()
         );
         return report.problem(Check::Permissions, message, &remedy);
+    }
+    if options.address == Address::Embedded && !program.is_cfgctl() && options.require_endpoints.warns() {
+        let message = format!(
+            "the first call starts a store in {}: {}",
+            dir.display(),
+            RequireEndpoints::WARNING
+        );
+        report.warning(Check::Store, message, RequireEndpoints::REMEDY);
     }
     match find_binary(options.cfgstored.as_deref()) {
         Ok(_) => examine_last_start(&absent, paths, report),

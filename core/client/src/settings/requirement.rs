@@ -1,0 +1,79 @@
+//! Keeps a host that lacks its endpoints from starting an empty store of its own unnoticed.
+
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use crate::error::{Error, Result};
+use crate::settings::environment::variable;
+
+/// The setting `require_endpoints`. Of several sources, the greatest value counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RequireEndpoints {
+    /// Like `Warn` in a container, and like `Off` elsewhere.
+    #[default]
+    Auto,
+    /// A client that starts the host's own store logs a warning. The frameworks choose this in production.
+    Warn,
+    /// The host's own store is intended.
+    Off,
+    /// A client without endpoints fails.
+    On,
+}
+
+impl RequireEndpoints {
+    /// What is logged and reported about a store that may be private by accident.
+    pub const WARNING: &str = "no endpoints are set, so this store is private to this host or container, and other \
+        hosts share neither its values nor its locks";
+    /// The remedy for [`RequireEndpoints::WARNING`].
+    pub const REMEDY: &str = "set cfgstore.endpoints and cfgstore.require_endpoints=On in php.ini; if one host is \
+        intended, set cfgstore.require_endpoints=Off or CFGSTORE_REQUIRE_ENDPOINTS=0";
+
+    /// An unknown word counts as `On`, so that a typing error cannot turn the guard off. php.ini turns `Off` into an
+    /// empty text.
+    pub fn parse(text: &[u8]) -> RequireEndpoints {
+        match &text.trim_ascii().to_ascii_lowercase()[..] {
+            b"auto" => RequireEndpoints::Auto,
+            b"warn" => RequireEndpoints::Warn,
+            b"" | b"0" | b"off" | b"no" | b"false" => RequireEndpoints::Off,
+            _ => RequireEndpoints::On,
+        }
+    }
+
+    /// Reads `$CFGSTORE_REQUIRE_ENDPOINTS`. It grants nothing, so it also counts in a setuid program.
+    pub fn of_environment() -> RequireEndpoints {
+        let text = std::env::var_os("CFGSTORE_REQUIRE_ENDPOINTS").filter(|text| !text.is_empty());
+        text.map_or_else(Default::default, |text| RequireEndpoints::parse(text.as_bytes()))
+    }
+
+    /// Returns whether the start of the host's own store deserves a warning.
+    pub fn warns(self) -> bool {
+        match self.max(RequireEndpoints::of_environment()) {
+            RequireEndpoints::Auto => is_in_container(),
+            chosen => chosen == RequireEndpoints::Warn,
+        }
+    }
+
+    /// Fails if endpoints are required and there are none.
+    pub fn check(self, endpoints: &str) -> Result<()> {
+        if self.max(RequireEndpoints::of_environment()) == RequireEndpoints::On && endpoints.trim().is_empty()
+        {
+            return Err(Error::invalid(
+                "this application needs the shared store (require_endpoints is on), but no endpoints are set; name \
+                 the members or an agent's socket in cfgstore.endpoints of php.ini, in /etc/cfgstore/client.conf, or \
+                 in the program's own settings",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Docker, Podman and Kubernetes leave these marks. php-fpm clears the environment, so a pod also counts by the
+/// header that the kubelet writes into its hosts file.
+fn is_in_container() -> bool {
+    let is_pod = || std::fs::read("/etc/hosts").is_ok_and(|hosts| hosts.starts_with(b"# Kubernetes-managed"));
+    variable("KUBERNETES_SERVICE_HOST").is_some()
+        || ["/.dockerenv", "/run/.containerenv"]
+            .iter()
+            .any(|mark| Path::new(mark).exists())
+        || is_pod()
+}
