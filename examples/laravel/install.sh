@@ -10,7 +10,7 @@ root=$(realpath "$(dirname "$0")/../..")
 framework=${CFGSTORE_FRAMEWORK:-$("$root/scripts/fetch/get-framework.sh" laravel trixie)}
 php=${CFGSTORE_PHP:-php}
 
-mkdir -p "$1"/{bootstrap/cache,storage/{framework/views,logs}}
+mkdir -p "$1"/{bootstrap/cache,storage/{framework/{cache,views},logs}}
 cp -r "$root/examples/laravel/." "$1"
 cd "$1"
 cp .env.example .env

@@ -16,6 +16,7 @@ use Cfgstore\Fake\Store;
  * In the options, null and '' mean "not set", and other names are ignored:
  * - `prefix`, `merge`, `endpoints`: see the constructor of Client.
  * - `layers`: a list, or a string with commas. Set either this or `prefix`.
+ * - `require_endpoints`: raises cfgstore.require_endpoints for this request, in the order auto, warn, off, on.
  * - `state_prefix`: see state().
  * - `fake`: an array of values or a directory, which a FakeClient serves below the (first) prefix.
  * - `fake_file`: with `fake`, a file through which the clients of state() share their keys between processes.
@@ -135,6 +136,26 @@ final class Connection
         return self::beside($prefixes[0]);
     }
 
+    /**
+     * Passes the option `require_endpoints` to the extension, for all clients of this request. Returns false if it is
+     * on and the extension's setting cannot be changed.
+     *
+     * @param array<string, mixed> $options
+     *
+     * @internal
+     */
+    public static function requireEndpoints(#[\SensitiveParameter] array $options): bool
+    {
+        $wanted = $options['require_endpoints'] ?? '';
+        $wanted = is_string($wanted) ? $wanted : (string) (int) $wanted;
+        $current = ini_get('cfgstore.require_endpoints');
+        if ($wanted === '' || self::strength($wanted) <= ($current === false ? 0 : self::strength($current))) {
+            return true;
+        }
+        return (\function_exists('ini_set') && ini_set('cfgstore.require_endpoints', $wanted) !== false)
+            || self::strength($wanted) < self::strength('on');
+    }
+
     /** Returns a reader's cacheKey(), or its revision if it is an older extension or another class without one. */
     public static function cacheKey(ReaderInterface $reader): string
     {
@@ -196,6 +217,16 @@ final class Connection
         return ['prefix' => $prefix, 'layers' => $layers, 'merge' => $merge];
     }
 
+    private static function strength(string $requireEndpoints): int
+    {
+        return match (strtolower(trim($requireEndpoints))) {
+            'auto' => 0,
+            'warn' => 1,
+            '', '0', 'off', 'no', 'false' => 2,
+            default => 3,
+        };
+    }
+
     private static function beside(string $prefix): string
     {
         // Without a final slash, a suffix would still be below the prefix. Nothing lies beside the empty prefix.
@@ -213,6 +244,12 @@ final class Connection
         }
         if (!is_subclass_of(Client::class, ClientInterface::class)) {
             throw new UnavailableException('The PHP extension cfgstore is older than this package. Upgrade it.');
+        }
+        if (!self::requireEndpoints($options)) {
+            throw new InvalidArgumentException(
+                'The cfgstore option "require_endpoints" cannot take effect. Set cfgstore.require_endpoints=On in '
+                . 'php.ini or the pool, and upgrade the extension if it lacks that setting.',
+            );
         }
         return new Client(...$arguments, endpoints: self::option($options, 'endpoints', 'array', 'string') ?: null);
     }

@@ -5,7 +5,9 @@ declare(strict_types=1);
 namespace Cfgstore\Laravel;
 
 use Cfgstore\ClientInterface;
+use Cfgstore\Connection;
 use Cfgstore\Exception\InvalidArgumentException;
+use Cfgstore\Fake\Setting;
 use Cfgstore\Laravel\Cache\Store;
 use Cfgstore\Laravel\Import\ImportCommand;
 use Cfgstore\Laravel\Maintenance\DownFile;
@@ -48,6 +50,10 @@ final class CfgstoreServiceProvider extends ServiceProvider
             $items = $this->addDefaults($config);
         }
         $settings = $items['cfgstore'];
+        if (isset($settings['require_endpoints'])) {
+            // The application may create a client of its own before the first read of config().
+            Connection::requireEndpoints($settings);
+        }
         // Under Octane, runningInConsole() is false although the process serves many requests.
         $console = \PHP_SAPI === 'cli' || \PHP_SAPI === 'phpdbg';
 
@@ -96,7 +102,10 @@ final class CfgstoreServiceProvider extends ServiceProvider
     private function addDefaults(Config $config): array
     {
         $settings = $config->get('cfgstore', []) + require self::DEFAULTS;
-        $config->set('cfgstore', ['complete' => true] + Settings::resolveFake($settings, $this->app->basePath()));
+        $environment = $config->get('app.env');
+        $settings['require_endpoints'] ??= $environment === 'production' ? 'warn' : null;
+        $cacheDir = $environment === 'testing' ? null : $this->app->storagePath() . '/framework/cache';
+        $config->set('cfgstore', ['complete' => true] + Setting::resolve($settings, $this->app->basePath(), $cacheDir));
         if (!$config->has('cache.stores.cfgstore')) {
             $config->set('cache.stores.cfgstore', ['driver' => 'cfgstore']);
         }

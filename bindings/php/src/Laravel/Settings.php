@@ -28,32 +28,6 @@ final class Settings
     ];
 
     /**
-     * Makes `fake` null, an array or an absolute path. Pages and commands have different working directories.
-     *
-     * @param array<string, mixed> $settings
-     *
-     * @return array<string, mixed>
-     */
-    public static function resolveFake(#[\SensitiveParameter] array $settings, string $basePath): array
-    {
-        foreach (['fake', 'fake_file'] as $name) {
-            $value = $settings[$name];
-            // PHPUnit passes "true" on as "1".
-            $switch = is_array($value) ? null : filter_var($value, FILTER_VALIDATE_BOOL, FILTER_NULL_ON_FAILURE);
-            if ($switch === true && $name === 'fake') {
-                // This is the setting for tests, which must not share the locks of a development server.
-                return ['fake' => [], 'fake_file' => null] + $settings;
-            }
-            if ($switch === false) {
-                $settings[$name] = null;
-            } elseif (is_string($value) && !preg_match('#^([/\\\\]|[A-Za-z]:)#', $value)) {
-                $settings[$name] = "$basePath/$value";
-            }
-        }
-        return $settings;
-    }
-
-    /**
      * @param array<string, mixed> $items The whole configuration.
      *
      * @throws InvalidArgumentException

@@ -11,6 +11,14 @@ use Symfony\Component\HttpKernel\Bundle\Bundle;
 /** The bundle for Symfony 5.4 to 7. See docs/symfony.md. */
 final class CfgstoreBundle extends Bundle
 {
+    public function boot(): void
+    {
+        // The application may create a client of its own before it uses one of the bundle.
+        if ($this->container->has('cfgstore.clients')) {
+            $this->container->get('cfgstore.clients')->requireEndpoints();
+        }
+    }
+
     public function build(ContainerBuilder $container): void
     {
         $container->addCompilerPass(new FrameworkPass());

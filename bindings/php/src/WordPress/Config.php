@@ -46,6 +46,8 @@ final class Config
         #[\SensitiveParameter] array|string|null $fake = null,
     ): self {
         $options = ['merge' => $merge, 'endpoints' => $endpoints, 'fake' => $fake];
+        $environment = \defined('WP_ENVIRONMENT_TYPE') ? \WP_ENVIRONMENT_TYPE : getenv('WP_ENVIRONMENT_TYPE');
+        $options['require_endpoints'] = ($environment ?: 'production') === 'production' ? 'warn' : null;
         $options[is_array($prefix) ? 'layers' : 'prefix'] = $prefix;
         Connection::check(['layers' => Connection::prefixes($options)], needsSlash: true);
         $config = new self(Connection::open($options), $options);

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Tests\Laravel;
 
 use Cfgstore\Tests\Support\Php;
+use Cfgstore\Tests\Support\Store;
 
 final class SettingsTest extends ShopTestCase
 {
@@ -74,6 +75,39 @@ final class SettingsTest extends ShopTestCase
         $this->assertSame('red', $shop->config('shop.theme.colour'));
         $shop->artisan('down');
         $this->assertSame(503, $shop->get()->status);
+    }
+
+    public function testOneSettingRunsEveryCommandOnExportedValues(): void
+    {
+        $this->store->put('/shop/prod/shop/theme/colour', 'red');
+        $settings = "CFGSTORE_PREFIX=/shop/prod/\nCACHE_STORE=cfgstore\nCFGSTORE_MAINTENANCE=true\n";
+        $shop = new Shop(Php::withoutExtension(), "{$settings}CFGSTORE_REQUIRE_ENDPOINTS=true\nCFGSTORE_FAKE=values");
+        $this->store->cfgctl('export', '--prefix', '/shop/prod/', '--output', "$shop->path/values");
+        foreach (['route:cache', 'schedule:run', 'cache:clear', 'config:cache', 'down'] as $command) {
+            $shop->artisan($command);
+        }
+        $this->assertSame(503, $shop->get()->status);
+        $shop->artisan('up');
+        $this->assertSame('red', $shop->config('shop.theme.colour'));
+        $shop->artisan('config:clear');
+        $shop->run('Cache::put("a", 1, 600);');
+        $this->assertSame(1, $shop->run('return Cache::get("a");'));
+        $shop->env['APP_ENV'] = 'testing';
+        $this->assertSame(['red', null], $shop->run('return [config("shop.theme.colour"), Cache::get("a")];'));
+    }
+
+    public function testAHostWithoutEndpointsIsRefusedOrLogged(): void
+    {
+        $host = new Store();
+        $shop = new Shop($host->env(), "CFGSTORE_PREFIX=/shop/prod/\nCFGSTORE_REQUIRE_ENDPOINTS=true");
+        $shop->artisan('config:cache');
+        $this->assertSame(500, $shop->get()->status);
+        $this->assertStringContainsString('needs the shared store', $shop->read('storage/logs/laravel.log'));
+        $this->assertSame([], glob("$host->dataDir/*"));
+        $setting = 'cfgstore_get("a", 0); return ini_get("cfgstore.require_endpoints");';
+        $this->assertSame('warn', (new Shop($host->env()))->run($setting));
+        $this->assertStringContainsString('private to this host', file_get_contents("$host->dataDir/cfgstored.log"));
+        $this->assertSame('auto', (new Shop(['APP_ENV' => 'local'] + $host->env()))->run($setting));
     }
 
     /**

@@ -104,6 +104,28 @@ final class SettingsTest extends ShopTestCase
         $this->assertStringContainsString($message, preg_replace('/\s+/', ' ', $command->output()));
     }
 
+    public function testOneVariableRunsCommandsAndPagesOnExportedValues(): void
+    {
+        self::$host->cfgctl('export', '--prefix', '/shop/prod/', '--output', $values = Scratch::folder());
+        $relative = str_repeat('../', substr_count(realpath(Shop::EXAMPLE), '/')) . $values;
+        $shop = $this->shopWith(['CFGSTORE_FAKE' => $relative] + Php::withoutExtension());
+        $shop->console('about')->succeed();
+        $lock = '$container->get("locks.expiring")->createLock("a", 600, false)->acquire()';
+        $this->assertSame(['red', true], $shop->run("return [\$page('/')['colour'], $lock];"));
+        $this->assertFalse($shop->run("return $lock;"));
+    }
+
+    public function testAHostWithoutEndpointsIsRefusedOrLogged(): void
+    {
+        $read = 'try { cfgstore_get("n", 0); return ini_get("cfgstore.require_endpoints"); }
+            catch (Exception $error) { return $error->getMessage(); }';
+        $this->assertSame('warn', $this->shop->run($read));
+        // Symfony's Dotenv sets only this array.
+        $reboot = '$_ENV["CFGSTORE_REQUIRE_ENDPOINTS"] = "%s"; $kernel->reboot(null);';
+        $refusal = $this->shop->run(sprintf($reboot, 'true') . sprintf($reboot, 'false') . $read);
+        $this->assertStringContainsString('needs the shared store', $refusal);
+    }
+
     public function testTheFakeNeedsNoExtension(): void
     {
         // The example's environment "test" sets `fake`. Where it exists, framework.semaphore is tested along with it.

@@ -11,6 +11,9 @@ return [
     // The default is cfgstore.endpoints in php.ini.
     'endpoints' => env('CFGSTORE_ENDPOINTS'),
 
+    // Whether a host without endpoints fails, instead of starting a store of its own. The default is in php.ini.
+    'require_endpoints' => env('CFGSTORE_REQUIRE_ENDPOINTS'),
+
     // The prefix of locks, cached values and maintenance mode. For /shop/prod/, the default is /shop/prod.state/.
     // Several layers have no default.
     'state_prefix' => env('CFGSTORE_STATE_PREFIX'),
@@ -19,6 +22,7 @@ return [
     'maintenance' => env('CFGSTORE_MAINTENANCE', false),
 
     // A directory, an array of values, or true for none, in place of the store, and a file for that fake's locks.
+    // With a directory, that file is in storage/framework/cache by default, except in tests.
     'fake' => env('CFGSTORE_FAKE'),
     'fake_file' => env('CFGSTORE_FAKE_FILE'),
 

@@ -7,6 +7,7 @@ namespace Cfgstore\Symfony\DependencyInjection;
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\ReaderInterface;
+use Cfgstore\Symfony\Clients;
 use Cfgstore\Symfony\Config;
 use Cfgstore\Symfony\EnvVarProcessor;
 use Cfgstore\Symfony\Lock\StoreFactory;
@@ -31,10 +32,18 @@ final class CfgstoreExtension extends Extension
         // The value of an environment variable is known only at run time.
         $isKnown = static fn (mixed $value): bool => $container->resolveEnvPlaceholders($value) === $value;
         Connection::check(array_filter($options, $isKnown));
+        $container->register('cfgstore.clients', Clients::class)->setPublic(true)->setArguments([
+            $options,
+            '%env(default::CFGSTORE_FAKE)%',
+            '%env(default::CFGSTORE_REQUIRE_ENDPOINTS)%',
+            ...array_map(
+                static fn (string $name): string => $container->hasParameter($name) ? "%$name%" : '',
+                ['kernel.environment', 'kernel.project_dir', 'kernel.cache_dir'],
+            ),
+        ]);
         foreach (['cfgstore.client' => 'open', 'cfgstore.state' => 'state'] as $id => $method) {
             $container->register($id, ClientInterface::class)
-                ->setFactory([Connection::class, $method])
-                ->setArguments([$options])
+                ->setFactory([new Reference('cfgstore.clients'), $method])
                 ->setPublic(true);
         }
         $container->setAlias(ClientInterface::class, 'cfgstore.client');

@@ -19,6 +19,7 @@ final class Configuration implements ConfigurationInterface
         $settings->variableNode('layers')->info('Prefixes in place of "prefix". The first that has a key wins.');
         $settings->booleanNode('merge')->info('Whether the documents of the layers are merged.');
         $settings->variableNode('endpoints')->info('The agent or the members, in place of cfgstore.endpoints.');
+        $settings->scalarNode('require_endpoints')->info('Whether a host without endpoints fails.');
         $settings->scalarNode('state_prefix')->info('The prefix of locks and semaphores.');
         $settings->variableNode('fake')->info('For tests: values, or a directory of files, in place of the store.');
 
