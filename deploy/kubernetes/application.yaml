@@ -26,7 +26,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # The agent admits its own user, so both containers run as www-data.
+      # The agent admits its own user, so both containers run as www-data, which is 82 in Alpine.
       securityContext:
         runAsNonRoot: true
         runAsUser: 33
@@ -80,6 +80,11 @@ spec:
           image: registry.example.org/shop:TAG
           ports:
             - {name: fastcgi, containerPort: 9000}
+          env:
+            # Without its settings, the pod fails instead of starting an empty store of its own.
+            - {name: CFGSTORE_REQUIRE_ENDPOINTS, value: "1"}
+            # For cfgctl.
+            - {name: CFGSTORE_ENDPOINTS, value: "unix:///run/cfgstore/agent.sock"}
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}

@@ -8,8 +8,8 @@ from guides.pages import ROOT
 NAMESPACE = "shop"
 
 
-def manifests() -> dict[tuple[str, str], dict]:
-    files = sorted((ROOT / "deploy/kubernetes").glob("*.yaml"))
+def manifests(folder: str = "") -> dict[tuple[str, str], dict]:
+    files = sorted((ROOT / "deploy/kubernetes" / folder).glob("*.yaml"))
     found = [document for file in files for document in yaml.safe_load_all(file.read_text())]
     return {(document["kind"], document["metadata"]["name"]): document for document in found}
 

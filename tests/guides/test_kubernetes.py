@@ -20,10 +20,14 @@ kubectl() {
 """
 
 
+def containers(spec: dict) -> list[dict]:
+    return [*spec.get("initContainers", []), *spec["containers"]]
+
+
 class Pod:
     def __init__(self, hosts: Hosts, workload: dict, name: str) -> None:
         self.hosts, self.name, self.spec = hosts, name, workload["spec"]["template"]["spec"]
-        self.container = [*self.spec.get("initContainers", []), *self.spec["containers"]][0]
+        self.container = next(each for each in containers(self.spec) if each["command"][0] == "cfgstored")
         volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
         for mount in self.container["volumeMounts"]:
             path, volume = mount["mountPath"], volumes.get(mount["name"])
@@ -33,6 +37,8 @@ class Pod:
             elif "secret" in volume:
                 secret = f"~/pods/secrets/{volume['secret']['secretName']}"
                 hosts.run(f"tar -C {secret} -c . | ssh root@{name} 'mkdir -p {path} && tar -C {path} -x'")
+            elif "hostPath" in volume:
+                self.run(f"rm -rf {path}; install -d -m 755 {path}")
             else:
                 self.run(f"install -d -m 777 {path}")
 
@@ -92,5 +98,47 @@ def test_page(world) -> None:
     replaced.start(ETCD_INITIAL_CLUSTER_STATE="existing")
     replaced.wait_for("readiness")
     replaced.run("/run/pod/enter cfgctl --no-start --timeout 60 get /shop/colour", '"red"')
-    for pod in shop, *members:
-        pod.stop()
+    shop.stop()
+    use_the_agent_of_a_node(hosts)
+    for member in members:
+        member.stop()
+
+
+def use_the_agent_of_a_node(hosts: Hosts) -> None:
+    """The host `shop` is now a node. Its pods have their own processes, network and /dev/shm, and share a directory."""
+    workloads = manifests("node")
+    agent = Pod(hosts, workloads["DaemonSet", "shop-cfgstore"], "shop")
+    agent.run(shlex.join(agent.spec["initContainers"][0]["command"]))
+    agent.start()
+    spec = workloads["Deployment", "shop"]["spec"]["template"]["spec"]
+    assert [volume for volume in spec["volumes"] if "hostPath" in volume] == agent.spec["volumes"][:1]
+    (settings,) = workloads["ConfigMap", "shop-cfgstore"]["data"].values()
+    hosts.path(PODS["shop"], "/run/pod/php.ini").write_text(settings)
+    (_, *wait), env = process(spec["initContainers"][0], "shop")
+
+    def php(*arguments: str) -> str:
+        user = "--reuid={runAsUser} --regid={runAsGroup}".format(**spec["securityContext"])
+        command = [*(f"{name}={value}" for name, value in env.items()), "php8.2", "-n", "-dcfgstore.timeout=60"]
+        command += [f"-dextension={hosts.scratch}/source/build/cfgstore.so", *arguments]
+        enter = f"mount -t tmpfs none /dev/shm; setpriv {user} --clear-groups env -i -C / {shlex.join(command)}"
+        return f"unshare --pid --fork --mount-proc --net sh -ec {shlex.quote(enter)}"
+
+    def in_pod(code: str) -> str:
+        return php("-c", "/run/pod/php.ini", "-r", f"$config = new Cfgstore\\Client(prefix: '/shop/'); {code}")
+
+    agent.run(php("-c", "/run/pod/php.ini", *wait))
+    agent.wait_for("readiness", "liveness")
+    hold = "$lock = $config->lock('job', ttl: 60.0); $config->put('held', 1); fgets(STDIN);"
+    contend = """while (!$config->has('held')) usleep(10000);
+        try { $config->lock('job', ttl: 60.0); } catch (Cfgstore\\Exception\\LockBusyException) { echo 'busy'; }"""
+    agent.run(f"({in_pod(contend)} >/run/pod/seen; echo) | {in_pod(hold)}; cat /run/pod/seen", "busy")
+    agent.run(php("-r", "new Cfgstore\\Client();") + " | grep -o 'needs the shared store'", "needs the shared store")
+
+    # An upgrade replaces the agent's pod with its data directory.
+    agent.stop()
+    agent.run(in_pod("echo $config->get('colour');"), "red")
+    agent.run("rm -r /var/lib/cfgstore/*")
+    agent.start()
+    agent.wait_for("readiness")
+    agent.run(in_pod("$config->put('colour', 'blue'); echo $config->get('colour');"), "blue")
+    agent.stop()

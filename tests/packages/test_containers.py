@@ -285,6 +285,11 @@ def test_manifests():
         levels = [f"pod-security.kubernetes.io/{mode}=restricted" for mode in ("enforce", "warn")]
         kubectl("label", "namespace", NAMESPACE, *levels)
         expect("created objects", apply(DEPLOY / "kubernetes").stdout.count(" created"), len(manifests()))
+        node = DEPLOY / "kubernetes/node"
+        expect("restricted allows hostPath", apply(node, "--dry-run=server", check=False).returncode == 0, False)
+        kubectl("create", "namespace", "privileged")
+        created = apply(node, "--namespace=privileged").stdout.count(" created")
+        expect("created objects of the node's agent", created, len(manifests("node")))
         members = (DEPLOY / "kubernetes/members.yaml").read_text()
         mistakes = [("fsGroup:", "fsgroup:", "unknown field"), ("drop: [ALL]", "drop: []", "PodSecurity")]
         for right, wrong, message in mistakes:
