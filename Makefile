@@ -10,12 +10,14 @@ PARTS ?=
 LTO ?= yes
 # PGO=yes adds profile-guided optimisation of cfgstored, which almost doubles that time.
 PGO ?= no
+# The platform of `make packages`: x86_64-gnu, x86_64-musl, aarch64-gnu or aarch64-musl. Default: this machine's.
+PLATFORM :=
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
 export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-releases test-situations test-upgrade freeze-release soak fuzz
-.PHONY: bench bench-php bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
+.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
+.PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
 
 help:
@@ -25,7 +27,7 @@ help:
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
 	@echo "make console            Builds the web console's page for a later cargo build."
 	@echo "make install            Copies that build below PREFIX (/usr/local) and DESTDIR; make uninstall removes it."
-	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/."
+	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/ (PLATFORM: see docs/platforms.md)."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
@@ -33,6 +35,7 @@ help:
 	@echo "make test-all           Runs each test-… target below that this machine can run, with one summary (hours)."
 	@echo "make setup-test         Installs the Debian packages for make test. Root can run it without a Rust toolchain."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
+	@echo "make test-platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
 	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
@@ -49,6 +52,7 @@ help:
 	@echo "make fuzz               Fuzzes the parser of each file format for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
+	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
@@ -79,9 +83,9 @@ uninstall:
 	@scripts/install.sh --remove $(BUILD) $(PARTS)
 
 packages:
-	@scripts/setup.sh packages
-	@scripts/build/build-portable.sh $(BUILD)/portable $(if $(filter no,$(LTO)),,--lto)
-	@scripts/package.py --max-glibc 2.28 $(BUILD)/portable dist
+	@scripts/setup.sh packages $(PLATFORM)
+	@CFGSTORE_PLATFORM=$(PLATFORM) scripts/build/build-portable.sh $(BUILD)/$(or $(PLATFORM),portable) $(if $(filter no,$(LTO)),,--lto)
+	@scripts/package.py --max-glibc 2.28 $(BUILD)/$(or $(PLATFORM),portable) dist$(PLATFORM:%=/%)
 
 demo:
 	@scripts/setup.sh demo
@@ -122,6 +126,9 @@ test-packages:
 	@php=$$(scripts/get-php.sh 8.4) && PHP_CONFIGS="$$php $$PHP_CONFIGS" $(MAKE) --no-print-directory packages
 	@CFGSTORE_BUILD_DIR=$(BUILD)/portable tests/run --long -m long -rfEP tests/packages
 
+test-platforms:
+	@scripts/test/test-platforms.sh $(PLATFORM)
+
 test-php-debug test-php-versions:
 	@PATH=$$PATH:/usr/sbin:/sbin scripts/test/prepare.sh
 	@CFGSTORE_BUILD_DIR=$(CURDIR)/build/test scripts/test/$@.sh
@@ -153,6 +160,12 @@ freeze-release:
 
 bench-php: setup-test build
 	@php-ext/bench/bench.sh
+
+bench-musl: MUSL := $(shell uname -m)-musl
+bench-musl: build
+	@$(MAKE) --no-print-directory packages PLATFORM=$(MUSL)
+	@php php-ext/bench/musl.php php $(abspath $(BUILD))/cfgstore.so "$$($$(scripts/get-php.sh 8.2 $(MUSL)) --php-binary)" \
+		$(abspath $(BUILD))/$(MUSL)/php/8.2/cfgstore.so $(BUILD)/cfgctl
 
 bench-languages: build
 	@scripts/setup.sh bench-languages

@@ -276,6 +276,7 @@
    <file name="core/client/src/settings/host/process.rs" role="src"/>
    <file name="core/client/src/settings/mod.rs" role="src"/>
    <file name="core/client/src/settings/options.rs" role="src"/>
+   <file name="core/client/src/settings/requirement.rs" role="src"/>
    <file name="core/client/src/settings/security.rs" role="src"/>
    <file name="core/client/src/settings/selection.rs" role="src"/>
    <file name="core/client/src/settings/trust.rs" role="src"/>
@@ -717,6 +718,7 @@
    <file name="core/mirror/src/releases/page.rs" role="src"/>
    <file name="core/mirror/src/releases/records.rs" role="src"/>
    <file name="core/mirror/src/releases/tally.rs" role="src"/>
+   <file name="core/mirror/src/shared.rs" role="src"/>
    <file name="core/mirror/src/snapshot.rs" role="src"/>
    <file name="core/mirror/src/sweep.rs" role="src"/>
    <file name="core/mirror/src/sys.rs" role="src"/>

@@ -3,7 +3,7 @@
 #
 #   docker build -f deploy/php.Dockerfile --build-arg PHP_IMAGE=php:8.4-fpm -t php-with-cfgstore .
 
-# Any variant with glibc: fpm, cli, apache or zts, but not alpine.
+# Any variant: fpm, cli, apache or zts, on Debian or on Alpine.
 ARG PHP_IMAGE=php:8.4-fpm
 ARG RUST_IMAGE=rust:1-slim-bookworm
 ARG NODE_IMAGE=node:22-bookworm-slim
@@ -19,10 +19,12 @@ FROM ${RUST_IMAGE} AS toolchain
 
 # An extension only fits the PHP against which it was compiled, so this stage starts from the same image.
 FROM ${PHP_IMAGE} AS compile
-RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev
+# Alpine cannot run the toolchain of RUST_IMAGE, and has its own, which comes first in PATH.
+RUN if [ -e /etc/alpine-release ]; then apk add --no-cache bash coreutils gcc musl-dev cargo clang-dev; \
+    else apt-get update && apt-get install -y --no-install-recommends libclang-dev; fi
 COPY --from=toolchain /usr/local/rustup /usr/local/rustup
 COPY --from=toolchain /usr/local/cargo /usr/local/cargo
-ENV RUSTUP_HOME=/usr/local/rustup CARGO_HOME=/usr/local/cargo PATH=/usr/local/cargo/bin:$PATH
+ENV RUSTUP_HOME=/usr/local/rustup CARGO_HOME=/usr/local/cargo PATH=$PATH:/usr/local/cargo/bin
 WORKDIR /src
 COPY --from=source /src .
 ARG CFGSTORE_COMMIT
@@ -30,6 +32,7 @@ RUN scripts/build.sh /out php server && DESTDIR=/installed scripts/install.sh /o
 
 FROM ${PHP_IMAGE}
 COPY --from=compile /installed/ /
-RUN echo extension=cfgstore.so >"$PHP_INI_DIR/conf.d/cfgstore.ini" \
+RUN if [ -e /etc/alpine-release ]; then apk add --no-cache libgcc; fi \
+    && echo extension=cfgstore.so >"$PHP_INI_DIR/conf.d/cfgstore.ini" \
     && php --ri cfgstore \
     && install -d -m 700 -o www-data -g www-data /var/lib/cfgstore

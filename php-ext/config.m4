@@ -11,6 +11,9 @@ AS_HELP_STRING([--without-cfgstore-server], [Neither build nor install cfgstored
 AC_ARG_WITH([cfgstore-build],
   [AS_HELP_STRING([--with-cfgstore-build=DIR], [Take the files from a finished build, and compile nothing])])
 
+AS_IF([bash -c 'realpath -ms /' >/dev/null 2>&1], [],
+  [AC_MSG_ERROR([the build needs bash and GNU coreutils. On Alpine, run: apk add bash coreutils])])
+
 CFGSTORE_SOURCE=$(cd "$abs_srcdir/.." && pwd)
 dnl pecl and ZIP archives drop the files' modes.
 test -x "$CFGSTORE_SOURCE/scripts/build.sh" || chmod +x "$CFGSTORE_SOURCE"/scripts/*.sh "$CFGSTORE_SOURCE"/scripts/build/*.sh

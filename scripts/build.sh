@@ -3,7 +3,7 @@
 # directory. It installs no package.
 # usage: build.sh DIRECTORY [--lto | --pgo] [server] [php] [c] [python]
 # --lto links cfgstored with link-time optimisation, and --pgo adds profile-guided optimisation.
-# CFGSTORE_PROFILE names another profile of Cargo.toml.
+# CFGSTORE_PROFILE names another profile of Cargo.toml. With CARGO_BUILD_TARGET, CFGSTORE_RUNNER names an emulator for it.
 set -euo pipefail
 out=$(realpath -m "${1:-$(dirname "$0")/../build}")
 mkdir -p "$out"
@@ -37,7 +37,7 @@ if [ "$profile" = server ]; then
     export RUSTC_WRAPPER=$PWD/scripts/build/rustc-lto.sh CARGO_PROFILE_SERVER_LTO=false
 fi
 "${CARGO:-cargo}" build --locked --profile "$profile" "${packages[@]}"
-target=${CARGO_TARGET_DIR:-target}/$profile
+target=${CARGO_TARGET_DIR:-target}/${CARGO_BUILD_TARGET:+$CARGO_BUILD_TARGET/}$profile
 
 # install replaces the file: a running process keeps the one it has mapped
 for part; do
@@ -45,8 +45,7 @@ for part; do
         server)
             install -m 755 "${server:-$target/cfgstored}" "$target/cfgctl" "$out/"
             rm -rf "${out:?}/share"
-            "$out/cfgstored" --write-manuals "$out/share"
-            "$out/cfgctl" --write-manuals "$out/share"
+            for program in cfgstored cfgctl; do ${CFGSTORE_RUNNER:+"$CFGSTORE_RUNNER"} "$out/$program" --write-manuals "$out/share"; done
             notices=core/console/page/licenses.txt.gz
             [ ! -e $notices ] || install -D -m 644 <(zcat $notices) "$out/share/doc/cfgstore/console-notices.txt"
             ;;

@@ -1,34 +1,38 @@
 #!/usr/bin/env bash
 # Prints the path of a php-config for the given PHP version. Its --php-binary runs on this machine, and its phpize is
-# in the same folder. A PHP that the machine lacks is put into target/php-versions/VERSION once:
-#   8.2, 8.4            Debian 12's and Debian 13's packages
-#   8.2-zts, 8.4-zts    a minimal thread-safe command line, compiled from the source of those packages
+# in the same folder. A PHP that the machine lacks is put into target/ once:
+#   8.2, 8.4            Debian 12's and Debian 13's packages, or for musl a build of their source
+#   8.2-zts, 8.4-zts    a minimal thread-safe command line, compiled from that source
+#   8.2-debug           a thread-safe build with the engine's checks for leaks, reference counts and immutable values
 #   others              conda-forge, which has 8.1 and 8.5 and needs micromamba
-# To use a version that no source has, such as 8.3, install it with that folder as its prefix.
-# usage: get-php.sh VERSION[-zts]
+# To use a version that no source has, such as 8.3, install it with the prefix target/php-versions/VERSION.
+# usage: get-php.sh VERSION[-zts | -debug] [PLATFORM]
 set -euo pipefail
-[[ $# -eq 1 && $1 =~ ^[0-9]+\.[0-9]+(-zts)?$ ]] || { echo "usage: get-php.sh VERSION[-zts], for example 8.4" >&2; exit 2; }
+[[ $# -le 2 && ${1:-} =~ ^[0-9]+\.[0-9]+(-zts|-debug)?$ ]] ||
+    { echo "usage: get-php.sh VERSION[-zts] [PLATFORM], for example 8.4" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-name=$1 version=${1%-zts}
+# shellcheck source=scripts/fetch/platform.sh
+. scripts/fetch/platform.sh
+use_platform "${2:-$own_platform}"
+name=$1 version=${1%-*}
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}")/php-versions/$name
+[ "$platform" = "$own_platform" ] || prefix=$platform_folder/php-$name
 declare -A debian_suites=([8.2]=bookworm [8.4]=trixie)
-
-# shellcheck source=scripts/fetch/debian-suite.sh
-. scripts/fetch/debian-suite.sh
 
 # Unpacks PHP with its libraries, and writes wrappers that run it with that suite's C library.
 # shellcheck disable=SC2016 # the wrappers expand these
 from_debian() {
     local root=$prefix/root libraries package program
-    use_debian deb "${debian_suites[$version]}" "$work"
+    use_debian deb "${debian_suites[$version]}" "$work" "${debian_arch:-}"
     "${apt[@]}" install --download-only --no-install-recommends "php$version"-{cli,cgi,fpm,apcu,intl,mbstring,xml,sqlite3,mysql}
     (cd "$work/archives" && "${apt[@]}" download "php$version-dev")
     mkdir -p "$root" "$prefix/bin"
     for package in "$work"/archives/*.deb; do dpkg-deb -x "$package" "$root"; done
-    libraries=$root/usr/lib/$(uname -m)-linux-gnu
+    libraries=$root/usr/lib/$arch-linux-gnu
     for program in bin/php bin/php-cgi sbin/php-fpm; do
-        printf '#!/bin/sh\nexec "%s" --argv0 "$0" --library-path "%s" "%s" -d "extension_dir=%s" "$@"\n' "$libraries"/ld-linux* \
-            "$libraries" "$root/usr/$program$version" "$root"/usr/lib/php/20* >"$prefix/bin/${program#*/}"
+        printf '#!/bin/sh\nexec %s "%s" --argv0 "$0" --library-path "%s" "%s" -d "extension_dir=%s" "$@"\n' "${runner[0]:-}" \
+            "$(find "$root" -type f -name 'ld-linux*')" "$libraries:$root/lib/$arch-linux-gnu" \
+            "$root/usr/$program$version" "$root"/usr/lib/php/20* >"$prefix/bin/${program#*/}"
     done
     printf '#!/bin/sh\n[ "$1" != --php-binary ] || exec echo "%s"\n"%s" "$@" | sed "s|/usr|%s|g"\n' \
         "$prefix/bin/php" "$root/usr/bin/php-config$version" "$root/usr" >"$prefix/bin/php-config"
@@ -37,15 +41,44 @@ from_debian() {
     chmod +x "$prefix"/bin/*
 }
 
-# Neither Debian nor conda-forge has a thread-safe PHP.
+# compile OPTION…: runs configure with these options, and make, in the current folder.
+compile() {
+    quietly ./configure --prefix="$prefix" ${runner:+"--host=$triple"} "$@"
+    # `make bench-musl` needs an engine as fast as Debian's. The rest of PHP is not worth the time.
+    [[ ! -d Zend || $name/$platform != 8.2/$(uname -m)-musl ]] ||
+        quietly make -j"$(nproc)" EXTRA_CFLAGS=-O2 Zend/zend_{execute,hash,alloc,variables}.lo
+    quietly make -j"$(nproc)"
+    quietly make install
+}
+
+# Neither Debian nor conda-forge has a PHP with threads or with musl.
 from_source() {
-    echo "get-php: compiling PHP $name, which takes a few minutes"
+    local options=(--disable-all --disable-phpdbg --without-pear)
+    echo "get-php: compiling PHP $name for $platform, which takes a few minutes"
     use_debian deb-src "${debian_suites[$version]}" "$work"
     cd "$work"
-    "${apt[@]}" source --download-only --tar-only "php$version"
-    mkdir php && tar xf php*.orig.tar.?z -C php --strip-components=1 && cd php
-    { CFLAGS=-O0 ./configure --prefix="$prefix" --disable-all --enable-zts --disable-cgi --disable-phpdbg --without-pear &&
-        make -j"$(nproc)" && make install; } >log 2>&1 || { tail -40 log; exit 1; }
+    debian_source "php$version"
+    # The machine's libraries, and valgrind's headers, do not fit musl.
+    export CFLAGS=-O0 PKG_CONFIG_LIBDIR=$prefix/lib/pkgconfig
+    case $name in
+        *-zts) options+=(--enable-zts --disable-cgi) ;;
+        *-debug) CFLAGS="-O0 -g1 -DZEND_RC_DEBUG=1" options+=(--enable-zts --enable-debug) ;;
+    esac
+    [ "$libc" = gnu ] || export CC=$platform_folder/cc
+    if [[ $name != *-zts ]]; then
+        # The extension's tests need these.
+        options+=(--enable-{fpm,posix,pcntl,opcache,ctype,session,tokenizer} --disable-opcache-jit --with-sodium)
+        debian_source libsodium
+        (cd libsodium && quietly autoreconf -i && compile --disable-shared --with-pic)
+    fi
+    (cd "php$version" && compile "${options[@]}")
+    emulate "$prefix"/{bin/php,bin/php-cgi,sbin/php-fpm}
+    [[ $name != *-zts ]] || return 0
+    debian_source php-apcu
+    # APCu's release has its sources in a folder of its own.
+    cd "$(dirname "$(find php-apcu -name config.m4 | head -1)")"
+    quietly "$prefix/bin/phpize"
+    compile --with-php-config="$prefix/bin/php-config"
 }
 
 from_conda() {
@@ -53,7 +86,7 @@ from_conda() {
     micromamba create -qy -p "$prefix" --override-channels -c conda-forge "php=$version"
 }
 
-if [ ! -x "$prefix/bin/php-config" ] && [ "$name" = "$version" ] && command -v "php-config$version"; then exit 0; fi
+if [[ ! -x $prefix/bin/php-config && $name/$platform = "$version/$own_platform" ]] && command -v "php-config$version"; then exit 0; fi
 mkdir -p "${prefix%/*}"
 exec 9>"$prefix.lock" && flock 9
 if [ ! -x "$prefix/bin/php-config" ]; then
@@ -61,11 +94,12 @@ if [ ! -x "$prefix/bin/php-config" ]; then
     # A failed attempt must leave nothing that looks like an installation.
     trap 'rm -rf "$work" "$prefix"' EXIT
     rm -rf "$work" "$prefix"
-    case $name in
-        8.2 | 8.4) from_debian ;;
-        8.2-zts | 8.4-zts) from_source ;;
-        *-zts) echo "get-php: there is no source for PHP $name: install it with the prefix $prefix" && exit 1 ;;
-        *) from_conda ;;
+    fetch_libc >&2
+    case $name/$platform in
+        8.[24]/*-gnu) from_debian ;;
+        8.[24]/*-musl | 8.[24]-*/"$own_platform") from_source ;;
+        *.[0-9]/"$own_platform") from_conda ;;
+        *) echo "get-php: there is no source for PHP $name on $platform: install it with the prefix $prefix" && exit 1 ;;
     esac >&2
     trap 'rm -rf "$work"' EXIT
 fi

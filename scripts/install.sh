@@ -61,7 +61,8 @@ server() {
 
 c-runtime() {
     place 644 "$build/libcfgstore.so.0" "$libdir/libcfgstore.so.0"
-    [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || PATH=$PATH:/sbin ldconfig
+    # musl has no cache of libraries.
+    [ -n "$root" ] || [ "$(id -u)" -ne 0 ] || [ -e /etc/alpine-release ] || PATH=$PATH:/sbin ldconfig
 }
 
 c-dev() {

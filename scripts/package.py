@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the Debian packages, the RPMs and a plain archive of a finished build for this machine's architecture.
+"""Writes the Debian packages, the RPMs and a plain archive of a finished build. For musl, it leaves out the first two.
 
 BUILD is the result of build-portable.sh, or that of build.sh with the extension for the PHP of $PHP_CONFIG.
 OUT then has the Debian packages, the archive, the wheel and SHA256SUMS, and these folders:
@@ -31,16 +31,27 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE = ROOT / "deploy/packages"
-MACHINE = platform.machine()
 ABOUT = """cfgstore keeps an application's configuration consistent across machines, and
 lets programs read it from shared memory. It is replicated with Raft, and also
 serves the clients of etcd and ZooKeeper."""
 # The libraries that the files may need, and their Debian packages. Those of glibc get a measured version instead.
 GLIBC = re.compile(r"(lib(c|m|dl|rt|pthread|util)|ld-linux-[\w-]+)\.so\.\d")
 LIBRARIES = {"libgcc_s.so.1": "libgcc-s1 | libgcc1"}
+DEBIAN_NAMES = {"x86_64": "amd64", "aarch64": "arm64"}
 TOOLS = {
     "deb": {"dpkg-deb": "dpkg"}, "rpm": {"rpmbuild": "rpm"}, "tar": {}, "composer": {}, "debug": {"xz": "xz-utils"},
 }
+
+
+@dataclass
+class Platform:
+    arch: str
+    """Such as x86_64 or aarch64."""
+    is_musl: bool
+
+    def tool(self, name: str) -> str:
+        """Returns the program of binutils that handles this platform's files."""
+        return f"{self.arch}-linux-gnu-{name}" if self.arch != platform.machine() else name
 
 
 @dataclass
@@ -69,6 +80,7 @@ class Package:
 
 @dataclass
 class Release:
+    platform: Platform
     version: str
     revision: str
     maintainer: str
@@ -149,20 +161,29 @@ def numbers(version: str) -> tuple[int, ...]:
 
 def needs(file: Path) -> tuple[str, list[str]]:
     """Returns the glibc version and the other libraries that a program or library needs."""
-    headers = run("objdump", "-p", file).replace("GLIBC_ABI_DT_RELR", "GLIBC_2.36")
-    libraries = [name for name in re.findall(r"NEEDED +(\S+)", headers) if not GLIBC.fullmatch(name)]
+    headers = run("readelf", "--dynamic", "--version-info", file).replace("GLIBC_ABI_DT_RELR", "GLIBC_2.36")
+    libraries = [name for name in re.findall(r"\(NEEDED\).*\[(.+)\]", headers) if not GLIBC.fullmatch(name)]
     return max(["2.17", *re.findall(r"GLIBC_([\d.]+)", headers)], key=numbers), libraries
 
 
-def check_portable(build: Path, work: Path, max_glibc: str | None) -> None:
+def musl_faults(file: Path) -> list[str]:
+    """musl is one library, libc.so, and its symbols have no versions."""
+    headers = run("readelf", "--dynamic", "--version-info", file)
+    return sorted({*re.findall(r"GLIBC_[\w.]+", headers), *re.findall(r"\(NEEDED\).*\[(.+)\]", headers)} - {"libc.so"})
+
+
+def check_portable(build: Path, work: Path, max_glibc: str | None, target: Platform) -> None:
     wheels = work / "wheels"
     for wheel in build.glob("wheel/*.whl"):
         zipfile.ZipFile(wheel).extractall(wheels / wheel.name)
     faults = []
     for tree in build, wheels:
         for file in filter(is_elf, files_in(tree)):
-            glibc, libraries = needs(file)
             name = file.relative_to(tree)
+            if target.is_musl:
+                faults += [f"{name} needs {other}, which musl lacks" for other in musl_faults(file)]
+                continue
+            glibc, libraries = needs(file)
             if max_glibc and numbers(glibc) > numbers(max_glibc):
                 faults.append(f"{name} needs glibc {glibc}, but {max_glibc} is the limit: use build-portable.sh")
             faults += [f"{name} needs {other}: add it to LIBRARIES" for other in libraries if other not in LIBRARIES]
@@ -194,13 +215,13 @@ def find_phps(build: Path) -> list[Php]:
     return [Php(version + ("-zts" if is_zts else ""), api, build / "cfgstore.so", oldest)]
 
 
-def strip(file: Path, stripped: Path, symbols: Path | None) -> None:
+def strip(objcopy: str, file: Path, stripped: Path, symbols: Path | None) -> None:
     """Copies a program or library without its symbols. gdb finds them by the build id, or beside it by their name."""
     stripped.parent.mkdir(parents=True, exist_ok=True)
     options = ["--strip-unneeded", "--remove-section=.comment"]
     if symbols:
         symbols.parent.mkdir(exist_ok=True)
-        run("objcopy", "--only-keep-debug", file, symbols)
+        run(objcopy, "--only-keep-debug", file, symbols)
         symbols.chmod(0o644)
         options.append(f"--add-gnu-debuglink={symbols}")
         if found := re.search(r"Build ID: (\w\w)(\w+)", run("readelf", "--notes", file)):
@@ -208,19 +229,19 @@ def strip(file: Path, stripped: Path, symbols: Path | None) -> None:
             link.parent.mkdir(parents=True, exist_ok=True)
             if not link.is_symlink():
                 link.symlink_to(f"../../{symbols.name}")
-    run("objcopy", *options, file, stripped)
+    run(objcopy, *options, file, stripped)
 
 
-def strip_build(build: Path, copy: Path, phps: list[Php], debug: Path | None) -> None:
+def strip_build(objcopy: str, build: Path, copy: Path, phps: list[Php], debug: Path | None) -> None:
     for name in "cfgstored", "cfgctl", "libcfgstore.so.0":
-        strip(build / name, copy / name, debug and debug / f"{name}.debug")
+        strip(objcopy, build / name, copy / name, debug and debug / f"{name}.debug")
     for php in phps:
         stripped = copy / "php" / php.version / "cfgstore.so"
-        strip(php.file, stripped, debug and debug / f"php{php.version}-cfgstore.so.debug")
+        strip(objcopy, php.file, stripped, debug and debug / f"php{php.version}-cfgstore.so.debug")
         php.file = stripped
     # Only Rust's own link-time optimisation reads the bitcode.
     unused = [f"--remove-section={name}" for name in (".llvmbc", ".llvmcmd", ".comment")]
-    run("objcopy", "-D", "--strip-debug", *unused, build / "libcfgstore.a", copy / "libcfgstore.a")
+    run(objcopy, "-D", "--strip-debug", *unused, build / "libcfgstore.a", copy / "libcfgstore.a")
     shutil.copytree(build / "share", copy / "share")
     for name in "cfgstore.h", "cfgstore.cdx.json":
         if (build / name).exists():
@@ -257,7 +278,7 @@ def stage(release: Release, package: Package, kind: str) -> Path:
         else:
             write(tree / "etc/php.d/40-cfgstore.ini", "extension=cfgstore.so\n")
         return tree
-    libdir = f"/usr/lib/{MACHINE}-linux-gnu" if is_deb else "/usr/lib64"
+    libdir = f"/usr/lib/{release.platform.arch}-linux-gnu" if is_deb else "/usr/lib64"
     install(release, tree, "/usr", libdir, package.part)
     if package.part == "c-runtime":
         # Programs that were linked to version 0.1 load this name, also on hosts without the development files.
@@ -318,7 +339,7 @@ def write_deb(release: Release, package: Package) -> None:
     if measured := [needs(file) for file in files if is_elf(file)]:
         depends.append(f"libc6 (>= {max((glibc for glibc, _ in measured), key=numbers)})")
         depends += sorted({LIBRARIES[name] for _, names in measured for name in names})
-    architecture = run("dpkg", "--print-architecture")
+    architecture = DEBIAN_NAMES.get(release.platform.arch) or run("dpkg", "--print-architecture")
     write(control / "control", fields(release, {
         "Package": package.deb,
         **({} if package.deb == "cfgstore" else {"Source": "cfgstore"}),
@@ -380,7 +401,8 @@ def write_rpm(release: Release, package: Package) -> None:
     macros = [f"_topdir {top}", f"_dbpath {top}/db", "__os_install_post %{nil}", "_build_id_links none"]
     macros += [f"_binary_payload {'w1.gzdio' if release.is_fast else 'w0.xzdio'}", "_buildhost localhost"]
     macros += ["use_source_date_epoch_as_buildtime 1", "clamp_mtime_to_source_date_epoch 1"]
-    run("rpmbuild", "-bb", *(f"--define={macro}" for macro in macros), top / "package.spec", TREE=str(tree))
+    options = [f"--target={release.platform.arch}-linux", *(f"--define={macro}" for macro in macros)]
+    run("rpmbuild", "-bb", *options, top / "package.spec", TREE=str(tree))
     (release.out / "rpm").mkdir(exist_ok=True)
     for file in top.glob("RPMS/*/*.rpm"):
         shutil.move(file, release.out / "rpm" / file.name)
@@ -430,27 +452,38 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def identify(build: Path) -> tuple[Platform, str]:
+    """Returns the platform and the version. build-portable.sh records them, because its programs may not run here."""
+    record = build / "platform"
+    text = record.read_text() if record.exists() else f"{platform.machine()}-gnu {run(build / 'cfgctl', '--version')}"
+    name, _, version = text.split()[:3]
+    return Platform(name.partition("-")[0], name.endswith("-musl")), version
+
+
 def main() -> None:
     arguments = parse_arguments()
     build, out, kinds = arguments.build.resolve(), arguments.out.resolve(), arguments.only or list(TOOLS)
     for name in "cfgstored", "cfgctl", "libcfgstore.so.0", "libcfgstore.a", "share":
         if not (build / name).exists():
             sys.exit(f"package: {build / name} is missing: build all parts first")
-    for tool, provider in [("objcopy", "binutils"), *(pair for kind in kinds for pair in TOOLS[kind].items())]:
+    target, version = identify(build)
+    kinds = [kind for kind in kinds if not target.is_musl or kind not in ("deb", "rpm")]
+    objcopy = target.tool("objcopy")
+    for tool, provider in [(objcopy, "binutils"), *(pair for kind in kinds for pair in TOOLS[kind].items())]:
         if not shutil.which(tool):
             sys.exit(f"package: {tool} is missing: install the package {provider}")
     if not (phps := find_phps(build)):
         sys.exit(f"package: {build} has no extension for PHP: build all parts first")
     os.umask(0o022)
     seconds = int(os.environ.setdefault("SOURCE_DATE_EPOCH", str(int(time.time()))))
-    version = run(build / "cfgctl", "--version").split()[1]
     with tempfile.TemporaryDirectory(prefix="cfgstore-package-") as directory:
         work = Path(directory)
-        check_portable(build, work, arguments.max_glibc)
+        check_portable(build, work, arguments.max_glibc, target)
         release = Release(
-            version, arguments.revision, arguments.maintainer, seconds, arguments.fast, work / "build", work, out
+            target, version, arguments.revision, arguments.maintainer, seconds, arguments.fast,
+            work / "build", work, out,
         )
-        strip_build(build, release.build, phps, work / "debug" if "debug" in kinds else None)
+        strip_build(objcopy, build, release.build, phps, work / "debug" if "debug" in kinds else None)
         out.mkdir(parents=True, exist_ok=True)
         for file in results_in(out):
             file.unlink()
@@ -459,7 +492,7 @@ def main() -> None:
                 write_deb(release, package)
             if "rpm" in kinds:
                 write_rpm(release, package)
-        name = f"cfgstore-{version}-linux-{MACHINE}"
+        name = f"cfgstore-{version}-linux-{target.arch}{'-musl' if target.is_musl else ''}"
         if "tar" in kinds:
             write_archive(release, phps, name)
         if "composer" in kinds:

@@ -2,7 +2,7 @@
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
 # --without-rust does not demand a Rust toolchain, because root may install the packages for another user who has it.
-# usage: setup.sh [--without-rust] [build PART… | console | demo | packages | test | test-frameworks | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [--without-rust] [build PART… | console | demo | packages [PLATFORM] | test | test-frameworks | test-platforms | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -58,7 +58,17 @@ fi
 [[ ${1:-} == @(packages|test-packages) ]] && needed+=("rpmbuild:rpm" "xz:xz-utils")
 [ "${1:-}" = test-packages ] && needed+=("mmdebstrap:mmdebstrap" "lintian:lintian")
 [ "${1:-}" = test-packages ] && needed+=("buildah:buildah" "bwrap:bubblewrap" "cgi-fcgi:libfcgi-bin" "ip:iproute2" "curl:curl" "openssl:openssl" "/usr/lib/python3/dist-packages/yaml:python3-yaml")
-[ "${1:-}" = php-debug ] && needed+=("php-cgi8.2:php8.2-cgi" "/usr/include/sodium.h:libsodium-dev" "pkg-config:pkg-config" "autoconf:autoconf")
+[[ ${1:-} = php-debug || ${2:-} == *-musl ]] && needed+=("pkg-config:pkg-config" "autoconf:autoconf" "automake:automake" "libtoolize:libtool")
+if [[ ${1:-} = packages && ${2:-} =~ ^(x86_64|aarch64)-(gnu|musl)$ ]]; then
+    arch=${BASH_REMATCH[1]}
+    if [ "$arch" != "$(uname -m)" ]; then
+        needed+=("qemu-$arch-static:qemu-user-static" "$arch-linux-gnu-objcopy:binutils-${arch/_/-}-linux-gnu")
+        [[ $2 != *-musl ]] || needed+=("$arch-linux-gnu-gcc:gcc-${arch/_/-}-linux-gnu")
+    elif [[ $2 == *-musl ]]; then
+        needed+=("/lib/ld-musl-$arch.so.1:musl")
+    fi
+fi
+[ "${1:-}" = test-platforms ] && needed+=("/usr/share/doc/busybox-static:busybox-static" "setcap:libcap2-bin")
 [ "${1:-}" = php-source ] && needed+=("pecl:php-pear" "make:make")
 [ "${1:-}" = bench-languages ] && needed+=("redis-server:redis-server")
 [ "${1:-}" = bench-monitoring ] && needed+=("perf:linux-perf")

@@ -42,8 +42,8 @@ jobs:
     needs: source
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
+        platform: [x86_64-gnu, x86_64-musl, aarch64-gnu, aarch64-musl]
+    runs-on: ubuntu-24.04
     # Debian 12 with Rust.
     container: rust:1-bookworm
     timeout-minutes: 180
@@ -51,24 +51,27 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Build the packages, with the extension for the PHP of Debian 12 and 13
+      - name: Build the packages, with the extension for PHP 8.2 and 8.4
         env:
           # git refuses a checkout that belongs to another user than the container's.
           CFGSTORE_COMMIT: ${{ github.sha }}
+          PLATFORM: ${{ matrix.platform }}
         run: |
-          php84=$(scripts/get-php.sh 8.4)
-          PHP_CONFIGS=$php84 make packages
+          rustup target add "${PLATFORM/-/-unknown-linux-}"
+          make packages PLATFORM="$PLATFORM" PHP_VERSIONS="8.2 8.4"
       - uses: actions/upload-artifact@v5
         with:
-          name: packages-${{ matrix.runner }}
-          path: dist
+          name: packages-${{ matrix.platform }}
+          path: dist/${{ matrix.platform }}
           if-no-files-found: error
 
   image:
     needs: packages
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        include:
+          - {runner: ubuntu-24.04, platform: x86_64-gnu}
+          - {runner: ubuntu-24.04-arm, platform: aarch64-gnu}
     runs-on: ${{ matrix.runner }}
     steps:
       - uses: actions/checkout@v5
@@ -76,7 +79,7 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
-          name: packages-${{ matrix.runner }}
+          name: packages-${{ matrix.platform }}
           path: dist
       # Docker's default builder cannot write archives. This type of archive is an OCI layout that also has the
       # manifest which `docker load` needs.
@@ -115,7 +118,7 @@ jobs:
         id: collect
         run: |
           for directory in artifacts/packages-*; do (cd "$directory" && sha256sum --check --quiet SHA256SUMS); done
-          # Every architecture writes the same Composer package.
+          # Every platform writes the same Composer package.
           find artifacts -path '*/composer/*' | tail -n +2 | xargs -r rm
           mkdir release
           find artifacts -type f ! -name SHA256SUMS -print0 | xargs -0 ln --target-directory=release

@@ -21,7 +21,7 @@ SOURCES = [
     *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "build/rustc-lto", "install")),
     "scripts/build/npm-packages.mjs",
 ]
-TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/")
+TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/|/mirror/model/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
 WORKSPACE = [
     *(f"{member}/{name}" for member in ("ffi", "bindings/python", "tests") for name in ("Cargo.toml", "src/lib.rs")),

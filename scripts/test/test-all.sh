@@ -26,6 +26,7 @@ run test-consul micromamba
 run test-monitoring root
 run test-zookeeper root
 run test-upgrade
+run test-platforms root micromamba
 run test-packages root micromamba
 printf '%-20s%s\n' "${summary[@]}"
 exit "$status"

@@ -1,6 +1,7 @@
 """Runs the table of cases through PHP, C, Python and PHP's fake. See README.md."""
 
 import itertools
+import os
 import queue
 import re
 import signal
@@ -48,7 +49,7 @@ def languages(shared_world: World) -> list[Language]:
         # PHP always uses an agent.
         Language("php", [*php, f"{HERE}/interpreter.php"], missing_setups=("direct",)),
         Language("c", [program]),
-        Language("python", [sys.executable, "-B", "-S", f"{HERE}/interpreter.py"]),
+        Language("python", [os.environ.get("CFGSTORE_PYTHON", sys.executable), "-B", "-S", f"{HERE}/interpreter.py"]),
         Language("fake", ["php", "-n", "-d", "display_errors=stderr", f"{HERE}/interpreter.php", "fake"], is_fake=True),
     ]
 

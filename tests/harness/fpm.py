@@ -3,6 +3,7 @@
 import contextlib
 import functools
 import itertools
+import os
 import signal
 import struct
 
@@ -14,7 +15,8 @@ BEGIN_REQUEST, PARAMS, STDIN, STDOUT = 1, 4, 5, 6
 
 @functools.cache
 def program():
-    return "/usr/sbin/php-fpm" + run("php", "-n", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;").stdout
+    version = run("php", "-n", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;").stdout
+    return os.environ.get("CFGSTORE_PHP_FPM", f"/usr/sbin/php-fpm{version}")
 
 
 class Fpm:

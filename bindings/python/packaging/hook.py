@@ -1,7 +1,7 @@
 """Adds the module, cfgstored and cfgctl to the wheel.
 
-scripts/build.sh builds them, unless CFGSTORE_WHEEL_BUILD names the result of it. CFGSTORE_WHEEL_SYSTEM names the
-systems on which that runs, such as manylinux_2_28.
+scripts/build.sh builds them, unless CFGSTORE_WHEEL_BUILD names the result of it. CFGSTORE_WHEEL_PLATFORM names the
+systems on which that runs, such as manylinux_2_28_x86_64, and STRIP a strip for them.
 """
 
 from __future__ import annotations
@@ -29,9 +29,10 @@ class Hook(BuildHookInterface):  # type: ignore[type-arg]
         if build == work:
             self.run("bash", "scripts/build.sh", build, "server", "python")
         stripped, programs, module = work / "stripped", ("cfgstored", "cfgctl"), "cfgstore.abi3.so"
+        strip = f"--strip-program={os.environ.get('STRIP', 'strip')}"
         for file in (*(build / name for name in programs), build / "python" / module):
-            self.run("install", "-D", "--strip", file, stripped / file.name)
+            self.run("install", "-D", "--strip", strip, file, stripped / file.name)
         build_data["shared_scripts"] = {str(stripped / name): name for name in programs}
         build_data["force_include"] = {str(stripped / module): f"cfgstore/{module}"}
         build_data["pure_python"] = False
-        build_data["tag"] = f"cp39-abi3-{os.environ.get('CFGSTORE_WHEEL_SYSTEM', 'linux')}_{platform.machine()}"
+        build_data["tag"] = "cp39-abi3-" + os.environ.get("CFGSTORE_WHEEL_PLATFORM", f"linux_{platform.machine()}")
