@@ -239,7 +239,8 @@ final class Connection
         if (!extension_loaded('cfgstore')) {
             throw new UnavailableException(
                 'The PHP extension cfgstore is not loaded. Install it and add "extension=cfgstore.so" to php.ini. '
-                . 'For tests and development without it, set the option "fake" to an array of values or a directory.',
+                . 'For tests and development without it, set the option "fake" to an array of values or a directory. '
+                . 'In Laravel and Symfony, the variable CFGSTORE_FAKE does that.',
             );
         }
         if (!is_subclass_of(Client::class, ClientInterface::class)) {
