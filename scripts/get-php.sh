@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Prints the path of a php-config for the given PHP version. Its --php-binary runs on this machine, and its phpize is
 # in the same folder. A PHP that the machine lacks is put into target/ once:
-#   8.2, 8.4            Debian 12's and Debian 13's packages, or for musl a build of their source
+#   8.2, 8.4            Debian 12's and Debian 13's packages. For musl, the headers of their source, and a build of 8.2
+#                       for this machine's processor
 #   8.2-zts, 8.4-zts    a minimal thread-safe command line, compiled from that source
 #   8.2-debug           a thread-safe build with the engine's checks for leaks, reference counts and immutable values
 #   others              conda-forge, which has 8.1 and 8.5 and needs micromamba
@@ -43,9 +44,9 @@ from_debian() {
 
 # compile OPTION…: runs configure with these options, and make, in the current folder.
 compile() {
-    quietly ./configure --prefix="$prefix" ${runner:+"--host=$triple"} "$@"
+    quietly ./configure --prefix="$prefix" "$@"
     # `make bench-musl` needs an engine as fast as Debian's. The rest of PHP is not worth the time.
-    [[ ! -d Zend || $name/$platform != 8.2/$(uname -m)-musl ]] ||
+    [[ ! -d Zend || $libc != musl ]] ||
         quietly make -j"$(nproc)" EXTRA_CFLAGS=-O2 Zend/zend_{execute,hash,alloc,variables}.lo
     quietly make -j"$(nproc)"
     quietly make install
@@ -72,13 +73,25 @@ from_source() {
         (cd libsodium && quietly autoreconf -i && compile --disable-shared --with-pic)
     fi
     (cd "php$version" && compile "${options[@]}")
-    emulate "$prefix"/{bin/php,bin/php-cgi,sbin/php-fpm}
     [[ $name != *-zts ]] || return 0
     debian_source php-apcu
     # APCu's release has its sources in a folder of its own.
     cd "$(dirname "$(find php-apcu -name config.m4 | head -1)")"
     quietly "$prefix/bin/phpize"
     compile --with-php-config="$prefix/bin/php-config"
+}
+
+# A build of the extension needs the headers for its platform, but asks the program only for its version.
+headers_only() {
+    local config
+    config=$(scripts/get-php.sh "$version")
+    use_debian deb-src "${debian_suites[$version]}" "$work"
+    cd "$work"
+    debian_source "php$version"
+    cd "php$version"
+    CC=$platform_folder/cc PKG_CONFIG_LIBDIR=/nonexistent quietly ./configure --prefix="$prefix" --host="$triple" --disable-all
+    quietly make install-headers install-programs install-build
+    ln -s "$("$config" --php-binary)" "$prefix/bin/php"
 }
 
 from_conda() {
@@ -97,7 +110,8 @@ if [ ! -x "$prefix/bin/php-config" ]; then
     fetch_libc >&2
     case $name/$platform in
         8.[24]/*-gnu) from_debian ;;
-        8.[24]/*-musl | 8.[24]-*/"$own_platform") from_source ;;
+        8.2/"$(uname -m)"-musl | 8.[24]-*/"$own_platform") from_source ;;
+        8.[24]/*-musl) headers_only ;;
         *.[0-9]/"$own_platform") from_conda ;;
         *) echo "get-php: there is no source for PHP $name on $platform: install it with the prefix $prefix" && exit 1 ;;
     esac >&2

@@ -42,6 +42,7 @@ CARGO_TARGET_DIR=$target/model cargo test --quiet --locked --manifest-path core/
 PATH=$PATH:/usr/sbin:/sbin scripts/test/prepare.sh
 for name; do
     use_platform "$name"
+    [[ ${#runner[@]} -eq 0 || $libc = gnu ]] || { echo "test-platforms: there is no PHP to test $platform with" >&2 && exit 2; }
     "${MAKE:-make}" --no-print-directory packages PLATFORM="$platform" PHP_VERSIONS=8.2 LTO="${LTO:-no}"
     config=$(scripts/get-php.sh 8.2 "$platform") build=$PWD/build/test-$platform
     php=${config%/bin/*} python=$platform_folder/python/python3.11/python
