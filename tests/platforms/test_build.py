@@ -91,6 +91,7 @@ def test_data_backups_and_mirrors_move(world, source, target):
         return host.ctl("get", "", "--prefix"), host.ctl("get", "größe", "--rev", "3")
 
     expected, host.build = content(host), target
+    host.variables = {"PATH": "/usr/bin"} if target == NATIVE else {}
     assert host.php("echo (new Cfgstore\\Client())->get('größe.n');") == "-2"
     # The log is replayed after a kill, and the checkpoint is read after a stop.
     host.kill()
