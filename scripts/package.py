@@ -159,17 +159,23 @@ def numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))
 
 
+def imports(file: Path) -> tuple[list[str], list[str]]:
+    """Returns the versions of glibc's symbols and the libraries that a program or library names."""
+    headers = run("readelf", "--dynamic", "--version-info", file).replace("GLIBC_ABI_DT_RELR", "GLIBC_2.36")
+    return re.findall(r"GLIBC_([\w.]+)", headers), re.findall(r"\(NEEDED\).*\[(.+)\]", headers)
+
+
 def needs(file: Path) -> tuple[str, list[str]]:
     """Returns the glibc version and the other libraries that a program or library needs."""
-    headers = run("readelf", "--dynamic", "--version-info", file).replace("GLIBC_ABI_DT_RELR", "GLIBC_2.36")
-    libraries = [name for name in re.findall(r"\(NEEDED\).*\[(.+)\]", headers) if not GLIBC.fullmatch(name)]
-    return max(["2.17", *re.findall(r"GLIBC_([\d.]+)", headers)], key=numbers), libraries
+    versions, libraries = imports(file)
+    newest = max(["2.17", *(version for version in versions if version[0].isdigit())], key=numbers)
+    return newest, [name for name in libraries if not GLIBC.fullmatch(name)]
 
 
 def musl_faults(file: Path) -> list[str]:
     """musl is one library, libc.so, and its symbols have no versions."""
-    headers = run("readelf", "--dynamic", "--version-info", file)
-    return sorted({*re.findall(r"GLIBC_[\w.]+", headers), *re.findall(r"\(NEEDED\).*\[(.+)\]", headers)} - {"libc.so"})
+    versions, libraries = imports(file)
+    return sorted({*(f"GLIBC_{version}" for version in versions), *libraries} - {"libc.so"})
 
 
 def check_portable(build: Path, work: Path, max_glibc: str | None, target: Platform) -> None:
