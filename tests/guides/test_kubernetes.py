@@ -129,7 +129,7 @@ def use_the_agent_of_a_node(hosts: Hosts) -> None:
     agent.run(php("-c", "/run/pod/php.ini", *wait))
     agent.wait_for("readiness", "liveness")
     hold = "$lock = $config->lock('job', ttl: 60.0); $config->put('held', 1); fgets(STDIN);"
-    contend = """while (!$config->has('held')) usleep(10000);
+    contend = """if (!$config->has('held')) foreach ($config->watch('held', timeout: 120.0) as $change) break;
         try { $config->lock('job', ttl: 60.0); } catch (Cfgstore\\Exception\\LockBusyException) { echo 'busy'; }"""
     agent.run(f"({in_pod(contend)} >/run/pod/seen; echo) | {in_pod(hold)}; cat /run/pod/seen", "busy")
     agent.run(php("-r", "new Cfgstore\\Client();") + " | grep -o 'needs the shared store'", "needs the shared store")
