@@ -49,7 +49,7 @@ help:
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default 194d852a)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
-	@echo "make fuzz               Fuzzes the parser of each file format for ten minutes."
+	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."

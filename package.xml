@@ -39,6 +39,7 @@
    <file name="core/cli/src/arguments/change_sets.rs" role="src"/>
    <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
+   <file name="core/cli/src/arguments/flags.rs" role="src"/>
    <file name="core/cli/src/arguments/history.rs" role="src"/>
    <file name="core/cli/src/arguments/keyring.rs" role="src"/>
    <file name="core/cli/src/arguments/keys.rs" role="src"/>
@@ -92,6 +93,9 @@
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
+   <file name="core/cli/src/commands/flags.rs" role="src"/>
+   <file name="core/cli/src/commands/flags/edit.rs" role="src"/>
+   <file name="core/cli/src/commands/flags/file.rs" role="src"/>
    <file name="core/cli/src/commands/history.rs" role="src"/>
    <file name="core/cli/src/commands/history/blame.rs" role="src"/>
    <file name="core/cli/src/commands/history/compare.rs" role="src"/>
@@ -323,6 +327,8 @@
    <file name="core/console/Cargo.toml" role="src"/>
    <file name="core/console/build.rs" role="src"/>
    <file name="core/console/page/.gitignore" role="src"/>
+   <file name="core/console/src/calls.rs" role="src"/>
+   <file name="core/console/src/flags.rs" role="src"/>
    <file name="core/console/src/guard.rs" role="src"/>
    <file name="core/console/src/lib.rs" role="src"/>
    <file name="core/console/src/local/mod.rs" role="src"/>
@@ -655,6 +661,18 @@
    <file name="core/etcd-snapshot/src/lib.rs" role="src"/>
    <file name="core/etcd-snapshot/src/load.rs" role="src"/>
    <file name="core/etcd-snapshot/src/save.rs" role="src"/>
+   <file name="core/flags/Cargo.toml" role="src"/>
+   <file name="core/flags/src/bucket.rs" role="src"/>
+   <file name="core/flags/src/condition.rs" role="src"/>
+   <file name="core/flags/src/context.rs" role="src"/>
+   <file name="core/flags/src/evaluation.rs" role="src"/>
+   <file name="core/flags/src/flag.rs" role="src"/>
+   <file name="core/flags/src/form.rs" role="src"/>
+   <file name="core/flags/src/lib.rs" role="src"/>
+   <file name="core/flags/src/operators.rs" role="src"/>
+   <file name="core/flags/src/outcome.rs" role="src"/>
+   <file name="core/flags/src/rule.rs" role="src"/>
+   <file name="core/flags/src/value.rs" role="src"/>
    <file name="core/gateway/Cargo.toml" role="src"/>
    <file name="core/gateway/src/codec.rs" role="src"/>
    <file name="core/gateway/src/discard.rs" role="src"/>
@@ -685,6 +703,7 @@
    <file name="core/local/src/source/follow.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
+   <file name="core/local/src/store/flags.rs" role="src"/>
    <file name="core/local/src/store/layered.rs" role="src"/>
    <file name="core/local/src/store/lock.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
@@ -796,6 +815,7 @@
    <file name="core/releases/src/lib.rs" role="src"/>
    <file name="core/releases/src/records.rs" role="src"/>
    <file name="core/releases/src/steps.rs" role="src"/>
+   <file name="core/releases/src/subjects.rs" role="src"/>
    <file name="core/replica/Cargo.toml" role="src"/>
    <file name="core/replica/benches/group_commit.rs" role="src"/>
    <file name="core/replica/benches/restart.rs" role="src"/>
@@ -1367,6 +1387,7 @@
    <file name="php-ext/src/api/diff.rs" role="src"/>
    <file name="php-ext/src/api/entry.rs" role="src"/>
    <file name="php-ext/src/api/exceptions.rs" role="src"/>
+   <file name="php-ext/src/api/flags.rs" role="src"/>
    <file name="php-ext/src/api/getters.rs" role="src"/>
    <file name="php-ext/src/api/history.rs" role="src"/>
    <file name="php-ext/src/api/interfaces.rs" role="src"/>
@@ -1402,6 +1423,7 @@
    <file name="php-ext/src/lib.rs" role="src"/>
    <file name="php-ext/src/module.rs" role="src"/>
    <file name="php-ext/src/read/clock.rs" role="src"/>
+   <file name="php-ext/src/read/flag.rs" role="src"/>
    <file name="php-ext/src/read/frozen.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>
    <file name="php-ext/src/read/lottery.rs" role="src"/>

@@ -208,6 +208,10 @@ namespace Cfgstore {
 
         /** See Client::cacheKey(). A view has the lots of the request that took it. */
         public function cacheKey(): string {}
+
+        public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed {}
+
+        public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails {}
     }
 
     /**
@@ -1135,6 +1139,19 @@ namespace Cfgstore {
         public function cacheKey(): string {}
 
         /**
+         * Returns the value of the flag in the key `flags/$name` of the first layer that has it; see docs/flags.md.
+         *
+         * It never throws. A flag that is missing, off, invalid, unreadable or of another type than $default gives
+         * $default. Null accepts every type. The fake has this method too, but the interfaces lack it.
+         *
+         * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'.
+         */
+        public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed {}
+
+        /** Like flag(), with the reason. */
+        public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails {}
+
+        /**
          * Moves the reads of this process to the newest revision on this host, and returns it.
          *
          * @throws Exception\ExceptionInterface  See revision().
@@ -1157,6 +1174,15 @@ namespace Cfgstore {
          * nothing. See docs/workers.md.
          */
         public function beginRequest(): void {}
+
+        /**
+         * Names the user of the running request or unit of work, for all clients, in place of `cfgstore.subject_cookie`.
+         * A release with steps such as 'users:10%' gives all requests of one subject the same values. Call it before
+         * the first read of a released key, which decides for the request. The fake has it too, but the interfaces lack it.
+         *
+         * @throws Exception\TooLargeException  The subject has more than 4096 bytes.
+         */
+        public function setSubject(string $subject): void {}
 
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
@@ -1227,6 +1253,25 @@ namespace Cfgstore {
         public readonly int $createRevision;
         /** Number of writes since the key was created, starting at 1. */
         public readonly int $version;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The value of a flag, and why.
+     */
+    final class FlagDetails
+    {
+        /** The value of the variant, or the caller's default. */
+        public readonly mixed $value;
+        /** The name of the variant, or null for the caller's default. */
+        public readonly ?string $variant;
+        /** STATIC, TARGETING_MATCH, DEFAULT, DISABLED or ERROR. */
+        public readonly string $reason;
+        /** FLAG_NOT_FOUND, PARSE_ERROR, TYPE_MISMATCH, INVALID_CONTEXT or GENERAL. */
+        public readonly ?string $error;
+        /** What has gone wrong. */
+        public readonly ?string $message;
 
         private function __construct() {}
     }
@@ -1447,7 +1492,8 @@ namespace Cfgstore {
          *
          * This method and the four below return the change set in its new state, without $differences and $violations.
          *
-         * @param list<string> $steps       Each is like '10%', 'hosts:10%' or 'label:ring=0'. By default 1%, 10%, 50%, 100%.
+         * @param list<string> $steps       Each is like '10%', 'users:10%', 'hosts:10%' or 'label:ring=0'.
+         *                                  By default 1%, 10%, 50%, 100%.
          * @param ?float       $wait        The least seconds of each step. By default 300.
          * @param bool         $manual      Whether only advance() ends a step. The judge still withdraws.
          * @param ?int         $minRequests The least number of requests with the candidates in each step. By default 100.

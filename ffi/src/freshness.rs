@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use cfgstore_client::Result;
 use cfgstore_local::Store;
+use cfgstore_local::releases::MAX_SUBJECT_BYTES;
 
-use crate::boundary::{handle, invalid, optional, out, reading, set, unfailing};
+use crate::boundary::{bytes, handle, invalid, optional, out, reading, set, unfailing};
 use crate::error::{CFGSTORE_MESSAGE_BYTES, c_message, cfgstore_error_t};
 use crate::status::cfgstore_status_t;
 use crate::store::cfgstore_t;
@@ -117,6 +118,21 @@ pub unsafe extern "C" fn cfgstore_pinned(
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_begin_request(store: *const cfgstore_t) {
     unfailing(None, || optional(store).map(|store| store.store.begin_request()));
+}
+
+/// Names the user of the running unit of work, in at most 4096 bytes. A release with steps such as users:10% then gives
+/// all their units the same values. Call it before the first read. Without a unit, it does nothing.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_set_subject(
+    store: *const cfgstore_t,
+    subject: *const c_char,
+    subject_length: usize,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let subject = bytes(subject.cast(), subject_length, MAX_SUBJECT_BYTES, "subject")?;
+        handle(store, "store")?.store.set_subject(subject)
+    })
 }
 
 /// Ends the unit of work, if there is one. It unpins the store, and releases the locks, jobs, candidacies and

@@ -23,6 +23,16 @@ bool cfg_has_request_method(void)
 	return SG(request_info).request_method != NULL;
 }
 
+const char *cfg_cookie_header(void)
+{
+	return SG(request_info).cookie_data;
+}
+
+bool cfg_is_list(HashTable *array)
+{
+	return zend_array_is_list(array);
+}
+
 /* The "real" peak would include memory that the worker has kept from earlier requests. */
 size_t cfg_peak_memory(void)
 {

@@ -20,7 +20,7 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<26> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<27> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.require_endpoints", c"auto", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
@@ -35,6 +35,7 @@ static ENTRIES: IniEntryDefs<26> = IniEntryDefs::new([
     entry(c"cfgstore.value_mode", c"auto", Permission::System),
     entry(c"cfgstore.consistency", c"auto", Permission::All),
     entry(c"cfgstore.release", c"auto", Permission::All),
+    entry(c"cfgstore.subject_cookie", c"", Permission::All),
     entry(c"cfgstore.stale_after", c"30", Permission::All),
     entry(c"cfgstore.on_stale", c"serve", Permission::All),
     entry(c"cfgstore.trace", c"1", Permission::All),
@@ -76,6 +77,7 @@ pub struct Settings {
     consistency_follows_request: Cell<bool>,
     /// `None` stands for "auto", which depends on the unit of work.
     pub release: Cell<Option<ReleaseMode>>,
+    pub subject_cookie: RefCell<Vec<u8>>,
     /// Zero means that the mirror never counts as stale.
     pub stale_after: Cell<Duration>,
     pub throw_on_stale: Cell<bool>,
@@ -166,6 +168,7 @@ impl Settings {
                     Some(ReleaseMode::parse(value).ok_or(r#""auto", "off", "request", "host" or "canary""#)?)
                 }
             }),
+            b"cfgstore.subject_cookie" => set_text(&self.subject_cookie, value)?,
             b"cfgstore.stale_after" => self.stale_after.set(parse_seconds(value)?),
             b"cfgstore.on_stale" => self.throw_on_stale.set(match value {
                 b"serve" => false,

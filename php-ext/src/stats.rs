@@ -61,6 +61,12 @@ pub fn count_exception(class: &str) {
     }
 }
 
+pub fn count_flag_error() {
+    globals()
+        .registry
+        .with_stats_slot(|slot| slot.add(counter::FLAG_ERRORS, 1));
+}
+
 pub fn exception_counter(class: &str) -> Option<usize> {
     let kind = class
         .strip_prefix(r"Cfgstore\Exception\")?

@@ -18,7 +18,7 @@ HEADER = """<?php
 // phpcs:ignoreFile
 
 """
-DATA_CLASSES = {"Entry", "Change", "ChangeType"}
+DATA_CLASSES = {"Entry", "Change", "ChangeType", "FlagDetails"}
 NAMESPACE = re.compile(r"^namespace ?([\w\\]*) \{\n(.*?)^\}\n", re.MULTILINE | re.DOTALL)
 DECLARATION = re.compile(
     r"^(?:    /\*\*(?:(?!\*/).)*\*/\n)?"

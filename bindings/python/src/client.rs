@@ -471,6 +471,13 @@ impl Client {
         )
     }
 
+    /// Names the user of the running unit of work, in at most 4096 bytes. A release with steps such as users:10% then
+    /// gives all their units the same values. Call it before the first read. Without a unit, it does nothing.
+    fn set_subject(&self, py: Python<'_>, subject: Key) -> PyResult<()> {
+        self.0
+            .reading_if(py, |_| true, move |store| store.set_subject(&subject.0))
+    }
+
     /// Ends the unit of work, if there is one. It unpins the client, and releases the locks, jobs, candidacies and
     /// barriers that were acquired through it in the unit.
     ///

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use cfgstore_client::{Client, Result};
-use cfgstore_local::{Cursor, ReadGuard, Store};
+use cfgstore_local::flags::FOLDER;
+use cfgstore_local::{Compiled, Cursor, ReadGuard, Store};
 use pyo3::prelude::*;
 
 use crate::argument::borrow_key;
@@ -274,6 +275,19 @@ impl Handle {
         self.exact(key, |name, encoded, serial| {
             Ok(self.cache.decode(key.py(), name, encoded, serial, frozen)?.value)
         })
+    }
+
+    /// Returns a compiled flag. The GIL is kept if the mirror has it, and no keyring can make the read wait.
+    pub fn flag(&self, py: Python<'_>, name: &[u8]) -> PyResult<Compiled> {
+        let (guard, key) = (self.begin(py)?, [FOLDER.as_bytes(), name].concat());
+        match self.with(py, |store, _| {
+            store.try_get(&guard, &key).map(|_| store.flag(&guard, name))
+        })? {
+            Some(compiled) => Ok(compiled),
+            None => self.copying(py, guard, &key, |store, guard, key| {
+                Ok(store.flag(guard, &key[FOLDER.len()..]))
+            }),
+        }
     }
 
     /// Passes the bytes of a key in the first layer to `convert`.

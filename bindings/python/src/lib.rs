@@ -13,6 +13,7 @@ mod errors;
 mod exit;
 mod fastcall;
 mod feed;
+mod flag;
 mod gevent;
 mod gil_cell;
 mod handle;
@@ -240,6 +241,7 @@ fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<Client>()?;
     fastcall::install(py)?;
     module.add_class::<entry::Entry>()?;
+    module.add_class::<flag::FlagDetails>()?;
     module.add_class::<history::HistoryEntry>()?;
     module.add_class::<status::Status>()?;
     module.add_class::<status::MirrorStatus>()?;

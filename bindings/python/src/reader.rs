@@ -9,6 +9,7 @@ use pyo3::types::{PyBytes, PyDict, PyTuple};
 use crate::argument::{Fallback, Key, borrow_key};
 use crate::entry::Entry;
 use crate::errors::raised;
+use crate::flag::FlagDetails;
 use crate::handle::Handle;
 use crate::memo::{Read, Remembered};
 use crate::typed::Kind;
@@ -199,6 +200,37 @@ impl Reader {
             store.tree(guard, prefix)
         })?;
         value::decode(py, json.as_bytes())
+    }
+
+    /// Returns the value of the flag in the key "flags/NAME" of the first layer that has it. It raises no Error: a flag
+    /// that is missing, off, invalid, unreadable or of another type than default gives default. None accepts every type.
+    ///
+    /// context is the user's id, or a mapping of attributes, with the id as "targetingKey".
+    #[pyo3(
+        signature = (name, default=Fallback::Raise, context=None),
+        text_signature = "($self, name, default=False, context=None)"
+    )]
+    fn flag(
+        &self,
+        name: &Bound<'_, PyAny>,
+        default: Fallback,
+        context: Option<Bound<'_, PyAny>>,
+    ) -> PyResult<Py<PyAny>> {
+        Ok(FlagDetails::read(&self.0, name, default, context)?.value)
+    }
+
+    /// Like flag(), but returns FlagDetails with the reason.
+    #[pyo3(
+        signature = (name, default=Fallback::Raise, context=None),
+        text_signature = "($self, name, default=False, context=None)"
+    )]
+    fn flag_details(
+        &self,
+        name: &Bound<'_, PyAny>,
+        default: Fallback,
+        context: Option<Bound<'_, PyAny>>,
+    ) -> PyResult<FlagDetails> {
+        FlagDetails::read(&self.0, name, default, context)
     }
 
     /// Returns the revision that reads see.

@@ -6,6 +6,7 @@ mod change;
 mod change_sets;
 mod doctor;
 mod documents;
+mod flags;
 mod history;
 mod keyring;
 mod keys;
@@ -33,6 +34,7 @@ pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
+pub use flags::{FlagCommand, FlagEdit};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
@@ -64,6 +66,8 @@ Examples:
                                                   show what a directory of files would change
   cfgctl rollback --prefix /shop/ --to 41 --comment 'bad limits'
                                                   restore keys to an earlier revision
+  cfgctl flag init /shop/flags/checkout --share 10%
+                                                  give a feature to a tenth of the users
   cfgctl release start 7 --steps 1%,10%,100% --follow
                                                   release change set 7 in steps, and wait for the outcome
   cfgctl lock deploy --wait 30 -- ./deploy.sh     run a program while holding a lock
@@ -158,6 +162,9 @@ pub enum Command {
     Documents(DocumentsCommand),
     #[command(flatten)]
     History(HistoryCommand),
+    /// Create, change and try feature flags
+    #[command(subcommand)]
+    Flag(FlagCommand),
     /// Review and publish change sets, which --propose creates
     #[command(subcommand, name = "change")]
     ChangeSet(ChangeSetCommand),

@@ -6,6 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+mod calls;
+mod flags;
 mod guard;
 mod local;
 mod page;

@@ -17,6 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::calls::{off_thread, read_json};
+use crate::flags;
 use crate::guard::{self, Transport};
 use crate::page::Page;
 
@@ -94,6 +96,16 @@ impl<'a> Console<'a> {
 
     async fn route(&self, head: Parts, body: &mut Body) -> Response<Body> {
         match head.method {
+            Method::POST if head.uri.path() == "/console/flags" => {
+                let answers = async {
+                    let request = read_json(body, flags::MAX_BODY_BYTES).await?;
+                    off_thread(|| flags::answer_all(request)).await?
+                };
+                match answers.await {
+                    Ok(answers) => response::json(StatusCode::OK, answers.to_string()),
+                    Err(status) => refusal(&status),
+                }
+            }
             Method::POST => self
                 .entrance
                 .call(head, body)

@@ -15,10 +15,12 @@ mod source;
 mod store;
 mod sys;
 
+pub use cfgstore_flags as flags;
 pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
 pub use source::{Heartbeat, SILENT_MS, Settings, Source, View, path_setting};
 pub use store::{
-    Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store, Watch, interruptible,
+    Compiled, Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store, Watch,
+    interruptible,
 };

@@ -9,5 +9,5 @@ mod steps;
 
 pub use cfgstore_releases::{Group, OnHost};
 pub use counter::Counter;
-pub use lots::{Lots, ReleaseMode};
+pub use lots::{Lots, MAX_SUBJECT_BYTES, ReleaseMode, check_subject};
 pub use steps::{Proposed, Steps};

@@ -9,6 +9,7 @@
 //! final as a found one.
 
 mod cursor;
+mod flags;
 mod layered;
 mod lock;
 mod lookup;
@@ -32,6 +33,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 
 use crate::releases::ReleaseMode;
 pub use cursor::Cursor;
+pub use flags::Compiled;
 pub use lock::{HeldLock, interruptible};
 pub use lookup::Found;
 pub use services::ServiceWatch;

@@ -72,6 +72,14 @@ impl Layers {
         }
     }
 
+    /// Returns the same layers, of which the first that has a key hides the others.
+    pub fn unmerged(self) -> Layers {
+        Layers {
+            merges: false,
+            ..self
+        }
+    }
+
     /// Returns the prefixes. There is at least one.
     #[inline]
     pub fn prefixes(&self) -> &[Vec<u8>] {

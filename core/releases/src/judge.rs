@@ -112,6 +112,8 @@ pub struct Facts {
     pub is_held: bool,
     /// The steps so far. The last one is running.
     pub steps: Vec<(Target, Tally)>,
+    /// The [listed subjects](crate::subjects) of the running step, if it follows users.
+    pub listed: Tally,
     /// The requests of the running step in the last [`CEILING_PERIOD`].
     pub recent: Tally,
     /// The age of the running step.
@@ -124,6 +126,22 @@ pub struct Facts {
     pub missing: Option<String>,
     /// The hosts whose reports are overdue.
     pub silent: Vec<Silent>,
+}
+
+impl Facts {
+    /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
+    /// independent, and each is tested alone.
+    pub fn tested(&self) -> Vec<(Target, Tally)> {
+        match self.steps.last() {
+            Some((target, _)) if target.is_sticky() => vec![(target.clone(), self.listed)],
+            _ => Vec::from_iter(
+                self.steps
+                    .iter()
+                    .filter(|(target, _)| !target.is_sticky())
+                    .cloned(),
+            ),
+        }
+    }
 }
 
 /// What the judge concludes.
@@ -242,10 +260,13 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
 }
 
 fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
-    let with_lot = facts.steps.iter().filter(|(target, _)| target.lot().is_some());
+    let tested = facts.tested();
+    let is_tested =
+        |target: &Target| target.lot().is_some() && tested.iter().any(|(other, _)| other == target);
+    let with_lot = facts.steps.iter().filter(|(target, _)| is_tested(target));
     let sum = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
     let test = |bad: fn(&Counts) -> u64, what: &str| {
-        let is_enough = evidence(&facts.steps, bad) >= ENOUGH_EVIDENCE;
+        let is_enough = evidence(&tested, bad) >= ENOUGH_EVIDENCE;
         is_enough.then(|| format!("{}, which chance hardly explains.", compared(sum, bad, what)))
     };
     let slow = format!("took longer than {:?}", limits.slow);

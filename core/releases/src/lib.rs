@@ -7,9 +7,10 @@
 pub mod judge;
 mod records;
 mod steps;
+pub mod subjects;
 
 pub use records::{Candidate, Group, Host, OnHost, Running, canary_key, cutoff, release_key};
-pub use steps::{MAX_STEPS, Share, StepError, Target, parse_label, parse_steps};
+pub use steps::{DEFAULT_STEPS, MAX_STEPS, Share, StepError, Target, parse_label, parse_steps};
 
 /// Maximum number of releases that run at the same time.
 pub const MAX_RELEASES: usize = 8;

@@ -1,9 +1,13 @@
-//! The keys of a running release, in the store and in a host's mirror. Their formats belong to feature level 5.
+//! The keys of a running release, in the store and in a host's mirror. Their formats belong to feature levels 5 and 6.
 
 use cfgstore_common::namespace::{CANARY_PREFIX, RELEASE_PREFIX};
 use serde::{Deserialize, Serialize};
 
 use crate::steps::{Share, Target};
+use crate::subjects::Subject;
+
+/// Precedes a sticky [`OnHost`]. Older readers would draw a lot for each request, so they must not understand it.
+const STICKY: &[u8] = b"sticky ";
 
 /// Returns the key of the [`Candidate`] for a key.
 pub fn canary_key(key: &[u8]) -> Vec<u8> {
@@ -130,10 +134,12 @@ impl Running {
     pub fn on_host(&self, host: &Host, cluster_id: u64) -> Option<OnHost> {
         let is_host_chosen = match &self.target {
             Target::Label(label) => host.labels.contains(label),
-            Target::Requests(_) | Target::Hosts(_) => rank(self.id, host.identity) <= self.cutoff,
+            Target::Requests(_) | Target::Hosts(_) | Target::Users(_) => {
+                rank(self.id, host.identity) <= self.cutoff
+            }
         };
         let share = match self.target {
-            Target::Requests(share) => share,
+            Target::Requests(share) | Target::Users(share) => share,
             _ if is_host_chosen => Share::ALL,
             _ => Share::NONE,
         };
@@ -142,6 +148,7 @@ impl Running {
             step: self.step,
             share,
             is_host_chosen,
+            is_sticky: self.target.is_sticky(),
             slow_ms: self.slow_ms,
         })
     }
@@ -158,19 +165,26 @@ pub struct OnHost {
     pub share: Share,
     /// Whether programs that follow their host, instead of drawing lots, get the candidates.
     pub is_host_chosen: bool,
+    /// Whether the subject of a request decides its group.
+    #[serde(skip)]
+    pub is_sticky: bool,
     /// A request that takes longer counts as slow.
     pub slow_ms: u64,
 }
 
 impl OnHost {
-    /// Returns the form in a mirror, which is JSON.
+    /// Returns the form in a mirror.
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("the record has no map")
+        let json = serde_json::to_vec(self).expect("the record has no map");
+        [if self.is_sticky { STICKY } else { b"" }, &json].concat()
     }
 
     /// Reads the form in a mirror.
     pub fn decode(stored: &[u8]) -> Option<OnHost> {
-        serde_json::from_slice(stored).ok()
+        let json = stored.strip_prefix(STICKY);
+        let step = serde_json::from_slice(json.unwrap_or(stored)).ok()?;
+        let is_sticky = json.is_some();
+        Some(OnHost { is_sticky, ..step })
     }
 
     /// Returns the group of a request. `random` must be independent of the request, and of its other lots.
@@ -179,6 +193,11 @@ impl OnHost {
             true => Group::Canary,
             false => Group::Stable,
         }
+    }
+
+    /// Returns the subject with this hash. It keeps the candidates as the share grows.
+    pub fn subject(&self, hash: u32) -> Subject {
+        Subject::new(hash, self.draw(u64::from(hash) << 32))
     }
 }
 
@@ -226,6 +245,13 @@ mod tests {
         assert_eq!(running.encode(), stored);
         let on_host = br#"{"id":9,"step":2,"share":1000000,"is_host_chosen":true,"slow_ms":5}"#;
         assert_eq!(running.on_host(&hosts(1)[0], 7).unwrap().encode(), on_host);
+        let stored = br#"{"id":9,"cluster_id":7,"step":2,"target":{"users":1000},"cutoff":0,"slow_ms":5}"#;
+        let sticky = Running::decode(stored).unwrap().on_host(&hosts(1)[0], 7).unwrap();
+        let on_host = br#"sticky {"id":9,"step":2,"share":1000,"is_host_chosen":false,"slow_ms":5}"#;
+        assert_eq!(
+            (&sticky.encode()[..], OnHost::decode(on_host)),
+            (&on_host[..], Some(sticky))
+        );
         assert_eq!(mix(0), 0xe220_a839_7b1d_cdaf);
     }
 

@@ -1,4 +1,4 @@
-//! The steps of a release, as people write them: `10%`, `label:ring=0` and `hosts:10%`.
+//! The steps of a release, as people write them: `10%`, `users:10%`, `label:ring=0` and `hosts:10%`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,6 +9,8 @@ use thiserror::Error;
 
 /// Maximum number of steps in one release.
 pub const MAX_STEPS: usize = 16;
+/// The steps of a plan that names none.
+pub const DEFAULT_STEPS: [&str; 4] = ["1%", "10%", "50%", "100%"];
 const MAX_LABEL_BYTES: usize = 63;
 
 /// A part of a whole, in millionths.
@@ -58,23 +60,30 @@ pub enum Target {
     Label(String),
     /// All requests of a share of the hosts.
     Hosts(Share),
+    /// All requests of a share of the users. It needs feature level 6, and older agents cannot read it.
+    Users(Share),
 }
 
 impl Target {
     /// Returns the share, if chance alone decides the group of a request. Only then can the groups be compared.
     pub fn lot(&self) -> Option<Share> {
         match self {
-            Target::Requests(share) if *share < Share::ALL => Some(*share),
+            Target::Requests(share) | Target::Users(share) if *share < Share::ALL => Some(*share),
             _ => None,
         }
     }
 
-    /// Returns the share of requests or of hosts.
+    /// Returns the share of requests, hosts or users.
     pub fn share(&self) -> Option<Share> {
         match self {
-            Target::Requests(share) | Target::Hosts(share) => Some(*share),
+            Target::Requests(share) | Target::Hosts(share) | Target::Users(share) => Some(*share),
             Target::Label(_) => None,
         }
+    }
+
+    /// Returns whether the step follows users.
+    pub fn is_sticky(&self) -> bool {
+        matches!(self, Target::Users(_))
     }
 }
 
@@ -84,6 +93,7 @@ impl fmt::Display for Target {
             Target::Requests(share) => write!(f, "{share}"),
             Target::Label(label) => write!(f, "label:{label}"),
             Target::Hosts(share) => write!(f, "hosts:{share}"),
+            Target::Users(share) => write!(f, "users:{share}"),
         }
     }
 }
@@ -96,6 +106,7 @@ impl FromStr for Target {
         match text.trim().split_once(':') {
             Some(("label", label)) => parse_label(label).map(Target::Label),
             Some(("hosts", hosts)) => share(hosts).map(Target::Hosts),
+            Some(("users", users)) => share(users).map(Target::Users),
             _ => share(text.trim()).map(Target::Requests),
         }
     }
@@ -105,7 +116,9 @@ impl FromStr for Target {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum StepError {
     /// A step cannot be read.
-    #[error("\"{0}\" is not a step; use a share from 0.0001% to 100%, label:NAME=VALUE or hosts:SHARE")]
+    #[error(
+        "\"{0}\" is not a step; use a share from 0.0001% to 100%, users:SHARE, label:NAME=VALUE or hosts:SHARE"
+    )]
     Syntax(String),
     /// A label cannot be read.
     #[error(
@@ -146,6 +159,7 @@ pub fn parse_steps(texts: &[impl AsRef<str>]) -> Result<Vec<Target>, StepError> 
         let step: Target = text.as_ref().parse()?;
         let excludes = |earlier: &&Target| match (earlier, &step) {
             (Target::Requests(before), Target::Requests(after))
+            | (Target::Users(before), Target::Users(after))
             | (Target::Hosts(before), Target::Hosts(after)) => before >= after,
             _ => earlier.share() == Some(Share::ALL) || **earlier == step,
         };
@@ -170,7 +184,7 @@ mod tests {
 
     #[test]
     fn steps_read_back() {
-        let usual = "label:ring=0,hosts:10%,0.0001%,0.1%,12.5%,label:ring=1,100%";
+        let usual = "label:ring=0,hosts:10%,users:1%,users:5%,0.0001%,0.1%,12.5%,label:ring=1,100%";
         assert_eq!(read(usual), usual);
         assert_eq!(read(" 1 %, .5%"), read("1%,0.5%"));
         assert_eq!(read("010.50%"), "10.5%");
@@ -203,6 +217,7 @@ mod tests {
         for steps in [
             "10%,1%",
             "1%,1%",
+            "users:5%,users:1%",
             "hosts:9%,1%,hosts:5%",
             "100%,label:a=b",
             "hosts:100%,5%",

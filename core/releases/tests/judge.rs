@@ -5,6 +5,7 @@ use std::time::Duration;
 use cfgstore_releases::judge::{
     Counts, ENOUGH_EVIDENCE, Facts, Limits, Silent, Tally, Verdict, evidence, judge,
 };
+use cfgstore_releases::subjects::{Marks, Trouble};
 use cfgstore_releases::{Group, OnHost, Share, Target};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -25,6 +26,7 @@ fn release(seed: u64, rate: impl Fn(usize, Group) -> f64) -> (Tally, bool) {
         step: 1,
         share: TENTH,
         is_host_chosen: false,
+        is_sticky: false,
         slow_ms: 1_000,
     };
     for request in 0..30_000 {
@@ -73,6 +75,78 @@ fn a_harmful_change_is_found_after_few_requests() {
         );
         assert!(needed[100] <= most);
     }
+}
+
+/// Sends 10,000 requests of 3,000 users to ten hosts in each of three steps, and judges after each failure. Five users
+/// make a tenth of the requests, and always fail. Returns whether the judge withdrew.
+fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
+    let mut random = SmallRng::seed_from_u64(seed);
+    let hashes = Vec::from_iter((0..3_000).map(|_| random.random::<u32>()));
+    let mut facts = Facts::default();
+    for share in [10_000, 100_000, 500_000].map(Share) {
+        let step = OnHost {
+            id: 1,
+            step: 1,
+            share,
+            is_host_chosen: false,
+            is_sticky: true,
+            slow_ms: 1_000,
+        };
+        let (mut hosts, mut listed, mut plain) =
+            (vec![Marks::default(); 10], Marks::default(), Tally::default());
+        facts.steps.push((
+            if counts_once {
+                Target::Users(share)
+            } else {
+                Target::Requests(share)
+            },
+            plain,
+        ));
+        for request in 0..10_000 {
+            let is_unlucky = random.random_bool(0.1);
+            let subject =
+                step.subject(hashes[random.random_range(0..if is_unlucky { 5 } else { hashes.len() })]);
+            let (counts, rate) = match subject.group() {
+                Group::Canary => (&mut plain.canary, canary_rate),
+                Group::Stable => (&mut plain.stable, 0.005),
+            };
+            let has_failed = is_unlucky || random.random_bool(rate);
+            if !has_failed || !counts_once {
+                counts.requests += 1;
+                counts.failed += u64::from(has_failed);
+            }
+            let host = &mut hosts[request % 10];
+            if has_failed && (host.add((subject, Trouble::Failed)) || !counts_once) {
+                listed.add_listed(host.listed().each_ref().map(Vec::as_slice));
+                facts.listed = if counts_once {
+                    listed.tally()
+                } else {
+                    Tally::default()
+                };
+                facts.recent = plain + facts.listed;
+                facts.steps.last_mut().unwrap().1 = facts.recent;
+                if judge(&facts, &LIMITS).0 == Verdict::Failed {
+                    return true;
+                }
+            }
+        }
+    }
+    false
+}
+
+#[test]
+fn of_a_thousand_harmless_sticky_releases_at_most_two_are_withdrawn_although_some_users_fail_again_and_again()
+{
+    let withdrawn = |runs, rate, counts_once| {
+        (0..runs)
+            .filter(|seed| sticky_release(*seed, rate, counts_once))
+            .count()
+    };
+    let harmless = withdrawn(1_000, 0.005, true);
+    println!("{harmless} of 1,000 were withdrawn");
+    assert!(harmless <= 2);
+    // Counting each request would withdraw them all, and counting each user once still finds a harmful change.
+    assert_eq!([withdrawn(20, 0.005, false), withdrawn(20, 0.2, true)], [20, 20]);
 }
 
 fn tally([canary, stable]: [[u64; 3]; 2]) -> Tally {

@@ -64,6 +64,8 @@ pub struct Publication {
     pub txn: Txn,
     /// Who agreed to them.
     pub consent: Box<Consent>,
+    /// Whether it starts a release that needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky).
+    pub is_sticky: bool,
 }
 
 /// The users behind a publication. The store decides which approvals count, with the roles and rules that it has when

@@ -32,17 +32,20 @@ pub enum FeatureLevel {
     ServerKeys = 4,
     /// Releases: their command, frozen keys, the right to read candidates, and rules that demand a release.
     Releases = 5,
+    /// Steps of a release that follow users.
+    Sticky = 6,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 6] = [
+    pub(crate) const ALL: [FeatureLevel; 7] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
         FeatureLevel::Drafts,
         FeatureLevel::ServerKeys,
         FeatureLevel::Releases,
+        FeatureLevel::Sticky,
     ];
 
     /// The highest level that this program supports.
@@ -118,6 +121,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
+        Command::Publish(publication) | Command::Release(publication) if publication.is_sticky => {
+            FeatureLevel::Sticky
+        }
         Command::ServerTxn(txn) | Command::Publish(Publication { txn, .. }) => {
             of_txn(txn).max(FeatureLevel::ServerKeys)
         }

@@ -7,7 +7,7 @@ use cbindgen::{Config, DocumentationStyle, ExportConfig, Language, Style};
 const UPDATE: &str = "CFGSTORE_UPDATE_HEADER";
 
 /// The source files, in the order of the header.
-const SOURCES: [&str; 22] = [
+const SOURCES: [&str; 23] = [
     "version.rs",
     "status.rs",
     "error.rs",
@@ -15,6 +15,7 @@ const SOURCES: [&str; 22] = [
     "store.rs",
     "result.rs",
     "path.rs",
+    "flag.rs",
     "expiry.rs",
     "view.rs",
     "freshness.rs",

@@ -26,6 +26,7 @@ use ext_php_rs::{php_class, php_impl};
 use super::change_set::{self, ChangeSet};
 use super::diff::{self, Difference};
 use super::entry::Entry;
+use super::flags;
 use super::getters::{self, Origin};
 use super::history::{self, BlamedValue, HistoryEntry};
 use super::lock::{self, Lock};
@@ -63,7 +64,8 @@ pub struct Client {
 fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
     let methods = [constructor::signature()]
         .into_iter()
-        .chain(getters::signatures::<Client>());
+        .chain(getters::signatures::<Client>())
+        .chain(flags::signatures::<Client>());
     methods.fold(builder, |builder, method| {
         builder.method(method, MethodFlags::Public)
     })
@@ -73,6 +75,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     let class = Class::register_native::<Client>(array_access::install)?;
     class.widen_parameter("__construct", 1, Type::ARRAY);
     getters::complete(class);
+    flags::complete(class);
     class::complete_function("cfgstore_get");
     Ok(())
 }
@@ -549,6 +552,14 @@ impl Client {
     fn begin_request(&self) -> Return {
         method(|| {
             globals().unit.begin();
+            Ok(())
+        })
+    }
+
+    fn set_subject(&self, subject: Text) -> Return {
+        method(|| {
+            cfgstore_local::releases::check_subject(subject.0)?;
+            globals().lottery.subject.replace(Some(subject.0.to_vec()));
             Ok(())
         })
     }

@@ -122,7 +122,7 @@ fn signature(name: &str, handler: Handler, mask: u32) -> FunctionBuilder<'static
 }
 
 #[inline(always)]
-fn origin<'a, O: Origin>(frame: &ExecuteData) -> &'a O {
+pub fn origin<'a, O: Origin>(frame: &ExecuteData) -> &'a O {
     // SAFETY: only getters call this function, with the origin for which they were registered.
     unsafe { O::of(frame.This.value.obj) }
 }

@@ -5,6 +5,7 @@ pub mod client;
 mod diff;
 mod entry;
 pub mod exceptions;
+mod flags;
 pub mod getters;
 mod history;
 mod interfaces;
@@ -29,6 +30,7 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     register_enum::<diff::DifferenceType>()?;
     register_enum::<notifications::EventType>()?;
     entry::Entry::register()?;
+    flags::FlagDetails::register()?;
     diff::Difference::register()?;
     history::BlamedValue::register()?;
     history::HistoryEntry::register()?;
@@ -46,7 +48,9 @@ pub fn register() -> ext_php_rs::error::Result<()> {
     lock::register()?;
     recipes::register()?;
     services::register()?;
-    getters::complete(Class::register_native::<view::View>(|_| ())?);
+    let view = Class::register_native::<view::View>(|_| ())?;
+    getters::complete(view);
+    flags::complete(view);
     client::register()?;
     interfaces::register()
 }

@@ -6,6 +6,7 @@ use ext_php_rs::types::ZendObject;
 use ext_php_rs::{php_class, php_impl};
 
 use super::entry::Entry;
+use super::flags;
 use super::getters::{self, Origin};
 use crate::engine::arguments::{EMPTY, Optional, Text};
 use crate::engine::class::{self, private_constructor};
@@ -24,6 +25,7 @@ pub struct View {
 fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
     getters::signatures::<View>()
         .into_iter()
+        .chain(flags::signatures::<View>())
         .fold(private_constructor(builder), |builder, method| {
             builder.method(method, MethodFlags::Public)
         })

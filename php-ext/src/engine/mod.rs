@@ -41,6 +41,15 @@ pub fn sapi_name() -> &'static str {
     name.to_str().unwrap_or_default()
 }
 
+/// Returns the first cookie with this name as the browser has sent it, without decoding it.
+pub fn cookie(name: &[u8]) -> Option<Vec<u8>> {
+    // SAFETY: the header is null, or a C string that lasts for the request.
+    let header = unsafe { CStr::from_ptr(sys::cfg_cookie_header().as_ref()?) }.to_bytes();
+    let mut cookies = header.split(|byte| *byte == b';').filter(|_| !name.is_empty());
+    let value = cookies.find_map(|cookie| cookie.trim_ascii().strip_prefix(name)?.strip_prefix(b"="));
+    value.map(<[u8]>::to_vec)
+}
+
 /// Writes a warning to the web server's log. Unlike `error_log()`, this takes no request memory, so it cannot bail out.
 pub fn log(message: &str) {
     let message = CString::new(message).unwrap_or_default();

@@ -32,8 +32,15 @@ pub fn type_name(value: &Zval) -> String {
 
 /// Returns the marker for "no value", which is different from null.
 pub fn undefined() -> Zval {
-    let mut value = Zval::new();
-    value.u1.type_info = ffi::IS_UNDEF;
+    ManuallyDrop::into_inner(simple(ffi::IS_UNDEF))
+}
+
+/// Returns a value that consists of its type alone, such as false, and needs no destructor.
+#[inline(always)]
+pub fn simple(kind: u32) -> ManuallyDrop<Zval> {
+    // SAFETY: zeros are the undefined value.
+    let mut value = ManuallyDrop::new(unsafe { std::mem::zeroed::<Zval>() });
+    value.u1.type_info = kind;
     value
 }
 

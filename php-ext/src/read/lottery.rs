@@ -6,12 +6,12 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use cfgstore_local::releases::{Counter, Group, Lots, OnHost, ReleaseMode, Steps};
+use cfgstore_local::releases::{Counter, Group, Lots, MAX_SUBJECT_BYTES, OnHost, ReleaseMode, Steps};
 use cfgstore_mirror::Snapshot;
 
 use super::now_ms;
 use super::store::NO_VIEW;
-use crate::engine::sys;
+use crate::engine::{self, sys};
 use crate::module::globals;
 
 /// The first stamp. No view has so high a number.
@@ -25,6 +25,8 @@ pub struct Lottery {
     lots: RefCell<Option<Rc<RefCell<Lots>>>>,
     counter: RefCell<Counter>,
     stamps: Cell<u64>,
+    /// From `setSubject()`. It replaces the cookie.
+    pub subject: RefCell<Option<Vec<u8>>>,
 }
 
 /// The releases of one view, as one request sees them.
@@ -129,10 +131,19 @@ impl Lottery {
     /// Counts the request, if it has drawn a lot.
     #[inline]
     pub fn end(&self, has_failed: bool) {
+        self.subject.take();
         if let Some(lots) = self.lots.take() {
             lots.borrow_mut().close();
             self.counter.borrow_mut().end(has_failed);
         }
+    }
+
+    fn subject(&self) -> Vec<u8> {
+        let of_cookie = || engine::cookie(&globals().settings.subject_cookie.borrow());
+        let subject = self.subject.borrow().clone().or_else(of_cookie);
+        subject
+            .filter(|subject| subject.len() <= MAX_SUBJECT_BYTES)
+            .unwrap_or_default()
     }
 
     fn choice(&self, steps: Rc<Steps>) -> Choice {
@@ -159,6 +170,9 @@ impl Choice {
             true => globals.unit.release_mode(),
             false => self.mode,
         };
+        if step.is_sticky && lots.is_open() {
+            lots.subject = globals.lottery.subject();
+        }
         lots.group(&self.steps, step, mode, &mut globals.lottery.counter.borrow_mut())
     }
 }

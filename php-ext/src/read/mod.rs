@@ -7,6 +7,7 @@
 //! runs, the [`Lottery`] decides which of its two values a key has for the request.
 
 mod clock;
+mod flag;
 mod frozen;
 mod list;
 mod lottery;
@@ -22,6 +23,7 @@ mod value;
 mod version;
 
 pub use clock::{find_clock, now_ms, now_ns};
+pub use flag::CompiledFlag;
 pub use frozen::Frozen;
 pub use lottery::Lottery;
 pub use reader::{Found, Reader};

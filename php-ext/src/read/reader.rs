@@ -12,13 +12,13 @@ use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
-use super::Scope;
 use super::lottery::Choice;
 use super::scope::{check_key, denied, describe};
 use super::slots::{Slot, Slots, Validity};
 use super::store::NO_VIEW;
 use super::value::Value;
 use super::version::Version;
+use super::{CompiledFlag, Scope};
 use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result};
 use crate::module::globals;
@@ -114,6 +114,21 @@ impl Reader {
         let value = Ref::filter_map(slot, Slot::value).ok();
         self.scope.store.stats.count_read(value.is_some());
         Ok(Found { value, key_length })
+    }
+
+    /// Returns the reader of this one's flags.
+    pub fn of_flags(self) -> Reader {
+        let scope = self.scope.flags().clone();
+        Reader { scope, ..self }
+    }
+
+    /// Reads a flag, for a reader from [`Reader::of_flags`].
+    pub fn flag(&self, name: &[u8]) -> Result<Option<Ref<'_, CompiledFlag>>> {
+        let slot = self
+            .key_slot(name)?
+            .ok_or_else(|| denied(self.scope.layers.prefixes(), "key", name))?;
+        self.scope.store.stats.count_read(slot.flag().is_some());
+        Ok(Ref::filter_map(slot, Slot::flag).ok())
     }
 
     /// Makes the slot of a name current. If it is no key, the longest existing key at its start is the document.
@@ -256,10 +271,10 @@ impl Reader {
             Some(known) => known,
             None => (
                 Version::new(snapshot, entries),
-                self.decode(entries, self.scope.is_kept)?,
+                self.decode(key, entries, self.scope.is_kept)?,
             ),
         };
-        if zval::is_refcounted(&value.zval) {
+        if value.has_request_values() {
             self.scope.has_request_values.set(true);
             globals().registry.has_request_values.set(true);
         }
@@ -270,13 +285,16 @@ impl Reader {
         Ok(find().expect("the slot was just set"))
     }
 
-    fn decode(&self, entries: &[Entry], is_kept: bool) -> Result<Value> {
+    fn decode(&self, key: &[u8], entries: &[Entry], is_kept: bool) -> Result<Value> {
         if entries.is_empty() {
             return Ok(Value::absent());
         }
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
-            return self.with_plaintext(entry, |bytes| Value::decode(bytes, is_kept));
+            return self.with_plaintext(entry, |bytes| match self.scope.has_flags {
+                true => CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag),
+                false => Value::decode(bytes, is_kept),
+            });
         }
         let copy = |entry| self.with_plaintext(entry, |bytes| Ok(Zeroizing::new(bytes.to_vec())));
         let values = entries.iter().map(copy).collect::<Result<Vec<_>>>()?;
@@ -287,12 +305,14 @@ impl Reader {
     /// Returns the decoded value of an entry in the first layer of `snapshot`, which is that of the view.
     #[inline(always)]
     pub(super) fn value_in(&self, snapshot: &Snapshot, entry: &Entry, stamp: u64) -> Result<Shared> {
-        let entries = std::slice::from_ref(entry);
+        let (key, entries) = (
+            &entry.key[self.scope.prefix().len()..],
+            std::slice::from_ref(entry),
+        );
         if self.scope.layers.merges() {
             // The slot has the merged value.
-            return Ok(Shared::copy_of(&self.decode(entries, false)?.zval));
+            return Ok(Shared::copy_of(&self.decode(key, entries, false)?.zval));
         }
-        let key = &entry.key[self.scope.prefix().len()..];
         let slot = self.update_slot(snapshot, key, zval::hash(key), entries, stamp)?;
         Ok(Shared::copy_of(slot.value().expect("the key exists")))
     }

@@ -156,6 +156,7 @@ impl Registry {
         for scope in self.scopes.borrow().iter() {
             if std::ptr::eq(&*scope.store, store) {
                 visit(scope);
+                scope.known_flags().map(&mut visit);
             }
         }
     }

@@ -1,10 +1,11 @@
 //! A key prefix in a store, or several as layers, with the values that were read below it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
 use cfgstore_client::ErrorKind;
 use cfgstore_client::paths::Layers;
+use cfgstore_local::flags::FOLDER;
 use cfgstore_local::releases::OnHost;
 use ext_php_rs::types::ZendStr;
 
@@ -24,6 +25,9 @@ pub struct Scope {
     pub(super) has_request_values: Cell<bool>,
     /// The last view or stamp for which a cache key was made during a release, and its releases with keys in the scope.
     pub(super) releases: RefCell<(u64, Vec<OnHost>)>,
+    /// Whether the values are compiled as flags instead of decoded.
+    pub(super) has_flags: bool,
+    flags: OnceCell<Rc<Scope>>,
 }
 
 impl Scope {
@@ -36,7 +40,27 @@ impl Scope {
             key_buffer: Cell::default(),
             has_request_values: Cell::new(false),
             releases: RefCell::default(),
+            has_flags: false,
+            flags: OnceCell::new(),
         }
+    }
+
+    /// Returns the scope of this one's flags. It never merges, because that would combine two rules into one.
+    pub(super) fn flags(&self) -> &Rc<Scope> {
+        self.flags.get_or_init(|| {
+            let layers = self.layers.below(FOLDER.as_bytes()).unmerged();
+            let scope = Scope::new(self.store.clone(), layers, self.is_kept);
+            Rc::new(Scope {
+                has_flags: true,
+                ..scope
+            })
+        })
+    }
+
+    /// Returns the scope of this one's flags, if one was read.
+    #[inline(always)]
+    pub fn known_flags(&self) -> Option<&Scope> {
+        self.flags.get().map(Rc::as_ref)
     }
 
     /// Returns the slot of a name, which may be outdated. This is the fast path.
@@ -52,6 +76,9 @@ impl Scope {
     pub fn drop_request_values(&self) {
         if self.has_request_values.take() {
             self.slots.borrow_mut().clear();
+        }
+        if let Some(flags) = self.known_flags() {
+            flags.drop_request_values();
         }
     }
 

@@ -9,6 +9,7 @@ use std::mem::replace;
 use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 
+use super::CompiledFlag;
 use super::value::Value;
 use super::version::Version;
 use crate::engine::zval;
@@ -61,6 +62,12 @@ impl Slot {
     #[inline(always)]
     pub fn value(&self) -> Option<&Zval> {
         Some(&*self.value.zval).filter(|value| zval::type_of(value) != ffi::IS_UNDEF)
+    }
+
+    /// Returns the flag, if the slot is in a scope of flags and its key exists.
+    #[inline(always)]
+    pub fn flag(&self) -> Option<&CompiledFlag> {
+        self.value.flag.as_deref()
     }
 
     /// Returns the value if the name is an existing key.

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use ext_php_rs::types::Zval;
 
-use super::now_ms;
+use super::{CompiledFlag, now_ms};
 use crate::engine::sys::{self, Block};
 use crate::engine::zval::{self, Shared};
 use crate::engine::{json, protect};
@@ -32,6 +32,8 @@ pub struct Value {
     pub zval: Shared,
     /// The memory of an immutable value, and the list to which it is retired.
     block: Option<(Block, Rc<RetiredBlocks>)>,
+    /// Set in a scope of flags, where `zval` is null.
+    pub flag: Option<Box<CompiledFlag>>,
 }
 
 impl Value {
@@ -39,6 +41,7 @@ impl Value {
         Value {
             zval: Shared::new(zval::undefined()),
             block: None,
+            flag: None,
         }
     }
 
@@ -47,7 +50,20 @@ impl Value {
         Value {
             zval: Shared::copy_of(value),
             block: None,
+            flag: None,
         }
+    }
+
+    pub fn of_flag(flag: CompiledFlag) -> Value {
+        Value {
+            zval: Shared::new(Zval::new()),
+            block: None,
+            flag: Some(Box::new(flag)),
+        }
+    }
+
+    pub fn has_request_values(&self) -> bool {
+        zval::is_refcounted(&self.zval) || self.flag.as_deref().is_some_and(CompiledFlag::has_request_values)
     }
 
     /// Only a value that `outlives_request` may be immutable, because its memory is not reused for a minute.
@@ -68,6 +84,7 @@ impl Value {
         Ok(Value {
             zval: Shared::new(value.ok_or(Failure::Pending)?),
             block: (block.size > 0).then(|| (block, registry.retired.clone())),
+            flag: None,
         })
     }
 }

@@ -179,7 +179,12 @@ pub struct MemberClient {
 impl MemberClient {
     /// Creates a client of the member at `url`.
     pub fn new(url: &str) -> MemberClient {
-        MemberClient::of(|| Calls::new(url, CALL_TIMEOUT))
+        MemberClient::with_timeout(url, CALL_TIMEOUT)
+    }
+
+    /// Like [`MemberClient::new`], with another time limit for each call.
+    pub fn with_timeout(url: &str, timeout: Duration) -> MemberClient {
+        MemberClient::of(|| Calls::new(url, timeout))
     }
 
     /// Like [`MemberClient::new`], over TLS.

@@ -349,7 +349,7 @@ fn refused(response: Result<tonic::Response<pb::TxnResponse>, Status>) {
 /// Writes and reads until `done` is set, and returns the longest duration of a call. The probe has its own thread,
 /// because decoding the large responses keeps the other one busy.
 fn probe(url: &str, done: &AtomicBool) -> Duration {
-    let client = MemberClient::new(url);
+    let client = MemberClient::with_timeout(url, CALL_TIMEOUT);
     let mut longest = Duration::ZERO;
     while !done.load(Ordering::Relaxed) {
         let began = Instant::now();
@@ -365,7 +365,8 @@ fn probe(url: &str, done: &AtomicBool) -> Duration {
 
 #[test]
 fn expensive_calls_do_not_stop_other_clients() {
-    let cluster = Cluster::start(1, Kind::under_test());
+    // A write waits for the large one before it, and its time limit grows with the election timeout.
+    let cluster = Cluster::with_flags(1, Kind::under_test(), &["--election-timeout", "50000"]);
     let url = cluster.endpoints().remove(0);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let channel = {

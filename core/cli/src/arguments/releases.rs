@@ -1,7 +1,7 @@
 //! Arguments of `cfgctl release`.
 
 use cfgstore_client::ReleasePlan;
-use cfgstore_releases::Share;
+use cfgstore_releases::{DEFAULT_STEPS, Share};
 use clap::{Args, Subcommand};
 
 use crate::time::duration_ms;
@@ -69,6 +69,11 @@ pub struct Plan {
     /// such as hosts:10% [default: 1%,10%,50%,100%]
     #[arg(long, value_delimiter = ',', value_name = "STEP,…")]
     steps: Vec<String>,
+    /// Give each share to users instead of requests, so that nobody changes sides; 10% then means users:10%
+    ///
+    /// PHP must know the user: set cfgstore.subject_cookie, or call setSubject(). Other requests get the stable values.
+    #[arg(long)]
+    sticky: bool,
     /// The least time of each step, such as 30s or 2h [default: 5m]
     #[arg(long, value_parser = duration_ms, value_name = "DURATION")]
     every: Option<u64>,
@@ -101,7 +106,17 @@ pub struct Follow {
 }
 
 impl From<Plan> for ReleasePlan {
-    fn from(plan: Plan) -> ReleasePlan {
+    fn from(mut plan: Plan) -> ReleasePlan {
+        if plan.sticky && plan.steps.is_empty() {
+            plan.steps = DEFAULT_STEPS.map(str::to_owned).into();
+        }
+        for step in plan
+            .steps
+            .iter_mut()
+            .filter(|step| plan.sticky && !step.contains(':'))
+        {
+            *step = format!("users:{}", step.trim());
+        }
         ReleasePlan {
             steps: plan.steps,
             wait_ms: plan.every,

@@ -5,6 +5,7 @@ mod change;
 mod change_sets;
 mod doctor;
 mod documents;
+mod flags;
 mod history;
 mod hosts;
 mod keyring;
@@ -82,6 +83,9 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::History(command) => return history::run(&connect(connection)?, command, output).await,
         Command::Documents(command) => {
             return documents::run(&connect_with_keyring(connection)?, command, output).await;
+        }
+        Command::Flag(command) => {
+            return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
         Command::Browse(command) => return browse::run(connection, command, output).await,
         Command::Change(command) => return change::run(connection, command, output).await,

@@ -14,17 +14,17 @@ use cfgstore_client::{LiveKeyring, Options};
 use cfgstore_common::IgnorePoison;
 use cfgstore_gateway::{Gateway, response};
 use futures_util::future::{BoxFuture, pending};
-use http_body_util::{BodyExt, Limited};
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::calls::{READ_TIMEOUT, read_json};
 use crate::{Console, Entrance, Login, Page, Transport};
 use sessions::Sessions;
 
@@ -32,7 +32,6 @@ use sessions::Sessions;
 const MAX_CONNECTIONS: usize = 128;
 const MAX_BODY_BYTES: usize = 16 << 20;
 const MAX_LOGIN_BYTES: usize = 1 << 10;
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after `accept` has failed, for example for lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -144,20 +143,4 @@ impl Entrance for Local {
             sealing::apply(operation, keyring.clone(), &request).await.map(ok)
         })
     }
-}
-
-async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
-    let reading: BoxFuture<'_, _> = Box::pin(Limited::new(body, max_bytes).collect());
-    let whole = timeout(READ_TIMEOUT, reading).await.ok().and_then(Result::ok);
-    let value = whole.and_then(|whole| serde_json::from_slice(&whole.to_bytes()).ok());
-    value.ok_or_else(|| {
-        Status::invalid_argument(format!(
-            "the request must be JSON of at most {max_bytes} bytes, and arrive within {READ_TIMEOUT:?}"
-        ))
-    })
-}
-
-async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-    let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(|error| Status::internal(error.to_string()))
 }

@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::{MAX_BODY_BYTES, off_thread};
+use super::MAX_BODY_BYTES;
+use crate::calls::off_thread;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Exceeds the time after which a member gives up on a call, because its error says more than ours.

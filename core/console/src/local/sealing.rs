@@ -8,7 +8,7 @@ use cfgstore_client::seal::SealError;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::off_thread;
+use crate::calls::off_thread;
 
 /// [`LiveKeyring::open`] or [`LiveKeyring::seal`].
 pub(super) type Operation = fn(&LiveKeyring, &[u8], &[u8]) -> Result<Option<Vec<u8>>, SealError>;

@@ -55,6 +55,7 @@ fn first_step(id: i64) -> OnHost {
         step: 1,
         share: Share::ALL,
         is_host_chosen: true,
+        is_sticky: false,
         slow_ms: boot_ms() - 1,
     }
 }
@@ -253,6 +254,7 @@ async fn the_steps_of_a_restored_store_are_void() {
             ..Default::default()
         },
         consent: Box::default(),
+        is_sticky: false,
     });
     let mut backup = Store::new();
     backup.apply(0, &Caller::internal(), &command).unwrap();

@@ -2,18 +2,24 @@
 
 #![no_main]
 
+mod flag;
+
 use std::sync::LazyLock;
 
 use cfgstore_common::printable_lines;
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 
-static FORMAT: LazyLock<Format> = LazyLock::new(|| {
+/// `None` stands for flags.
+static FORMAT: LazyLock<Option<Format>> = LazyLock::new(|| {
     let name = std::env::var("FORMAT").expect("$FORMAT is set");
-    Format::of_extension(&name).expect("$FORMAT names a format")
+    (name != "flag").then(|| Format::of_extension(&name).expect("$FORMAT names a format"))
 });
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    match FORMAT.parse(bytes) {
+    let Some(format) = *FORMAT else {
+        return flag::check(bytes);
+    };
+    match format.parse(bytes) {
         Ok(value) => check_exports(&value),
         Err(error) => {
             let described = error.describe(bytes);

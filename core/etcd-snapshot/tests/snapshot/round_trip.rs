@@ -93,7 +93,14 @@ fn a_restored_store_has_the_frozen_keys_and_the_implied_rights_of_its_level() {
     let (before, consent) = (Command::ServerTxn(Txn::default()), Box::default());
     for (command, has_releases) in [
         (before, false),
-        (Command::Release(Publication { txn, consent }), true),
+        (
+            Command::Release(Publication {
+                txn,
+                consent,
+                is_sticky: false,
+            }),
+            true,
+        ),
     ] {
         apply(&mut store, command);
         save(&store.state(), &path);

@@ -2,7 +2,6 @@
 
 use cfgstore_mirror::boot_ms;
 use cfgstore_mirror::releases::Tally;
-use cfgstore_releases::{Group, OnHost};
 
 use super::Steps;
 use crate::services::Random;
@@ -28,8 +27,8 @@ struct Claim {
 }
 
 impl Counter {
-    /// Records the group of a request that has run for `age_ms`. Returns whether it is counted.
-    pub(super) fn begin(&mut self, steps: &Steps, step: &OnHost, group: Group, age_ms: u64) -> bool {
+    /// Passes the start of a request that has run for `age_ms` to `open`. Returns whether it is counted.
+    pub(super) fn begin(&mut self, steps: &Steps, age_ms: u64, open: impl FnOnce(&mut Tally, u64)) -> bool {
         self.forget_unusable();
         let known = (self.mirrors.iter()).position(|claim| claim.mirror_id == steps.mirror_id);
         if known.is_none() {
@@ -40,7 +39,7 @@ impl Counter {
             self.mirrors.insert(0, claim);
         }
         let tally = self.mirrors[known.unwrap_or(0)].tally.as_mut();
-        (tally.map(|tally| tally.draw(step, group, boot_ms().saturating_sub(age_ms)))).is_ok()
+        (tally.map(|tally| open(tally, boot_ms().saturating_sub(age_ms)))).is_ok()
     }
 
     /// Counts the end of the request. Without a lot, this makes no system call.

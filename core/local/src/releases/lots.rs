@@ -2,6 +2,9 @@
 
 use std::fmt::Write;
 
+use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_flags::hash_of_subject;
+use cfgstore_releases::subjects::Subject;
 use cfgstore_releases::{Group, MAX_RELEASES, OnHost, Share};
 
 use super::{Counter, Steps};
@@ -9,6 +12,16 @@ use crate::sys::coarse_now_ms;
 
 /// A request that outlasts more releases forgets the oldest lots.
 const MAX_LOTS: usize = 8 * MAX_RELEASES;
+/// Limit for a subject. Browsers have the same for a cookie.
+pub const MAX_SUBJECT_BYTES: usize = 4_096;
+
+/// Refuses a subject that is too long.
+pub fn check_subject(subject: &[u8]) -> Result<()> {
+    let message = || format!("a subject has at most {MAX_SUBJECT_BYTES} bytes; pass the id of the user");
+    (subject.len() <= MAX_SUBJECT_BYTES)
+        .then_some(())
+        .ok_or_else(|| Error::new(ErrorKind::TooLarge, message()))
+}
 
 /// How a program takes part in releases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,6 +60,8 @@ pub struct Lots {
     began_ms: Option<u64>,
     /// Each has the cluster id and the id of its release.
     drawn: Vec<((u64, i64), Group)>,
+    /// Who has made the request. It decides the group in a step that follows users, unless it is empty.
+    pub subject: Vec<u8>,
 }
 
 impl Lots {
@@ -54,7 +69,7 @@ impl Lots {
     pub fn of_request(began_ms: u64) -> Lots {
         Lots {
             began_ms: Some(began_ms),
-            drawn: Vec::new(),
+            ..Lots::default()
         }
     }
 
@@ -92,13 +107,16 @@ impl Lots {
             _ if !steps.may_join(step) => Group::Stable,
             (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
             (ReleaseMode::Canary, _) => Group::Canary,
+            (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => Group::Stable,
             (ReleaseMode::Request, Some(age_ms)) => {
-                let group = step.draw(counter.random.draw());
+                let subject = (step.is_sticky).then(|| step.subject(hash_of_subject(step.id, &self.subject)));
+                let group = subject.map_or_else(|| step.draw(counter.random.draw()), Subject::group);
+                let is_counted = counter.begin(steps, age_ms, |tally, began| match subject {
+                    Some(subject) => tally.follow(step, subject, began),
+                    None => tally.draw(step, group, began),
+                });
                 // The judge could not withdraw a candidate for failures that it does not see.
-                match counter.begin(steps, step, group, age_ms) {
-                    true => group,
-                    false => Group::Stable,
-                }
+                if is_counted { group } else { Group::Stable }
             }
             (ReleaseMode::Host, _) => {
                 let (group, share) = match step.is_host_chosen {
@@ -106,8 +124,8 @@ impl Lots {
                     false => (Group::Stable, Share::NONE),
                 };
                 // In a step with lots, the judge relies on chance alone having chosen the group.
-                if let Some(age_ms) = age_ms.filter(|_| step.share == share) {
-                    counter.begin(steps, step, group, age_ms);
+                if let Some(age_ms) = age_ms.filter(|_| step.share == share && !step.is_sticky) {
+                    counter.begin(steps, age_ms, |tally, began| tally.draw(step, group, began));
                 }
                 group
             }

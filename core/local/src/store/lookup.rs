@@ -30,6 +30,13 @@ impl Store {
         Lookup::new(self, guard).key(key)?
     }
 
+    /// Like [`Store::get`], but layers are never merged.
+    pub(super) fn get_unmerged(&self, guard: &ReadGuard, key: &[u8]) -> Result<Option<KeyValue>> {
+        let mut lookup = Lookup::new(self, guard);
+        lookup.merges = false;
+        lookup.key(key)?
+    }
+
     /// Like [`Store::get`], but a dotted name that is no key is a path into the longest key at its start. A key
     /// that some layer may not read is skipped, unless another layer has it. The read is refused if all are skipped.
     pub fn find(&self, guard: &ReadGuard, name: &[u8]) -> Result<Option<Found>> {
@@ -128,6 +135,7 @@ struct Lookup<'a> {
     store: &'a Store,
     guard: &'a ReadGuard,
     at: Option<Position>,
+    merges: bool,
     /// See [`Found::is_plain`].
     is_plain: bool,
 }
@@ -138,6 +146,7 @@ impl<'a> Lookup<'a> {
             store,
             guard,
             at: guard.0.pinned_at,
+            merges: store.shared.merges(),
             is_plain: true,
         }
     }
@@ -146,21 +155,16 @@ impl<'a> Lookup<'a> {
     fn key(&mut self, key: &[u8]) -> Result<Result<Option<KeyValue>>> {
         let shared = &self.store.shared;
         let mut found = Vec::new();
-        let unreadable = search(
-            shared.layers(),
-            shared.merges(),
-            &mut found,
-            |layer, is_needed| {
-                let read = match is_needed {
-                    true => self.key_in(layer, key),
-                    false => self.check_readable(layer, key).map(|()| None),
-                };
-                match read {
-                    Err(error) if error.kind != ErrorKind::Denied => Err(error),
-                    read => Ok(read),
-                }
-            },
-        )?;
+        let unreadable = search(shared.layers(), self.merges, &mut found, |layer, is_needed| {
+            let read = match is_needed {
+                true => self.key_in(layer, key),
+                false => self.check_readable(layer, key).map(|()| None),
+            };
+            match read {
+                Err(error) if error.kind != ErrorKind::Denied => Err(error),
+                read => Ok(read),
+            }
+        })?;
         match (unreadable, &shared.layered) {
             (Some(Unreadable::Skippable(denied)), _) => Ok(Err(denied)),
             (Some(Unreadable::Final(denied)), _) => Err(denied),

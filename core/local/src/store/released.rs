@@ -12,7 +12,7 @@ use cfgstore_mirror::{Entry, KeyPrefix, ReadError};
 
 use super::state::State;
 use super::{ReadGuard, Store};
-use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps};
+use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps, check_subject};
 use crate::sys::coarse_now_ms;
 
 /// The units of work of one pin.
@@ -67,6 +67,13 @@ impl Store {
                 last_view: Mutex::default(),
             })));
         }
+    }
+
+    /// Names the user of the running unit of work, for the releases that follow users. Without a unit, this does nothing.
+    pub fn set_subject(&self, subject: &[u8]) -> cfgstore_client::Result<()> {
+        check_subject(subject)?;
+        subject.clone_into(&mut self.running_request().lots.lock().ignore_poison().subject);
+        Ok(())
     }
 
     pub(super) fn end_lots(&self, has_failed: bool) {

@@ -12,6 +12,7 @@ use cfgstore_mirror::{KeyPrefix, Snapshot};
 use cfgstore_os::effective_user_id;
 
 use super::ReadOptions;
+use super::flags::Flags;
 use super::layered::Layered;
 use super::released::Request;
 use super::services::Lookups;
@@ -130,6 +131,7 @@ pub(super) struct Shared {
     pub last_seen: ArcSwap<Position>,
     /// Boxed, to keep what every read needs close together.
     pub lookups: Box<Lookups>,
+    pub flags: Box<Flags>,
     max_staleness: Option<Duration>,
     /// Declared last, so that the connection closes before an in-process member stops.
     _keep_alive: Box<dyn Send + Sync>,
@@ -158,6 +160,7 @@ impl Shared {
             state: ArcSwap::from_pointee(state),
             last_seen: ArcSwap::default(),
             lookups: Box::default(),
+            flags: Box::default(),
             max_staleness: reads.max_staleness,
             _keep_alive: keep_alive,
         })

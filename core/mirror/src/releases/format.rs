@@ -1,6 +1,7 @@
 //! The layout of the releases page.
 
 use cfgstore_releases::judge::Counts;
+use cfgstore_releases::subjects::{Mark, Subject, Trouble};
 use cfgstore_releases::{Group, MAX_RELEASES, OnHost};
 
 /// The name includes the version of the format, because any worker could overwrite a header.
@@ -15,8 +16,15 @@ pub(super) const ROWS: usize = 2 * MAX_RELEASES;
 const ROW_WORDS: usize = 11;
 const ROW_BYTES: usize = ROW_WORDS * 8;
 const HEAD_BYTES: usize = 8;
+const MARK_BYTES: usize = 16;
+/// The latest marks follow the rows, with a head of their own. Older programs ignore them.
+pub(super) const MARKS: usize = (SLOT_BYTES - 2 * HEAD_BYTES - ROWS * ROW_BYTES) / MARK_BYTES;
+/// Added to the state of a row whose high half is a subject.
+const HAS_SUBJECT: u64 = 4;
 
-const _: () = assert!(HEAD_BYTES + ROWS * ROW_BYTES <= SLOT_BYTES);
+/// A mark, and the series of its row.
+pub(super) type RowMark = (u64, Mark);
+pub(super) type Slot = (Vec<Row>, Vec<RowMark>);
 
 /// One step of one release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +60,8 @@ pub(super) struct Row {
     pub series: u64,
     pub id: StepId,
     pub state: State,
+    /// The subject of the open request, in a step that follows users.
+    pub subject: Option<Subject>,
     /// The time after which the open request is slow.
     pub slow_after_boot_ms: u64,
     /// The requests that have ended, by [`Group`].
@@ -65,6 +75,10 @@ impl Row {
             State::Open(group) => 1 + group as u64,
             State::Retired => 3,
         };
+        let state = state
+            | self
+                .subject
+                .map_or(0, |subject| u64::from(subject.0) << 32 | HAS_SUBJECT);
         let [stable, canary] = self.ended;
         [
             self.series,
@@ -89,7 +103,8 @@ impl Row {
                 release: word(1).cast_signed(),
                 step: word(2).try_into().ok()?,
             },
-            state: match word(3) {
+            subject: (word(3) & HAS_SUBJECT != 0).then(|| Subject((word(3) >> 32) as u32)),
+            state: match word(3) & 3 {
                 0 => State::Idle,
                 1 => State::Open(Group::Stable),
                 2 => State::Open(Group::Canary),
@@ -105,28 +120,56 @@ impl Row {
     }
 }
 
-/// Writes at most [`ROWS`] rows into `slot`, and returns the part that they use.
-pub(super) fn encode<'a>(rows: &[Row], slot: &'a mut [u8; SLOT_BYTES]) -> &'a [u8] {
-    let used = &mut slot[..HEAD_BYTES + rows.len() * ROW_BYTES];
-    used[4..HEAD_BYTES].copy_from_slice(&(rows.len() as u32).to_le_bytes());
-    let words = used[HEAD_BYTES..].as_chunks_mut().0.iter_mut();
-    for (bytes, word) in words.zip(rows.iter().flat_map(Row::encode)) {
-        *bytes = word.to_le_bytes();
+/// Writes at most [`ROWS`] rows and [`MARKS`] marks into `slot`, and returns the part that they use.
+pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLOT_BYTES]) -> &'a [u8] {
+    let mut end = put_section(slot, 0, rows.len(), rows.iter().flat_map(Row::encode));
+    if !marks.is_empty() {
+        let words =
+            |(series, (subject, trouble)): &RowMark| [*series, u64::from(subject.0) << 32 | *trouble as u64];
+        end = put_section(slot, end, marks.len(), marks.iter().flat_map(words));
     }
-    let crc = crc32c::crc32c(&used[4..]);
-    used[..4].copy_from_slice(&crc.to_le_bytes());
-    used
+    &slot[..end]
 }
 
-/// Returns `None` if the slot is unused or damaged, or was being written while it was read.
-pub(super) fn decode(slot: &[u8]) -> Option<Vec<Row>> {
-    let (crc, rest) = slot.split_first_chunk()?;
-    let count = u32::from_le_bytes(*rest.first_chunk()?) as usize;
-    let checked = rest.get(..4 + count * ROW_BYTES)?;
-    if count > ROWS || crc32c::crc32c(checked).to_le_bytes() != *crc {
-        return None;
+/// Returns the end of the section.
+fn put_section(slot: &mut [u8], start: usize, count: usize, words: impl Iterator<Item = u64>) -> usize {
+    slot[start + 4..start + HEAD_BYTES].copy_from_slice(&(count as u32).to_le_bytes());
+    let mut end = start + HEAD_BYTES;
+    for word in words {
+        slot[end..end + 8].copy_from_slice(&word.to_le_bytes());
+        end += 8;
     }
-    checked[4..].as_chunks().0.iter().map(Row::decode).collect()
+    let crc = crc32c::crc32c(&slot[start + 4..end]);
+    slot[start..start + 4].copy_from_slice(&crc.to_le_bytes());
+    end
+}
+
+/// Returns `None` if the section is unused or damaged, or was being written while it was read.
+fn section<const BYTES: usize>(bytes: &[u8], most: usize) -> Option<&[[u8; BYTES]]> {
+    let (crc, rest) = bytes.split_first_chunk()?;
+    let count = u32::from_le_bytes(*rest.first_chunk()?) as usize;
+    let checked = rest.get(..4 + count * BYTES).filter(|_| count <= most)?;
+    (crc32c::crc32c(checked).to_le_bytes() == *crc).then(|| checked[4..].as_chunks().0)
+}
+
+pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
+    let rows = section(slot, ROWS)?;
+    let marks =
+        section::<MARK_BYTES>(&slot[HEAD_BYTES + rows.len() * ROW_BYTES..], MARKS).unwrap_or_default();
+    let mark = |bytes: &[u8; MARK_BYTES]| {
+        let [series, word] = [0, 1].map(|at| u64::from_le_bytes(bytes.as_chunks().0[at]));
+        (
+            series,
+            (
+                Subject((word >> 32) as u32),
+                [Trouble::Failed, Trouble::Slow][word as usize & 1],
+            ),
+        )
+    };
+    Some((
+        rows.iter().map(Row::decode).collect::<Option<_>>()?,
+        marks.iter().map(mark).collect(),
+    ))
 }
 
 pub(super) fn offset_of(slot: usize) -> u64 {

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
 use cfgstore_releases::judge::{Counts, Tally};
+use cfgstore_releases::subjects::{Mark, Subject, Trouble};
 use rustix::fs::{SeekFrom, seek};
 
-use super::format::{self, PAGE_BYTES, PAGE_NAME, Row, SLOT_BYTES, SLOTS, State, StepId, offset_of};
+use super::format::{self, PAGE_BYTES, PAGE_NAME, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of};
 use crate::workers::{open_page, restore_size};
 use crate::{PublishError, PublisherOptions, sys};
 
@@ -25,6 +26,9 @@ pub struct Page {
     file: File,
     /// The rows of each slot that have been accounted for. An unreadable slot keeps them until it is readable again.
     slots: BTreeMap<usize, Vec<Seen>>,
+    /// The marks of each slot that have been accounted for.
+    marks: BTreeMap<usize, Vec<RowMark>>,
+    new_marks: Vec<(StepId, Mark)>,
 }
 
 /// A row at the last scan.
@@ -45,7 +49,7 @@ impl Seen {
     /// Returns the counts of the row, with what is already known about its open request.
     fn tally(&self) -> Tally {
         let [stable, canary] = self.row.ended;
-        let of_open = |group| match self.row.state == State::Open(group) {
+        let of_open = |group| match self.row.state == State::Open(group) && self.row.subject.is_none() {
             true => Counts {
                 requests: self.is_dead.into(),
                 failed: self.is_dead.into(),
@@ -58,6 +62,14 @@ impl Seen {
                 stable: of_open(Group::Stable),
                 canary: of_open(Group::Canary),
             }
+    }
+
+    /// Returns what is already known about an open request that has a subject.
+    fn marks(self) -> impl Iterator<Item = RowMark> {
+        let troubles = [(Trouble::Failed, self.is_dead), (Trouble::Slow, self.is_slow)].into_iter();
+        troubles.filter_map(move |(trouble, applies)| {
+            Some((self.row.series, (self.row.subject.filter(|_| applies)?, trouble)))
+        })
     }
 
     /// `was_unlocked` must have been determined before `row` was read. Otherwise a worker that ended its request and
@@ -81,6 +93,8 @@ impl Page {
         Ok(Page {
             file: open_page(&dir.join(PAGE_NAME), PAGE_BYTES, options.reader, options.gid)?,
             slots: BTreeMap::new(),
+            marks: BTreeMap::new(),
+            new_marks: Vec::new(),
         })
     }
 
@@ -107,14 +121,19 @@ impl Page {
     ) -> BTreeMap<StepId, Tally> {
         let unlocked = self.unlocked_slots();
         let mut gains = BTreeMap::<StepId, Tally>::new();
-        for (slot, rows) in self.read() {
+        self.new_marks.clear();
+        for (slot, (rows, marks)) in self.read() {
             let (seen, was_unlocked) = (self.slots.entry(slot).or_default(), unlocked.contains(&slot));
             let previous = std::mem::take(seen);
+            let accounted = self.marks.entry(slot).or_default();
+            let previous_marks = std::mem::take(accounted);
             for row in rows {
+                let is_of_row = |(series, _): &&RowMark| *series == row.series;
                 let before = previous.iter().find(|before| before.row.series == row.series);
                 if !is_wanted(row.id) {
                     // A worker may learn of a step before the caller does.
                     seen.extend(before);
+                    accounted.extend(previous_marks.iter().filter(is_of_row));
                     continue;
                 }
                 let after = Seen::after(before, row, was_unlocked, now_boot_ms);
@@ -123,17 +142,29 @@ impl Page {
                     let sum = gains.entry(row.id).or_default();
                     *sum = *sum + gain;
                 }
+                for mark in marks.iter().filter(is_of_row).copied().chain(after.marks()) {
+                    self.new_marks
+                        .extend((!previous_marks.contains(&mark)).then_some((row.id, mark.1)));
+                    accounted.push(mark);
+                }
                 seen.push(after);
             }
         }
         gains
     }
 
-    /// Returns the group of each request of a step that was slow and still running at the last scan.
-    pub fn overdue(&self, id: StepId) -> impl Iterator<Item = Group> {
+    /// Returns the marks that the last scan has added. One may have been returned before.
+    pub fn new_marks(&self) -> &[(StepId, Mark)] {
+        &self.new_marks
+    }
+
+    /// Returns the group and the subject of each request of a step that was slow and still running at the last scan.
+    pub fn overdue(&self, id: StepId) -> impl Iterator<Item = (Group, Option<Subject>)> {
         let rows = self.slots.values().flatten();
         rows.filter_map(move |seen| match seen.row.state {
-            State::Open(group) if seen.row.id == id && seen.is_slow && !seen.is_dead => Some(group),
+            State::Open(group) if seen.row.id == id && seen.is_slow && !seen.is_dead => {
+                Some((group, seen.row.subject))
+            }
             _ => None,
         })
     }
@@ -150,7 +181,7 @@ impl Page {
     }
 
     /// Returns the slots that are readable now. It skips the holes of the file, so only used slots cost time.
-    fn read(&self) -> Vec<(usize, Vec<Row>)> {
+    fn read(&self) -> Vec<(usize, format::Slot)> {
         // A short file only has fewer slots.
         let _ = restore_size(&self.file, PAGE_BYTES);
         let (mut slots, mut buffer, mut next) = (Vec::new(), Vec::new(), 0);

@@ -7,10 +7,13 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+use cfgstore_releases::subjects::{Subject, Trouble};
 use cfgstore_releases::{Group, OnHost};
 use rustix::process::{Resource, getrlimit};
 
-use super::format::{self, PAGE_BYTES, PAGE_NAME, ROWS, Row, SLOT_BYTES, SLOTS, State, StepId, offset_of};
+use super::format::{
+    self, MARKS, PAGE_BYTES, PAGE_NAME, ROWS, Row, RowMark, SLOT_BYTES, SLOTS, State, StepId, offset_of,
+};
 use crate::sys;
 
 /// Counts the requests of one thread that read a key of a release.
@@ -23,6 +26,8 @@ pub struct Tally {
     offset: u64,
     /// The row that was drawn last comes first.
     rows: Vec<Row>,
+    /// The latest one comes first.
+    marks: Vec<RowMark>,
     last_series: u64,
     forks: u32,
 }
@@ -41,10 +46,12 @@ impl Tally {
             .ok_or_else(|| io::Error::other(format!("all {SLOTS} slots of {PAGE_NAME} are taken")))?;
         let mut slot = [0; SLOT_BYTES];
         let size = file.read_at(&mut slot, offset)?;
+        let (rows, marks) = format::decode(&slot[..size]).unwrap_or_default();
         let mut tally = Tally {
             file,
             offset,
-            rows: format::decode(&slot[..size]).unwrap_or_default(),
+            rows,
+            marks,
             last_series: sys::random_u64()?,
             forks: cfgstore_os::forks(),
         };
@@ -59,7 +66,7 @@ impl Tally {
         for row in &mut self.rows {
             // The publisher may have counted the request as slow. It would take a later slow one for the same.
             let is_overdue = now_boot_ms > row.slow_after_boot_ms;
-            if close(row, true, false) && is_overdue {
+            if close(row, &mut self.marks, true, false) && is_overdue {
                 row.state = State::Retired;
             }
         }
@@ -75,6 +82,15 @@ impl Tally {
     /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call
     /// it at the first read of a key of the release. A further call for the same step does nothing.
     pub fn draw(&mut self, step: &OnHost, group: Group, began_boot_ms: u64) {
+        self.open(step, group, None, began_boot_ms);
+    }
+
+    /// Like [`Tally::draw`], in a step that follows users.
+    pub fn follow(&mut self, step: &OnHost, subject: Subject, began_boot_ms: u64) {
+        self.open(step, subject.group(), Some(subject), began_boot_ms);
+    }
+
+    fn open(&mut self, step: &OnHost, group: Group, subject: Option<Subject>, began_boot_ms: u64) {
         let id = StepId::from(step);
         let is_open = |row: &Row| matches!(row.state, State::Open(_));
         let known = (self.rows.iter()).position(|row| row.id == id && row.state != State::Retired);
@@ -94,6 +110,7 @@ impl Tally {
             series,
             id,
             state: State::Open(group),
+            subject,
             slow_after_boot_ms: began_boot_ms.saturating_add(step.slow_ms),
             ended,
         };
@@ -113,27 +130,43 @@ impl Tally {
 
     pub(super) fn end_at(&mut self, has_failed: bool, now_boot_ms: u64) {
         for row in &mut self.rows {
-            close(row, has_failed, now_boot_ms > row.slow_after_boot_ms);
+            close(
+                row,
+                &mut self.marks,
+                has_failed,
+                now_boot_ms > row.slow_after_boot_ms,
+            );
         }
         let _ = self.write();
     }
 
     fn write(&self) -> io::Result<()> {
         let mut slot = [0; SLOT_BYTES];
-        (self.file).write_all_at(format::encode(&self.rows, &mut slot), self.offset)
+        (self.file).write_all_at(format::encode(&self.rows, &self.marks, &mut slot), self.offset)
     }
 }
 
 /// Counts the open request of a row, and returns whether there was one.
-fn close(row: &mut Row, has_failed: bool, is_slow: bool) -> bool {
+fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: bool) -> bool {
     let State::Open(group) = row.state else {
         return false;
     };
     let counts = &mut row.ended[group as usize];
-    counts.requests = counts.requests.wrapping_add(1);
-    counts.failed = counts.failed.wrapping_add(has_failed.into());
-    counts.slow = counts.slow.wrapping_add(is_slow.into());
     row.state = State::Idle;
+    let Some(subject) = row.subject.take() else {
+        counts.requests = counts.requests.wrapping_add(1);
+        counts.failed = counts.failed.wrapping_add(has_failed.into());
+        counts.slow = counts.slow.wrapping_add(is_slow.into());
+        return true;
+    };
+    counts.requests = counts.requests.wrapping_add((!has_failed).into());
+    for (trouble, applies) in [(Trouble::Failed, has_failed), (Trouble::Slow, is_slow)] {
+        let mark = (row.series, (subject, trouble));
+        if applies && !marks.contains(&mark) {
+            marks.truncate(MARKS - 1);
+            marks.insert(0, mark);
+        }
+    }
     true
 }
 

@@ -3,6 +3,7 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 use cfgstore_releases::judge::{Counts, Tally as Sums};
+use cfgstore_releases::subjects::{Subject, Trouble};
 use cfgstore_releases::{Candidate, Share, canary_key, release_key};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -40,6 +41,7 @@ fn step(id: i64, step: u32) -> OnHost {
         step,
         share: Share::ALL,
         is_host_chosen: true,
+        is_sticky: false,
         slow_ms: SLOW_MS,
     }
 }
@@ -105,6 +107,42 @@ fn a_death_counts_once_whoever_notices_it_first() {
         assert_eq!(gains[scans_before_successor.min(1)], [1, 1, 0]);
         assert_eq!(gains.iter().filter(|gain| **gain != [0; 3]).count(), 1);
     }
+}
+
+#[test]
+fn the_trouble_of_a_subject_is_a_mark_and_no_count() {
+    let (dir, mut page) = page();
+    let mut worker = Tally::claim(dir.path()).unwrap();
+    let mut scan = |now_boot_ms| {
+        let counts = scan(&mut page, now_boot_ms);
+        (
+            counts,
+            Vec::from_iter(
+                page.new_marks()
+                    .iter()
+                    .map(|(_, (subject, trouble))| (subject.0, *trouble)),
+            ),
+        )
+    };
+    for (subject, has_failed) in [(1, true), (1, true), (3, false), (1, true)] {
+        worker.follow(&step(1, 1), Subject(subject), NEVER);
+        worker.end(has_failed);
+    }
+    assert_eq!(
+        [scan(0), scan(0)],
+        [([1, 0, 0], vec![(1, Trouble::Failed)]), ([0; 3], vec![])]
+    );
+    worker.follow(&step(1, 1), Subject(u32::MAX), 0);
+    assert_eq!(scan(SLOW_MS + 1), ([0; 3], vec![(u32::MAX, Trouble::Slow)]));
+    drop(worker);
+    assert_eq!(scan(SLOW_MS + 1), ([0; 3], vec![(u32::MAX, Trouble::Failed)]));
+    // The slot keeps the latest marks, also beside the most rows.
+    let mut worker = Tally::claim(dir.path()).unwrap();
+    for subject in 100..200 {
+        worker.follow(&step(1, subject % ROWS as u32), Subject(subject), NEVER);
+        worker.end(true);
+    }
+    assert_eq!(scan(0).1.len(), 39);
 }
 
 #[test]

@@ -80,9 +80,11 @@ pub mod counter {
     pub const MEMORY_PEAKS: Range<usize> = 21..32;
     /// Exceptions by kind.
     pub const EXCEPTIONS: Range<usize> = 32..32 + super::EXCEPTIONS.len();
+    /// Evaluations of flags that have failed. It is the last counter, so that the exceptions can grow.
+    pub const FLAG_ERRORS: usize = super::USER - super::COUNTERS - 1;
 }
 
-const _: () = assert!(COUNTERS + counter::EXCEPTIONS.end <= USER);
+const _: () = assert!(counter::EXCEPTIONS.end <= counter::FLAG_ERRORS);
 const _: () = assert!(
     SERIES == 0 && POOL.start == 1,
     "`shared::restart_slot` assumes this"

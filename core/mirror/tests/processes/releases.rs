@@ -14,6 +14,7 @@ const STEP: OnHost = OnHost {
     step: 1,
     share: Share::ALL,
     is_host_chosen: true,
+    is_sticky: false,
     slow_ms: u64::MAX,
 };
 

@@ -118,7 +118,11 @@ fn command(id: i64, proposed: Move, compare: Vec<Compare>, success: Vec<TxnOp>) 
         failure: Vec::new(),
     };
     let consent = Box::default();
-    Command::Release(Publication { txn, consent })
+    Command::Release(Publication {
+        txn,
+        consent,
+        is_sticky: false,
+    })
 }
 
 /// The keys may belong to another release, and the store must then refuse all of them.
@@ -186,5 +190,9 @@ fn intrude(state: &State, id: i64) -> Command {
         emergency: true,
         ..Consent::default()
     });
-    Command::Publish(Publication { txn, consent })
+    Command::Publish(Publication {
+        txn,
+        consent,
+        is_sticky: false,
+    })
 }

@@ -13,6 +13,7 @@ use cfgstore_mirror::releases::{Page, StepId};
 use cfgstore_mirror::{PublisherOptions, Snapshot};
 use cfgstore_proto::cfgstore::v1::{ReleaseCounts, RequestCounts};
 use cfgstore_releases::judge::{Counts, Tally};
+use cfgstore_releases::subjects::{Mark, Marks};
 use cfgstore_releases::{Group, MAX_RELEASES};
 use tokio::sync::watch;
 
@@ -22,6 +23,15 @@ use super::mirrors::Layout;
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_REPORT_PAUSE: Duration = Duration::from_millis(200);
 const MAX_REPORT_PAUSE: Duration = Duration::from_millis(900);
+/// With the [other subjects](cfgstore_releases::subjects::MAX_LISTED), those of all releases fit into a report.
+const MAX_OVERDUE_SUBJECTS: usize = 16;
+
+/// What the steps have gained in a scan.
+#[derive(Default)]
+struct Gains {
+    counts: Vec<(StepId, Tally)>,
+    marks: Vec<(StepId, Mark)>,
+}
 
 /// The releases of one mirror.
 #[derive(Default)]
@@ -72,15 +82,16 @@ impl Releases {
         });
     }
 
-    /// Returns the new requests of the steps for which this mirror counts. This blocks.
-    fn scan(&self) -> BTreeMap<StepId, Tally> {
+    /// Adds the new requests of the steps for which this mirror counts. This blocks.
+    fn scan(&self, mut gains: Gains) -> Gains {
         let steps = self.shown.borrow().steps.clone();
-        match &mut *self.page.lock().ignore_poison() {
-            Some(page) if steps.iter().any(|(_, has_candidate)| *has_candidate) => {
-                page.scan(|id| steps.contains(&(id, true)))
-            }
-            _ => BTreeMap::new(),
+        if let Some(page) = &mut *self.page.lock().ignore_poison()
+            && steps.iter().any(|(_, has_candidate)| *has_candidate)
+        {
+            gains.counts.extend(page.scan(|id| steps.contains(&(id, true))));
+            gains.marks.extend(page.new_marks());
         }
+        gains
     }
 }
 
@@ -98,13 +109,20 @@ fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
         let page = mirror.releases.page.lock().ignore_poison();
         for counts in &mut *counts {
             let (release, step) = (counts.id, counts.step);
-            for group in page
+            for overdue in page
                 .iter()
                 .flat_map(|page| page.overdue(StepId { release, step }))
             {
-                match group {
-                    Group::Stable => counts.overdue_stable += 1,
-                    Group::Canary => counts.overdue_canary += 1,
+                let subjects = &mut counts.overdue_subjects;
+                match overdue {
+                    (Group::Stable, None) => counts.overdue_stable += 1,
+                    (Group::Canary, None) => counts.overdue_canary += 1,
+                    (_, Some(subject)) => {
+                        if let Err(at) = subjects.binary_search(&subject.0) {
+                            subjects.insert(at, subject.0);
+                            subjects.truncate(MAX_OVERDUE_SUBJECTS);
+                        }
+                    }
                 }
             }
         }
@@ -115,12 +133,12 @@ fn add_overdue(layout: &Layout, counts: &mut [ReleaseCounts]) {
 #[derive(Default)]
 struct Totals {
     cluster_id: u64,
-    steps: BTreeMap<StepId, Tally>,
+    steps: BTreeMap<StepId, (Tally, Marks)>,
 }
 
 impl Totals {
     /// Adds `gains`, and returns whether they include a failed or slow request.
-    fn add(&mut self, shown: &Shown, gains: Vec<(StepId, Tally)>) -> bool {
+    fn add(&mut self, shown: &Shown, gains: Gains) -> bool {
         if std::mem::replace(&mut self.cluster_id, shown.cluster_id) != shown.cluster_id {
             self.steps.clear();
         }
@@ -128,21 +146,32 @@ impl Totals {
             self.steps
                 .retain(|id, _| shown.steps.iter().any(|(running, _)| running == id));
         }
-        for (id, gain) in &gains {
-            let total = self.steps.entry(*id).or_default();
+        for (id, gain) in &gains.counts {
+            let (total, _) = self.steps.entry(*id).or_default();
             *total = *total + *gain;
         }
-        let mut groups = gains.iter().flat_map(|(_, gain)| [gain.stable, gain.canary]);
-        groups.any(|counts| counts.failed > 0 || counts.slow > 0)
+        let mut groups = gains
+            .counts
+            .iter()
+            .flat_map(|(_, gain)| [gain.stable, gain.canary]);
+        let mut is_urgent = groups.any(|counts| counts.failed > 0 || counts.slow > 0);
+        for (id, mark) in gains.marks {
+            is_urgent |= self.steps.entry(id).or_default().1.add(mark);
+        }
+        is_urgent
     }
 
     fn to_wire(&self, shown: &Shown) -> Vec<ReleaseCounts> {
         let of_step = |(id, _): &(StepId, bool)| {
-            self.steps.get(id).map(|tally| ReleaseCounts {
+            let (total, marks) = self.steps.get(id)?;
+            let (tally, [failed_subjects, slow_subjects]) = (*total + marks.tally(), marks.listed());
+            Some(ReleaseCounts {
                 id: id.release,
                 step: id.step,
                 stable: Some(counts_to_wire(tally.stable)),
                 canary: Some(counts_to_wire(tally.canary)),
+                failed_subjects,
+                slow_subjects,
                 ..ReleaseCounts::default()
             })
         };
@@ -162,7 +191,11 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
             continue;
         }
         let scanned = layout.clone();
-        let scan = move || Vec::from_iter(scanned.mirrors().flat_map(|mirror| mirror.releases.scan()));
+        let scan = move || {
+            scanned
+                .mirrors()
+                .fold(Gains::default(), |gains, mirror| mirror.releases.scan(gains))
+        };
         let Ok(gains) = tokio::task::spawn_blocking(scan).await else {
             return;
         };
@@ -198,7 +231,14 @@ mod tests {
     fn add(totals: &mut Totals, shown: &Shown, failed: u64, slow: u64) -> (bool, u64) {
         let mut gain = Tally::default();
         (gain.canary.requests, gain.canary.failed, gain.canary.slow) = (1, failed, slow);
-        let is_urgent = totals.add(shown, vec![(shown.steps[0].0, gain)]);
+        let counts = vec![(shown.steps[0].0, gain)];
+        let is_urgent = totals.add(
+            shown,
+            Gains {
+                counts,
+                ..Gains::default()
+            },
+        );
         (is_urgent, totals.to_wire(shown)[0].canary.unwrap().requests)
     }
 

@@ -93,6 +93,8 @@ catalog! {
     PHP_DECODES: Counter<Number> "php.decodes" [pool] "Number of values that reads had to decode.";
     PHP_EXCEPTIONS: Counter<Number> "php.exceptions" [pool, kind]
         "Number of exceptions of the extension, caught or not. The kind names the class, such as Timeout.";
+    PHP_FLAG_ERRORS: Counter<Number> "php.flag.errors" [pool]
+        "Number of evaluations that gave the default because of an error other than a missing flag.";
     PHP_REVISION: Gauge<Number> "php.revision" [pool]
         "Lowest revision that a running request holds, or else the newest one that the pool has used.";
     PHP_VIEW_AGE: Gauge<Seconds> "php.view.age" [pool]

@@ -73,7 +73,12 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
         Command::DeleteRange(delete) => encode_delete_range(delete, out),
         Command::Txn(txn) => encode_txn(KIND_TXN, txn, out),
         Command::ServerTxn(txn) => encode_txn(KIND_SERVER_TXN, txn, out),
-        Command::Publish(Publication { txn, consent }) | Command::Release(Publication { txn, consent }) => {
+        Command::Publish(publication) | Command::Release(publication) => {
+            let Publication {
+                txn,
+                consent,
+                is_sticky,
+            } = publication;
             let is_release = matches!(command, Command::Release(_));
             encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
             put_bytes(out, consent.author.as_bytes());
@@ -81,7 +86,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             for approver in &consent.approvers {
                 put_bytes(out, approver.as_bytes());
             }
-            out.push(flags([consent.emergency]));
+            out.push(flags([consent.emergency, *is_sticky]));
         }
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
@@ -301,13 +306,18 @@ pub(super) struct Decoder<'a> {
 
 impl Decoder<'_> {
     fn publication(&mut self) -> Result<Publication, DecodeError> {
+        let (txn, author) = (self.txn(1)?, self.input.string()?);
+        let approvers = self.list(|decoder| decoder.input.string())?;
+        let [emergency, is_sticky] = self.input.flags()?;
+        let consent = Box::new(Consent {
+            author,
+            approvers,
+            emergency,
+        });
         Ok(Publication {
-            txn: self.txn(1)?,
-            consent: Box::new(Consent {
-                author: self.input.string()?,
-                approvers: self.list(|decoder| decoder.input.string())?,
-                emergency: self.input.flags::<1>()?[0],
-            }),
+            txn,
+            consent,
+            is_sticky,
         })
     }
 

@@ -37,7 +37,8 @@
 //! Transaction, also the server's: three lists, each a `u32` count, then its elements: comparisons, success
 //! operations, failure operations.
 //!
-//! Publish and Release: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency).
+//! Publish and Release: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency; bit 1 sticky,
+//! which needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky)).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

@@ -161,7 +161,11 @@ fn publication(txn: Txn) -> Publication {
         approvers: vec!["b".into()],
         emergency: true,
     });
-    Publication { txn, consent }
+    Publication {
+        txn,
+        consent,
+        is_sticky: false,
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ fn releasing(release: ReleaseMode, share: Share, restored: bool) -> (TempDir, Pu
         step: 1,
         share,
         is_host_chosen: share > Share::NONE,
+        is_sticky: false,
         slow_ms: 3_600_000,
     };
     let candidate = |key: &[u8], release, value| (canary_key(key), Candidate { release, value }.encode());

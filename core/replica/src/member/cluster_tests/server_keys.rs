@@ -44,19 +44,28 @@ async fn nothing_changes_while_an_older_member_remains() {
 }
 
 #[tokio::test]
-async fn no_release_starts_while_a_member_of_level_4_remains() {
+async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    let member_id = add_older_member(member, FeatureLevel::ServerKeys).await;
-    let (txn, consent) = Default::default();
-    let release = Command::Release(Publication { txn, consent });
-    let refused = member.propose(Caller::internal(), release.clone()).await;
-    assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
-    assert!(!member.state().auth().has_releases());
+    for (is_sticky, older, level) in [
+        (false, FeatureLevel::ServerKeys, FeatureLevel::Releases),
+        (true, FeatureLevel::Releases, FeatureLevel::Sticky),
+    ] {
+        let member_id = add_older_member(member, older).await;
+        let (txn, consent) = Default::default();
+        let release = Command::Release(Publication {
+            txn,
+            consent,
+            is_sticky,
+        });
+        let refused = member.propose(Caller::internal(), release.clone()).await;
+        assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
+        assert_eq!(member.state().auth().has_releases(), is_sticky);
 
-    member.remove_member(member_id).await.unwrap();
-    member.propose(Caller::internal(), release).await.unwrap();
-    assert_eq!(member.state().feature_level(), FeatureLevel::Releases);
+        member.remove_member(member_id).await.unwrap();
+        member.propose(Caller::internal(), release).await.unwrap();
+        assert_eq!(member.state().feature_level(), level);
+    }
     cluster.shutdown().await;
 }
 

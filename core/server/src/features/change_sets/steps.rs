@@ -168,6 +168,7 @@ pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
     Command::Release(Publication {
         txn,
         consent: Box::default(),
+        is_sticky: false,
     })
 }
 
@@ -203,5 +204,6 @@ fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),
+        is_sticky: false,
     }))
 }

@@ -48,6 +48,7 @@ impl Notifier {
                 true => Command::Release(Publication {
                     txn: Txn::default(),
                     consent: Box::default(),
+                    is_sticky: false,
                 }),
                 false => Command::ServerTxn(Txn::default()),
             };

@@ -165,6 +165,7 @@ impl ProtectionService {
             true => Command::Release(Publication {
                 txn,
                 consent: Box::default(),
+                is_sticky: false,
             }),
             false => Command::ServerTxn(txn),
         };

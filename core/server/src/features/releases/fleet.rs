@@ -9,6 +9,7 @@ use cfgstore_common::printable;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::{Counts, Facts, Silent, Tally, Verdict, evidence, judge};
+use cfgstore_releases::subjects::{MAX_LISTED, Marks, Subject};
 use cfgstore_releases::{Group, Host, Running, Share, Target, cutoff, release_key};
 use cfgstore_store::KeyRange;
 use pb::release_progress::Verdict as Shown;
@@ -99,17 +100,32 @@ impl Fleet {
     /// Writes the counts of the running step into `release`, and returns what the judge needs.
     pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
         let (step, mut by_host, mut overdue) = (release.steps.len(), HashMap::<u64, Tally>::new(), [0; 2]);
+        let (mut listed, mut overdue_subjects) = (Marks::default(), HashSet::new());
+        // Several hosts may have counted one subject, so those that they list are counted here instead.
+        let mut unlisted = |counts: &pb::ReleaseCounts| {
+            let (mut own, lists) = (
+                Marks::default(),
+                [&counts.failed_subjects[..], &counts.slow_subjects],
+            );
+            own.add_listed(lists);
+            listed.add_listed(lists);
+            tally(counts.stable, counts.canary).since(own.tally())
+        };
         release.hosts = 0;
         for entry in &self.entries {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
             let of_host = by_host.entry(entry.report.identity).or_default();
-            *of_host = *of_host + tally(counts.stable, counts.canary);
+            *of_host = *of_host + unlisted(counts);
             release.hosts += 1;
             if self.is_alive(entry, ALIVE) {
                 overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
                 overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
+                for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
+                    overdue[Subject(*subject).group() as usize] +=
+                        u64::from(overdue_subjects.insert(*subject));
+                }
             }
         }
         // After a restart, a host reports its earlier requests again, unless its machine has restarted too.
@@ -119,9 +135,9 @@ impl Fleet {
             };
             release.hosts += u32::from(!by_host.contains_key(&entry.report.identity));
             let of_host = by_host.entry(entry.report.identity).or_default();
-            *of_host = of_host.highest(tally(counts.stable, counts.canary));
+            *of_host = of_host.highest(unlisted(counts));
         }
-        let sum = by_host.values().fold(Tally::default(), |sum, tally| sum + *tally);
+        let sum = by_host.values().fold(listed.tally(), |sum, tally| sum + *tally);
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
             (running.stable, running.canary) =
@@ -135,6 +151,7 @@ impl Fleet {
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
             elapsed,
             overdue,
+            listed: listed.tally(),
             ..Facts::default()
         };
         let silent = self.awaited(&facts).filter(|entry| !self.is_alive(entry, ALIVE));
@@ -172,6 +189,10 @@ impl Fleet {
         };
         match target {
             Target::Label(label) if is_unused() => Some(format!(" No host has the label {label}.")),
+            Target::Users(_) if verdict == Verdict::WaitingForTraffic => Some(
+                " Only requests with a subject count: set cfgstore.subject_cookie, or call setSubject()."
+                    .to_owned(),
+            ),
             Target::Hosts(_) if is_unused() => {
                 Some(" No live host is in this step's share; advance the release, or withdraw it.".to_owned())
             }
@@ -201,8 +222,8 @@ impl Fleet {
             .last()
             .and_then(|(target, _)| self.warning(target, verdict));
         release.reason.extend(warning);
-        release.evidence_of_failures = evidence(&facts.steps, |counts| counts.failed);
-        release.evidence_of_slowness = evidence(&facts.steps, |counts| counts.slow);
+        release.evidence_of_failures = evidence(&facts.tested(), |counts| counts.failed);
+        release.evidence_of_slowness = evidence(&facts.tested(), |counts| counts.slow);
         release.set_verdict(match verdict {
             Verdict::WaitingForTraffic => Shown::WaitingForTraffic,
             Verdict::WaitingForTime => Shown::WaitingForTime,

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::judge::Limits;
-use cfgstore_releases::{Share, Target, parse_steps};
+use cfgstore_releases::{DEFAULT_STEPS, Share, Target, parse_steps};
 use tonic::Status;
 
-const DEFAULT_STEPS: [&str; 4] = ["1%", "10%", "50%", "100%"];
 const MAX_WAIT_MS: u64 = 30 * 24 * 3_600_000;
 const MAX_SLOW_MS: u64 = 3_600_000;
 

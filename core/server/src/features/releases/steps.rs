@@ -4,7 +4,7 @@ use bytes::Bytes;
 use cfgstore_common::namespace::RELEASE_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_releases::{Candidate, MAX_RELEASES, Running, Share, canary_key, release_key};
+use cfgstore_releases::{Candidate, MAX_RELEASES, Running, Share, Target, canary_key, release_key};
 use cfgstore_store::{
     Command, Compare, CompareResult, CompareTarget, KeyRange, Publication, State as Store, Txn, TxnOp,
     prefix_range_end,
@@ -84,6 +84,9 @@ impl Steps<'_> {
         let comment = plan.to_wire().steps.join(", ");
         let mut planned = self.command(Kind::Released, &comment, release, compare, writes);
         planned.cost_bytes += steps::cost_of_values(view);
+        if let Some(Command::Release(start)) = &mut planned.command {
+            start.is_sticky = plan.steps.iter().any(Target::is_sticky);
+        }
         Ok(planned)
     }
 
@@ -283,6 +286,7 @@ impl Steps<'_> {
             command: Some(Command::Release(Publication {
                 txn,
                 consent: Box::new(consent),
+                is_sticky: false,
             })),
             comment: None,
         }

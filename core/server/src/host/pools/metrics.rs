@@ -50,6 +50,7 @@ fn add_pool(name: &str, Pool { counters, usage, .. }: &Pool, samples: &mut Sampl
     samples.add(&catalog::PHP_READS, &[name, "hit"], counters[counter::HITS]);
     samples.add(&catalog::PHP_READS, &[name, "miss"], counters[counter::MISSES]);
     samples.add(&catalog::PHP_DECODES, &[name], counters[counter::DECODES]);
+    samples.add(&catalog::PHP_FLAG_ERRORS, &[name], counters[counter::FLAG_ERRORS]);
     for (kind, &count) in EXCEPTIONS.into_iter().zip(&counters[counter::EXCEPTIONS]) {
         samples.add(&catalog::PHP_EXCEPTIONS, &[name, kind], count);
     }

@@ -35,7 +35,11 @@ pub fn publish(write: Command, approvers: &[&str], emergency: bool) -> Command {
         approvers,
         emergency,
     });
-    Command::Publish(Publication { txn, consent })
+    Command::Publish(Publication {
+        txn,
+        consent,
+        is_sticky: false,
+    })
 }
 
 #[track_caller]

@@ -32,7 +32,11 @@ fn publication(writes: impl IntoIterator<Item = Command>) -> Publication {
         unreachable!()
     };
     let consent = Box::default();
-    Publication { txn, consent }
+    Publication {
+        txn,
+        consent,
+        is_sticky: false,
+    }
 }
 
 pub fn release(writes: impl IntoIterator<Item = Command>) -> Command {

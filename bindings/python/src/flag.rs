@@ -1,0 +1,138 @@
+//! Feature flags: Python's values as a context, and the `FlagDetails` class.
+
+use cfgstore_local::flags::{Code, Context, Fault, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
+use pyo3::exceptions::PyException;
+use pyo3::prelude::*;
+use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyMapping, PyString, PyTuple};
+
+use crate::argument::{Fallback, borrow_key};
+use crate::exit::protect_thread;
+use crate::handle::Handle;
+use crate::value;
+
+/// The value of a flag, and why.
+#[pyclass(frozen, get_all, module = "cfgstore")]
+pub(crate) struct FlagDetails {
+    /// The value of the variant, or the caller's default.
+    pub value: Py<PyAny>,
+    /// The name of the variant, or None for the caller's default.
+    variant: Option<String>,
+    /// "STATIC", "TARGETING_MATCH", "DEFAULT", "DISABLED" or "ERROR".
+    reason: &'static str,
+    /// "FLAG_NOT_FOUND", "PARSE_ERROR", "TYPE_MISMATCH", "INVALID_CONTEXT", "GENERAL" or None.
+    error: Option<&'static str>,
+    /// What has gone wrong, or None.
+    message: Option<String>,
+}
+
+#[pymethods]
+impl FlagDetails {
+    fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
+        let (value, why) = (
+            self.value.bind(py).repr()?,
+            self.message.as_deref().unwrap_or(self.reason),
+        );
+        Ok(format!("<cfgstore.FlagDetails {value}: {why}>"))
+    }
+}
+
+impl FlagDetails {
+    pub fn read(
+        handle: &Handle,
+        name: &Bound<'_, PyAny>,
+        default: Fallback,
+        context: Option<Bound<'_, PyAny>>,
+    ) -> PyResult<FlagDetails> {
+        protect_thread();
+        let (py, name) = (name.py(), borrow_key(name)?);
+        let default = match default {
+            Fallback::Value(default) => default.into_bound(py),
+            Fallback::Raise => PyBool::new(py, false).to_owned().into_any(),
+        };
+        let flag = match handle.flag(py, &name) {
+            // KeyboardInterrupt and the like must pass.
+            Err(error) if error.is_instance_of::<PyException>(py) => {
+                Err(Fault::new(Code::General, error.value(py).to_string()))
+            }
+            found => found?,
+        };
+        let wanted = match Attribute(default.clone()).shape() {
+            _ if default.is_instance_of::<PyString>() => Kind::Text,
+            Shape::Null => Kind::Null,
+            Shape::Bool(_) => Kind::Bool,
+            Shape::Int(_) => Kind::Int,
+            Shape::Float(_) => Kind::Float,
+            _ => Kind::Structure,
+        };
+        let context = Attribute(context.unwrap_or_else(|| py.None().into_bound(py)));
+        let outcome = match &flag {
+            Ok(flag) => flag.evaluate(wanted, context, cfgstore_os::now_unix_ms),
+            Err(fault) => Outcome::from(fault.clone()),
+        };
+        let value = match outcome
+            .variant
+            .map(|variant| (variant.kind, variant.json.as_str()))
+        {
+            None => default,
+            Some((Kind::Bool, json)) => PyBool::new(py, json == "true").to_owned().into_any(),
+            Some((Kind::Int | Kind::Float, json)) if wanted == Kind::Float => {
+                py.get_type::<PyFloat>().call1((json,))?
+            }
+            Some((_, json)) => value::decode(py, json.as_bytes())?,
+        };
+        Ok(FlagDetails {
+            value: value.unbind(),
+            variant: outcome.variant.map(|variant| variant.name.clone()),
+            reason: outcome.reason_name(),
+            error: outcome.fault().map(|fault| fault.code.name()),
+            message: outcome.fault().map(Fault::to_string),
+        })
+    }
+}
+
+struct Attribute<'py>(Bound<'py, PyAny>);
+
+impl Attribute<'_> {
+    fn is_list(&self) -> bool {
+        self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
+    }
+}
+
+impl Context<'static> for Attribute<'_> {
+    fn member(&self, name: &str) -> Option<Self> {
+        let found = match self.0.cast::<PyDict>() {
+            Ok(dict) => dict.get_item(name).ok()?,
+            Err(_) if self.is_list() => self
+                .0
+                .get_item(cfgstore_client::paths::path::index(name.as_bytes())?)
+                .ok(),
+            Err(_) if self.0.is_instance_of::<PyString>() => None,
+            Err(_) => self.0.cast::<PyMapping>().ok()?.get_item(name).ok(),
+        };
+        found.map(Attribute)
+    }
+
+    fn shape(&self) -> Shape<'static, impl Iterator<Item = Self>> {
+        let value = &self.0;
+        let shape = if let Ok(text) = value.cast::<PyString>() {
+            let is_short = value.len().is_ok_and(|length| length <= MAX_CONTEXT_BYTES);
+            let text = is_short.then(|| text.to_cow().ok()).flatten();
+            text.map(|text| Shape::Text(text.into_owned().into_bytes().into()))
+        } else if let Ok(flag) = value.cast::<PyBool>() {
+            Some(Shape::Bool(flag.is_true()))
+        } else if value.is_instance_of::<PyInt>() {
+            (value.extract().map(Shape::Int))
+                .or_else(|_| value.extract().map(Shape::Float))
+                .ok()
+        } else if let Ok(number) = value.cast::<PyFloat>() {
+            Some(Shape::Float(number.value()))
+        } else if self.is_list() {
+            (value.try_iter().ok()).map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
+        } else if value.is_none() {
+            Some(Shape::Null)
+        } else {
+            value.cast::<PyMapping>().ok().map(|_| Shape::Object)
+        };
+        shape.unwrap_or(Shape::Other)
+    }
+}

@@ -1,0 +1,104 @@
+//! Arguments of `cfgctl flag`.
+
+use std::path::PathBuf;
+
+use cfgstore_flags::Condition;
+use clap::{Args, Subcommand};
+
+use super::Intent;
+
+#[derive(Debug, Subcommand)]
+pub enum FlagCommand {
+    /// Create a flag; it is off unless an option says who gets it
+    Init(FlagEdit),
+    /// Turn a flag on or off, or change who gets it
+    ///
+    /// The listed users get the flag, and so does the share of those who meet all conditions. A flag without users,
+    /// conditions and a share is on for everybody.
+    Set(FlagEdit),
+    /// Print the flags of an application, and who gets each
+    List {
+        /// The application's prefix, such as /shop/
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+    },
+    /// Print what a user gets, and why
+    Eval {
+        /// The flag, such as /shop/flags/checkout
+        key: String,
+        /// Attributes, such as country=DE; a number, true and false are JSON
+        #[arg(value_name = "NAME=VALUE")]
+        attributes: Vec<String>,
+        /// The user's id, which is the attribute targetingKey
+        #[arg(long = "for", value_name = "ID")]
+        id: Option<String>,
+        /// Further attributes, as a JSON object
+        #[arg(long, value_name = "JSON", default_value = "{}", hide_default_value = true)]
+        context: String,
+    },
+    /// Write the flags of a flagd file in one revision; other flags stay
+    Import {
+        /// The file, in JSON or as a .yaml file; - reads it from standard input
+        file: PathBuf,
+        /// The application's prefix, such as /shop/
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+        #[command(flatten)]
+        intent: Intent,
+    },
+    /// Print the flags of an application as a flagd file
+    Export {
+        /// The application's prefix, such as /shop/
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct FlagEdit {
+    /// The flag: the application's prefix, flags/ and a name, such as /shop/flags/checkout
+    pub key: String,
+    /// Turn it on
+    #[arg(long)]
+    pub on: bool,
+    /// Turn it off: every caller gets its own default, and the rule is kept
+    #[arg(long, conflicts_with = "on")]
+    pub off: bool,
+    /// Give it to this share of the users, such as 10%; those who have it keep it as the share grows
+    #[arg(long, value_parser = share, value_name = "SHARE")]
+    pub share: Option<f64>,
+    /// Give it to these users
+    #[arg(long, value_delimiter = ',', value_parser = user, value_name = "ID,…")]
+    pub add_user: Vec<String>,
+    /// Take these users from its list
+    #[arg(long, value_delimiter = ',', value_parser = user, value_name = "ID,…")]
+    pub remove_user: Vec<String>,
+    /// Add a condition, such as 'country in DE,AT', 'age >= 18' or 'app version>= 2.1'
+    #[arg(long, value_name = "CONDITION")]
+    pub when: Vec<Condition>,
+    /// Remove the conditions on an attribute, before --when adds any
+    #[arg(long, value_name = "ATTRIBUTE")]
+    pub remove_when: Vec<String>,
+    /// Set the value of a variant, such as on=blue; the default is on=true and off=false
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub variant: Vec<String>,
+    /// Take the definition from a file in flagd's format; - reads it from standard input
+    #[arg(long)]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub intent: Intent,
+}
+
+/// The percent sign is required, because 0.5 could mean a half.
+fn share(text: &str) -> Result<f64, &'static str> {
+    let number = text
+        .strip_suffix('%')
+        .and_then(|number| number.trim().parse().ok());
+    number.ok_or("expected a share from 0% to 100%, such as 10%")
+}
+
+fn user(text: &str) -> Result<String, &'static str> {
+    Some(text.trim().to_owned())
+        .filter(|id| !id.is_empty())
+        .ok_or("an id must not be empty")
+}

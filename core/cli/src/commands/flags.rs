@@ -1,0 +1,178 @@
+//! `cfgctl flag`.
+
+mod edit;
+mod file;
+
+use std::process::ExitCode;
+
+use cfgstore_client::{Client, KeyValue, Range};
+use cfgstore_common::printable;
+use cfgstore_flags::{FOLDER, Flag, Invalid, Reason, parse_context, summary};
+use serde_json::{Value, json};
+
+use crate::arguments::FlagCommand;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::stderr;
+
+pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> Result<ExitCode, Failure> {
+    match command {
+        FlagCommand::Init(edit) => return edit::run(client, edit, true, output).await,
+        FlagCommand::Set(edit) => return edit::run(client, edit, false, output).await,
+        FlagCommand::Import { file, prefix, intent } => {
+            return file::import(client, &file, &folder(&prefix), intent, output).await;
+        }
+        FlagCommand::Export { prefix } => file::export(&stored(client, &prefix).await?, output)?,
+        FlagCommand::List { prefix } => list(&stored(client, &prefix).await?, output)?,
+        FlagCommand::Eval {
+            key,
+            attributes,
+            id,
+            context,
+        } => {
+            let mut context =
+                parse_context(context.as_bytes()).map_err(|fault| Failure::invalid(fault.to_string()))?;
+            let members = context.as_object_mut();
+            let members =
+                members.ok_or_else(|| Failure::invalid("--context must be a JSON object".to_owned()))?;
+            for attribute in &attributes {
+                let (path, value) = assignment(attribute, "country=DE; name the user with --for")?;
+                let (first, rest) = path.split_once('.').unwrap_or((path, ""));
+                let parts = rest.split('.').filter(|part| !part.is_empty());
+                let place = parts.fold(members.entry(first).or_insert(Value::Null), |place, part| {
+                    if !place.is_object() {
+                        *place = json!({});
+                    }
+                    &mut place[part]
+                });
+                *place = value;
+            }
+            members.extend(id.map(|id| ("targetingKey".to_owned(), id.into())));
+            evaluate(client, &key, &context, output).await?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the prefix of an application's flags. People also name that itself, or leave out the last slash.
+fn folder(prefix: &str) -> String {
+    match prefix.trim_end_matches('/') {
+        _ if prefix.is_empty() => FOLDER.to_owned(),
+        bare if bare.rsplit('/').next() == Some("flags") => format!("{bare}/"),
+        bare => format!("{bare}/{FOLDER}"),
+    }
+}
+
+/// Returns the name by which an application asks for the flag in a key.
+fn name_of(key: &str) -> Result<&str, Failure> {
+    let name = key
+        .rsplit_once(FOLDER)
+        .map(|(_, name)| name)
+        .filter(|name| !name.is_empty());
+    name.ok_or_else(|| {
+        let key = printable(key);
+        Failure::invalid(format!(
+            "{key} is not the key of a flag; write PREFIX/flags/NAME, such as /shop/flags/checkout"
+        ))
+    })
+}
+
+/// Reads `NAME=VALUE`. A value that is not JSON is a text.
+fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Failure> {
+    let wrong = || {
+        Failure::invalid(format!(
+            "'{}' is not NAME=VALUE, such as {example}",
+            printable(text)
+        ))
+    };
+    let (name, value) = text
+        .split_once('=')
+        .filter(|(name, _)| !name.is_empty())
+        .ok_or_else(wrong)?;
+    Ok((name, serde_json::from_str(value).unwrap_or_else(|_| value.into())))
+}
+
+fn refusal(key: &str, invalid: &Invalid) -> Failure {
+    Failure::invalid(printable(&format!("{key}: {invalid}")).into_owned())
+}
+
+async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
+    let found = client.get(key).await?;
+    found.ok_or_else(|| {
+        Failure::not_found(key)
+            .with_hint("create it with `cfgctl flag init`, or see `cfgctl flag list PREFIX`")
+    })
+}
+
+/// A flag in the store.
+struct Stored {
+    name: String,
+    definition: Vec<u8>,
+    /// Why readers get their defaults.
+    problem: Option<String>,
+}
+
+async fn stored(client: &Client, prefix: &str) -> Result<Vec<Stored>, Failure> {
+    let folder = folder(prefix);
+    let found = client.range(&Range::prefix(folder.as_bytes())).await?;
+    if found.kvs.is_empty() {
+        stderr::hint(&format!(
+            "no key begins with {}; name the application's prefix",
+            printable(&folder)
+        ));
+    }
+    let read = |kv: KeyValue| {
+        let name = &kv.key[folder.len()..];
+        let invalid = || Some(Flag::compile(name, &kv.value).err()?.to_string());
+        Stored {
+            name: String::from_utf8_lossy(name).into_owned(),
+            problem: kv
+                .unopened
+                .as_ref()
+                .map(|error| error.message.clone())
+                .or_else(invalid),
+            definition: kv.value.to_vec(),
+        }
+    };
+    Ok(found.kvs.into_iter().map(read).collect())
+}
+
+fn list(flags: &[Stored], output: &mut Output) -> Result<(), Failure> {
+    let rows = flags.iter().map(|flag| {
+        let (state, detail) = match (&flag.problem, summary(&flag.definition)) {
+            (Some(problem), _) => ("invalid", problem.clone()),
+            (None, (true, audience)) => ("on", audience),
+            (None, (false, audience)) => ("off", format!("when on, {audience}")),
+        };
+        [flag.name.clone(), state.to_owned(), detail]
+    });
+    if output.is_json() {
+        let flags =
+            rows.map(|[name, state, detail]| json!({ "name": name, "state": state, "detail": detail }));
+        return Ok(output.json(&json!({ "flags": Vec::from_iter(flags) }))?);
+    }
+    Ok(output.table("", rows)?)
+}
+
+async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Output) -> Result<(), Failure> {
+    let (name, stored) = (name_of(key)?, existing(client, key).await?);
+    let flag = Flag::compile(name.as_bytes(), &stored.value).map_err(|invalid| refusal(key, &invalid))?;
+    let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
+    let mut json: Value = serde_json::from_str(&outcome.to_json("null")).unwrap_or_default();
+    let value = match outcome.variant {
+        Some(variant) => format!("{} (variant {})", json["value"], variant.name),
+        None => "the caller's default".to_owned(),
+    };
+    let why = match &outcome.reason {
+        Reason::Static => "the flag has no rule",
+        Reason::TargetingMatch => "the rule chose it",
+        Reason::Default => "no rule chose a variant",
+        Reason::Disabled => "the flag is off",
+        Reason::Error(fault) => &fault.message,
+    };
+    let lines =
+        std::iter::once(format!("{value}: {why}")).chain(steps.iter().map(|step| format!("  {step}")));
+    let text = Vec::from_iter(lines.map(|line| printable(&line).into_owned())).join("\n");
+    json["steps"] = steps.into();
+    output.print(text, json)
+}

@@ -1,0 +1,130 @@
+//! `cfgctl flag init` and `cfgctl flag set`.
+
+use std::process::ExitCode;
+
+use cfgstore_client::paths::edit;
+use cfgstore_client::{Client, Txn};
+use cfgstore_common::printable;
+use cfgstore_flags::{Flag, Form, Invalid, summary, switch};
+use serde_json::json;
+
+use super::{assignment, existing, name_of, refusal};
+use crate::arguments::FlagEdit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::Output;
+use crate::views::proposal;
+
+pub async fn run(
+    client: &Client,
+    edit: FlagEdit,
+    is_new: bool,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let (key, name) = (&edit.key, name_of(&edit.key)?);
+    let (txn, mut definition) = match is_new {
+        true => (Txn::new().if_absent(key), Form::NEW.to_vec()),
+        false => {
+            let stored = existing(client, key).await?;
+            (
+                Txn::new().if_revision(key, stored.mod_revision),
+                stored.value.to_vec(),
+            )
+        }
+    };
+    if !(is_new
+        || edit.on
+        || edit.off
+        || edit.file.is_some()
+        || !edit.variant.is_empty()
+        || changes_form(&edit))
+    {
+        return Err(Failure::invalid(
+            "name a change, such as --on, --off or --share 10%".to_owned(),
+        ));
+    }
+    if let Some(file) = &edit.file {
+        definition = Input::of_file(file)?.any_document()?.into_bytes();
+    }
+    for variant in &edit.variant {
+        let (name, value) = assignment(variant, "on=blue")?;
+        let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
+        let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
+        definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
+    }
+    let definition = apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid))?;
+    let state = match summary(&definition) {
+        (true, audience) => format!("on {audience}"),
+        (false, audience) => format!("off; --on turns it on {audience}"),
+    };
+    let txn = txn.put(key, definition);
+    if edit.intent.proposes {
+        return proposal::propose(client, &txn, &edit.intent.comment, output).await;
+    }
+    let revision = client.txn(txn.comment(&edit.intent.comment)).await?.revision;
+    let text = printable(&format!("revision {revision}: {name} is {state}")).into_owned();
+    output.print(
+        text,
+        json!({ "revision": revision, "name": name, "state": state }),
+    )?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn changes_form(edit: &FlagEdit) -> bool {
+    edit.share.is_some()
+        || edit.add_user.len() + edit.remove_user.len() + edit.when.len() + edit.remove_when.len() > 0
+}
+
+fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Invalid> {
+    if changes_form(edit) {
+        definition = change(Form::read(&definition), edit)?.write(&definition)?;
+    }
+    if edit.on || edit.off || is_new && edit.file.is_none() && changes_form(edit) {
+        definition = switch(&definition, !edit.off)?;
+    }
+    let flag = Flag::compile(name.as_bytes(), &definition)?;
+    // A mistake that another client has written must not stand in the way of turning the flag off.
+    if !edit.off || edit.file.is_some() || !edit.variant.is_empty() || changes_form(edit) {
+        flag.check()?;
+    }
+    Ok(definition)
+}
+
+fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
+    let invalid = |cause| Invalid {
+        place: String::new(),
+        cause,
+    };
+    let own = "this flag has a rule or variants of its own; change it with --file";
+    let mut form = form.ok_or_else(|| invalid(own.to_owned()))?;
+    // A misspelt name would otherwise look like a success.
+    for user in &edit.remove_user {
+        if form.users.extract_if(.., |listed| listed == user).count() == 0 {
+            return Err(invalid(format!("the user {user} is not in its list")));
+        }
+    }
+    for attribute in &edit.remove_when {
+        if form
+            .conditions
+            .extract_if(.., |condition| condition.attribute == *attribute)
+            .count()
+            == 0
+        {
+            return Err(invalid(format!(
+                "it has no condition on the attribute {attribute}"
+            )));
+        }
+    }
+    add(&mut form.users, &edit.add_user);
+    add(&mut form.conditions, &edit.when);
+    form.share = edit.share.or(form.share);
+    Ok(form)
+}
+
+fn add<T: Clone + PartialEq>(list: &mut Vec<T>, further: &[T]) {
+    for item in further {
+        if !list.contains(item) {
+            list.push(item.clone());
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! What the console's own calls share.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Limited};
+use serde_json::Value;
+use tokio::time::timeout;
+use tonic::Status;
+use tonic::body::Body;
+
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
+    let reading: BoxFuture<'_, _> = Box::pin(Limited::new(body, max_bytes).collect());
+    let whole = timeout(READ_TIMEOUT, reading).await.ok().and_then(Result::ok);
+    let value = whole.and_then(|whole| serde_json::from_slice(&whole.to_bytes()).ok());
+    value.ok_or_else(|| {
+        Status::invalid_argument(format!(
+            "the request must be JSON of at most {max_bytes} bytes, and arrive within {READ_TIMEOUT:?}"
+        ))
+    })
+}
+
+pub(crate) async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.map_err(|error| Status::internal(error.to_string()))
+}

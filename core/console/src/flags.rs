@@ -1,0 +1,73 @@
+//! `/console/flags` checks, edits and tries the definitions in its request, so that the page needs no second evaluator.
+//! It reaches no store, and therefore needs no token.
+
+use cfgstore_flags::{Flag, Form, Invalid, parse_context, summary, switch};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tonic::Status;
+
+pub(crate) const MAX_BODY_BYTES: usize = 1 << 20;
+const MAX_QUESTIONS: usize = 100;
+
+#[derive(Deserialize)]
+struct Question {
+    name: String,
+    /// The default is a new flag.
+    definition: Option<String>,
+    /// These two are applied to the definition first.
+    enabled: Option<bool>,
+    form: Option<Form>,
+    /// JSON text, for which the flag is evaluated.
+    context: Option<String>,
+}
+
+/// Returns one answer for each question in a list.
+pub(crate) fn answer_all(request: Value) -> Result<Value, Status> {
+    let questions =
+        Vec::<Question>::deserialize(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if questions.len() > MAX_QUESTIONS {
+        return Err(Status::invalid_argument(format!(
+            "a request has at most {MAX_QUESTIONS} flags"
+        )));
+    }
+    let refusal = |invalid: Invalid| json!({ "problem": invalid.to_string() });
+    Ok(questions
+        .into_iter()
+        .map(|question| answer(question).unwrap_or_else(refusal))
+        .collect())
+}
+
+fn answer(question: Question) -> Result<Value, Invalid> {
+    let mut definition = question
+        .definition
+        .map_or_else(|| Form::NEW.to_vec(), String::into_bytes);
+    if let Some(form) = question.form {
+        definition = form.write(&definition)?;
+    }
+    if let Some(is_on) = question.enabled {
+        definition = switch(&definition, is_on)?;
+    }
+    let flag = Flag::compile(question.name.as_bytes(), &definition)?;
+    let trial = question.context.map(|context| {
+        let (outcome, steps) = match parse_context(context.as_bytes()) {
+            Ok(context) => flag.explain(&context, cfgstore_os::now_unix_ms),
+            Err(fault) => (fault.into(), Vec::new()),
+        };
+        json!({
+            "value": outcome.variant.map(|variant| &variant.json),
+            "variant": outcome.variant.map(|variant| &variant.name),
+            "reason": outcome.reason_name(),
+            "message": outcome.fault().map(|fault| &fault.message),
+            "steps": steps,
+        })
+    });
+    let (is_on, audience) = summary(&definition);
+    Ok(json!({
+        "definition": String::from_utf8_lossy(&definition),
+        "problem": flag.check().err().map(|invalid| invalid.to_string()),
+        "enabled": is_on,
+        "audience": audience,
+        "form": Form::read(&definition),
+        "trial": trial,
+    }))
+}

@@ -1,0 +1,101 @@
+//! Gives each user a place in a share: flagd's MurmurHash3 of deterministic CBOR (RFC 8949, section 4.2).
+//!
+//! The result must never change, because that would move users between variants. `tests/flags.rs` has frozen vectors.
+
+use std::borrow::Cow;
+
+use smallvec::SmallVec;
+
+use crate::value::Value;
+
+type Cbor = SmallVec<[u8; 128]>;
+
+/// Returns the number that decides the group of a subject in a release.
+pub fn hash_of_subject(release: i64, subject: &[u8]) -> u32 {
+    hash_of_pair(&Value::Int(release), subject)
+}
+
+/// Hashes `[first, text]`.
+pub(crate) fn hash_of_pair(first: &Value, text: &[u8]) -> u32 {
+    let mut cbor = Cbor::new();
+    head(&mut cbor, 4, 2);
+    encode(first, &mut cbor);
+    encode(&Value::Text(Cow::Borrowed(text)), &mut cbor);
+    murmur3::murmur3_32_of_slice(&cbor, 0)
+}
+
+/// Returns `None` if the value contains an object.
+pub(crate) fn hash(value: &Value) -> Option<u32> {
+    let mut cbor = Cbor::new();
+    encode(value, &mut cbor).then(|| murmur3::murmur3_32_of_slice(&cbor, 0))
+}
+
+fn encode(value: &Value, out: &mut Cbor) -> bool {
+    match value {
+        Value::Null => out.push(0xf6),
+        Value::Bool(flag) => out.push(0xf4 + u8::from(*flag)),
+        Value::Int(number) => integer(out, (*number).into()),
+        Value::Float(number)
+            if number.fract() == 0.0 && (i64::MIN as f64..u64::MAX as f64).contains(number) =>
+        {
+            integer(out, *number as i128);
+        }
+        Value::Float(number) => float(out, *number),
+        Value::Text(text) => {
+            head(out, 3, text.len() as u64);
+            out.extend_from_slice(text);
+        }
+        Value::List(items) => {
+            head(out, 4, items.len() as u64);
+            return items.iter().all(|item| encode(item, out));
+        }
+        Value::Object => return false,
+    }
+    true
+}
+
+fn integer(out: &mut Cbor, number: i128) {
+    match u64::try_from(number) {
+        Ok(number) => head(out, 0, number),
+        Err(_) => head(out, 1, (-1 - number) as u64),
+    }
+}
+
+fn head(out: &mut Cbor, major_type: u8, argument: u64) {
+    let (code, size) = match argument {
+        0..24 => (argument as u8, 0),
+        24..=0xff => (24, 1),
+        0x100..=0xffff => (25, 2),
+        0x1_0000..=0xffff_ffff => (26, 4),
+        _ => (27, 8),
+    };
+    out.push(major_type << 5 | code);
+    out.extend_from_slice(&argument.to_be_bytes()[8 - size..]);
+}
+
+/// Uses the shortest of the three widths that keeps the number.
+fn float(out: &mut Cbor, number: f64) {
+    if let Some(bits) = half(number) {
+        out.push(0xf9);
+        out.extend(bits.to_be_bytes());
+    } else if f64::from(number as f32) == number {
+        out.push(0xfa);
+        out.extend((number as f32).to_be_bytes());
+    } else {
+        out.push(0xfb);
+        out.extend(number.to_be_bytes());
+    }
+}
+
+/// Returns the bits of IEEE 754's binary16, if that has the number.
+fn half(number: f64) -> Option<u16> {
+    let sign = u16::from(number < 0.0) << 15;
+    if !number.is_finite() {
+        return Some(if number.is_nan() { 0x7e00 } else { sign | 0x7c00 });
+    }
+    let exponent = ((number.abs().to_bits() >> 52) as i32 - 1023).max(-14);
+    // The leading bit of a normal number carries into the exponent's field.
+    let significand = number.abs() * 2_f64.powi(10 - exponent);
+    (exponent <= 15 && significand.fract() == 0.0)
+        .then(|| sign | ((((exponent + 14) as u16) << 10) + significand as u16))
+}

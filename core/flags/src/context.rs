@@ -1,0 +1,163 @@
+//! Reads the attributes that a rule names from the caller's own values, so that the others cost nothing.
+
+use std::borrow::Cow;
+
+use cfgstore_paths::json::depth;
+use serde_json::Value as Json;
+
+use crate::MAX_DEPTH;
+use crate::outcome::{Code, Fault};
+use crate::value::Value;
+
+/// Limit for what one evaluation reads from its context. Each use of a value counts [`VALUE_BYTES`] and its text.
+pub const MAX_CONTEXT_BYTES: usize = 64 << 10;
+const VALUE_BYTES: usize = 16;
+
+/// The attribute that identifies the user.
+pub(crate) const TARGETING_KEY: &str = "targetingKey";
+
+/// The attributes of a user, or a value among them, in the types of a language. A text or an integer in place of all
+/// attributes is the `targetingKey`.
+pub trait Context<'a>: Sized {
+    /// Returns a member of an object, or the item of a list whose index is `name`.
+    fn member(&self, name: &str) -> Option<Self>;
+
+    /// Returns the value itself.
+    fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>>;
+}
+
+/// A value of a [`Context`].
+#[expect(missing_docs, reason = "these are the types of JSON")]
+pub enum Shape<'a, Items> {
+    Null,
+    Bool(bool),
+    Int(i64),
+    Float(f64),
+    Text(Cow<'a, [u8]>),
+    List(Items),
+    Object,
+    /// A value of another type, or a text that is too long to convert.
+    Other,
+}
+
+/// What an evaluation may still read.
+pub(crate) struct Budget(usize);
+
+impl Budget {
+    pub fn new() -> Budget {
+        Budget(MAX_CONTEXT_BYTES)
+    }
+
+    /// Returns the attribute at a path, or null.
+    pub fn attribute<'a>(&mut self, context: &impl Context<'a>, path: &str) -> Result<Value<'a>, Fault> {
+        let value = self.walk(context, path)?;
+        if path != TARGETING_KEY {
+            return Ok(value);
+        }
+        let value = match value {
+            Value::Null if matches!(context.shape(), Shape::Int(_) | Shape::Text(_)) => {
+                self.convert(context, 0)?
+            }
+            value => value,
+        };
+        // An id must have one bucket, whether a program holds it as a number or as a text.
+        Ok(match value {
+            Value::Int(id) => Value::owned(id.to_string()),
+            other => other,
+        })
+    }
+
+    fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
+        let mut found: Option<C> = None;
+        for name in path.split('.') {
+            match (found.as_ref().unwrap_or(context).member(name), &found) {
+                (Some(member), _) => found = Some(member),
+                (None, Some(parent)) if name == "length" => {
+                    return Ok(match self.convert(parent, 0)? {
+                        Value::List(items) => Value::Int(items.len() as i64),
+                        Value::Text(text) => {
+                            Value::Int(String::from_utf8_lossy(&text).chars().count() as i64)
+                        }
+                        _ => Value::Null,
+                    });
+                }
+                (None, parent) => {
+                    let is_foreign = matches!(parent.as_ref().unwrap_or(context).shape(), Shape::Other);
+                    return if is_foreign {
+                        Err(foreign())
+                    } else {
+                        Ok(Value::Null)
+                    };
+                }
+            }
+        }
+        found.map_or(Ok(Value::Null), |found| self.convert(&found, 0))
+    }
+
+    fn convert<'a>(&mut self, node: &impl Context<'a>, depth: usize) -> Result<Value<'a>, Fault> {
+        self.spend(VALUE_BYTES)?;
+        Ok(match node.shape() {
+            Shape::Null => Value::Null,
+            Shape::Bool(flag) => Value::Bool(flag),
+            Shape::Int(number) => Value::Int(number),
+            Shape::Float(number) => Value::Float(number),
+            Shape::Text(text) => self.spend(text.len()).map(|()| Value::Text(text))?,
+            Shape::List(_) if depth == MAX_DEPTH => return Err(too_large()),
+            Shape::List(items) => {
+                let items = items.map(|item| self.convert(&item, depth + 1));
+                Value::List(items.collect::<Result<_, _>>()?)
+            }
+            Shape::Object => Value::Object,
+            Shape::Other => return Err(foreign()),
+        })
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
+        self.0 = self.0.checked_sub(bytes).ok_or_else(too_large)?;
+        Ok(())
+    }
+}
+
+fn foreign() -> Fault {
+    let message = "the rule reads an attribute that is too long, or is not null, a boolean, a number, a text, a list or a \
+        map; convert it first";
+    Fault::new(Code::InvalidContext, message)
+}
+
+fn too_large() -> Fault {
+    let message =
+        format!("the context has more than {MAX_CONTEXT_BYTES} bytes or {MAX_DEPTH} levels; pass less");
+    Fault::new(Code::InvalidContext, message)
+}
+
+/// Reads a context from JSON. No text is no context.
+pub fn parse_context(text: &[u8]) -> Result<Json, Fault> {
+    if text.len() > MAX_CONTEXT_BYTES || depth(&String::from_utf8_lossy(text)) > MAX_DEPTH {
+        return Err(too_large());
+    }
+    let parsed = serde_json::from_slice(if text.is_empty() { b"null" } else { text });
+    parsed.map_err(|error| Fault::new(Code::InvalidContext, format!("the context is not JSON: {error}")))
+}
+
+impl<'a> Context<'a> for &'a Json {
+    fn member(&self, name: &str) -> Option<Self> {
+        match self {
+            Json::Array(items) => items.get(cfgstore_paths::path::index(name.as_bytes())?),
+            _ => self.get(name),
+        }
+    }
+
+    fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>> {
+        match self {
+            Json::Null => Shape::Null,
+            Json::Bool(flag) => Shape::Bool(*flag),
+            Json::Number(number) => match number.as_i64() {
+                Some(number) => Shape::Int(number),
+                None => Shape::Float(number.as_f64().unwrap_or(f64::NAN)),
+            },
+            Json::String(text) => Shape::Text(Cow::Borrowed(text.as_bytes())),
+            Json::Array(items) => Shape::List(items.iter()),
+            Json::Object(_) => Shape::Object,
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Runs a rule for one context.
+
+use smallvec::SmallVec;
+
+use crate::bucket;
+use crate::context::{Budget, Context, TARGETING_KEY};
+use crate::outcome::{Code, Fault};
+use crate::rule::{MAX_WEIGHT, Rule, fraction};
+use crate::value::Value;
+
+const MAX_NOTES: usize = 100;
+
+type Values<'a> = SmallVec<[Value<'a>; 3]>;
+
+pub(crate) struct Evaluation<'a, C> {
+    /// The name of the flag.
+    pub name: &'a Value<'a>,
+    pub context: C,
+    pub now_unix_ms: fn() -> u64,
+    pub budget: Budget,
+    /// Receives a sentence for each step, if somebody wants an explanation.
+    pub notes: Option<Vec<String>>,
+}
+
+impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
+    pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, Fault> {
+        match rule {
+            Rule::Constant(value) => Ok(value.lend()),
+            Rule::List(rules) => Ok(Value::List(self.each(rules)?.into_iter().collect())),
+            Rule::Var(path, default) => {
+                let default = default.first().map(|rule| self.run(rule)).transpose()?;
+                Ok(match (self.attribute(path)?, default) {
+                    (Value::Null, Some(default)) => default,
+                    (value, _) => value,
+                })
+            }
+            Rule::Missing(paths, enough) => self.missing(paths, enough),
+            Rule::If(rules) => {
+                let (branches, otherwise) = rules.as_chunks();
+                for [condition, branch] in branches {
+                    if self.run(condition)?.is_true() {
+                        return self.run(branch);
+                    }
+                }
+                otherwise.first().map_or(Ok(Value::Null), |rule| self.run(rule))
+            }
+            Rule::Until(end, rules) => {
+                let mut last = Value::Null;
+                for rule in rules {
+                    last = self.run(rule)?;
+                    if last.is_true() == *end {
+                        break;
+                    }
+                }
+                Ok(last)
+            }
+            Rule::Fractional(rules) => {
+                let arguments = self.each(rules)?;
+                self.fractional(&arguments)
+            }
+            Rule::Call(operator, rules) => {
+                let (name, arguments) = (operator.name, self.each(rules)?);
+                let result = (operator.apply)(&arguments).ok_or_else(|| {
+                    Fault::new(
+                        Code::General,
+                        format!("\"{name}\" got a zero or an infinity that it cannot use"),
+                    )
+                })?;
+                self.note(|| {
+                    let shown = Vec::from_iter(arguments.iter().map(Value::shown));
+                    let call = match &shown[..] {
+                        [left, right] => format!("{left} {name} {right}"),
+                        _ => format!("{name}({})", shown.join(", ")),
+                    };
+                    format!("{call} gives {}", result.shown())
+                });
+                Ok(result)
+            }
+        }
+    }
+
+    #[inline]
+    fn each(&mut self, rules: &'a [Rule]) -> Result<Values<'a>, Fault> {
+        let mut values = Values::new();
+        for rule in rules {
+            values.push(self.run(rule)?);
+        }
+        Ok(values)
+    }
+
+    #[inline]
+    fn note(&mut self, sentence: impl FnOnce() -> String) {
+        if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < MAX_NOTES) {
+            notes.push(sentence());
+        }
+    }
+
+    fn attribute(&mut self, path: &str) -> Result<Value<'a>, Fault> {
+        let value = match path {
+            "$flagd.flagKey" => self.name.lend(),
+            "$flagd.timestamp" => Value::Int(((self.now_unix_ms)() / 1_000).cast_signed()),
+            _ => self.budget.attribute(&self.context, path)?,
+        };
+        self.note(|| match &value {
+            Value::Null => format!("{path} is missing"),
+            value => format!("{path} is {}", value.shown()),
+        });
+        Ok(value)
+    }
+
+    fn missing(&mut self, paths: &'a [Box<str>], enough: &'a [Rule]) -> Result<Value<'a>, Fault> {
+        let mut missing = Vec::new();
+        for path in paths {
+            match self.attribute(path)? {
+                Value::Text(text) if !text.is_empty() => {}
+                Value::Null | Value::Text(_) => missing.push(Value::Text(path.as_bytes().into())),
+                _ => {}
+            }
+        }
+        let present = (paths.len() - missing.len()) as f64;
+        if self
+            .each(enough)?
+            .first()
+            .is_some_and(|enough| present >= enough.float())
+        {
+            missing.clear();
+        }
+        Ok(Value::List(missing.into()))
+    }
+
+    fn fractional(&mut self, arguments: &[Value<'a>]) -> Result<Value<'a>, Fault> {
+        let (hash, fractions) = match arguments {
+            [] | [Value::Null, ..] => return Ok(Value::Null),
+            [Value::List(_), ..] => match self.attribute(TARGETING_KEY)? {
+                Value::Text(user) if !user.is_empty() => (bucket::hash_of_pair(self.name, &user), arguments),
+                _ => {
+                    self.note(|| "without a user, a share chooses no variant".to_owned());
+                    return Ok(Value::Null);
+                }
+            },
+            [input, fractions @ ..] => {
+                let message = "\"fractional\" cannot divide by an object; name one of its members";
+                (
+                    bucket::hash(input).ok_or_else(|| Fault::new(Code::General, message))?,
+                    fractions,
+                )
+            }
+        };
+        let add = |sum: i64, value| {
+            sum.checked_add(fraction(value)?.1)
+                .filter(|sum| *sum <= MAX_WEIGHT)
+        };
+        let total = fractions.iter().try_fold(0, add).unwrap_or(0);
+        let (bucket, mut end) = ((i64::from(hash) * total) >> 32, 0);
+        for (variant, weight) in fractions.iter().filter_map(fraction).filter(|_| total > 0) {
+            end += weight;
+            if bucket < end {
+                self.note(|| {
+                    let [from, to] =
+                        [end - weight, end].map(|edge| (edge as f64 * 1e6 / total as f64).round() / 1e4);
+                    let place = (f64::from(hash) * 1e6 / 2_f64.powi(32)).floor() / 1e4;
+                    format!(
+                        "the user is at {place}%, and {} has {from}% to {to}%",
+                        variant.shown()
+                    )
+                });
+                return Ok(variant.clone());
+            }
+        }
+        Ok(Value::Null)
+    }
+}

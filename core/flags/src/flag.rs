@@ -1,0 +1,325 @@
+//! A definition: its state, its variants and its rule.
+
+use std::collections::BTreeMap;
+
+use cfgstore_paths::json;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value as Json};
+
+use crate::MAX_DEPTH;
+use crate::context::{Budget, Context};
+use crate::evaluation::Evaluation;
+use crate::outcome::{Code, Fault, Invalid, Outcome, Reason};
+use crate::rule::{Compiler, Rule};
+use crate::value::{Value, quoted};
+
+/// Limit for the value of a flag's key.
+pub const MAX_DEFINITION_BYTES: usize = 64 << 10;
+/// Limit for `targeting` without white space.
+const MAX_RULE_BYTES: usize = 16 << 10;
+/// The last three are common in flagd's files, and have no effect.
+const FIELDS: [&str; 8] = [
+    "state",
+    "variants",
+    "defaultVariant",
+    "targeting",
+    "metadata",
+    "description",
+    "source",
+    "selector",
+];
+
+/// The type of a variant, or of the caller's default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "these are the types of OpenFeature")]
+pub enum Kind {
+    Bool,
+    Int,
+    /// As a default, it also accepts an integer.
+    Float,
+    Text,
+    /// An object or a list.
+    Structure,
+    /// As a default, it accepts every type. No variant may have it.
+    Null,
+}
+
+impl Kind {
+    /// Returns the kind of a JSON text without surrounding white space.
+    pub fn of(json: &str) -> Kind {
+        match json.bytes().next() {
+            Some(b't' | b'f') => Kind::Bool,
+            Some(b'"') => Kind::Text,
+            Some(b'{' | b'[') => Kind::Structure,
+            Some(b'n') | None => Kind::Null,
+            _ if json != "-0" && json.parse::<i64>().is_ok() => Kind::Int,
+            _ => Kind::Float,
+        }
+    }
+
+    #[inline]
+    fn accepts(self, variant: Kind) -> bool {
+        self == variant || self == Kind::Null || (self, variant) == (Kind::Float, Kind::Int)
+    }
+
+    fn name(self) -> &'static str {
+        [
+            "a boolean",
+            "an integer",
+            "a float",
+            "a text",
+            "a structure",
+            "null",
+        ][self as usize]
+    }
+}
+
+/// One of the values that a flag can have.
+#[derive(Clone, Debug)]
+pub struct Variant {
+    /// Its position in [`Flag::variants`].
+    pub index: usize,
+    /// The name by which the rule chooses it.
+    pub name: String,
+    /// The value, as it was written.
+    pub json: String,
+    /// The type of the value.
+    pub kind: Kind,
+}
+
+/// A compiled flag.
+pub struct Flag {
+    name: Value<'static>,
+    is_enabled: bool,
+    /// In the order of their names.
+    variants: Vec<Variant>,
+    default: Value<'static>,
+    rule: Option<Rule>,
+    mistake: Option<Invalid>,
+}
+
+/// Returns the members of a definition.
+pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, Invalid> {
+    let whole = |cause| Err(Invalid::at("", cause));
+    if definition.len() > MAX_DEFINITION_BYTES {
+        return whole(format!(
+            "a flag has at most {MAX_DEFINITION_BYTES} bytes; keep large values in other keys"
+        ));
+    }
+    if json::depth(&String::from_utf8_lossy(definition)) > MAX_DEPTH {
+        return whole(format!(
+            "a flag has at most {MAX_DEPTH} levels of objects and lists"
+        ));
+    }
+    match serde_json::from_slice(definition) {
+        Ok(Json::Object(members)) => Ok(members),
+        Ok(_) => whole("expected an object with \"state\" and \"variants\"".to_owned()),
+        Err(error) => whole(format!("it is not JSON: {error}")),
+    }
+}
+
+/// Returns the rule of a definition. flagd takes every empty value for none.
+pub(crate) fn targeting(members: &Map<String, Json>) -> Option<&Json> {
+    let is_empty = |rule: &&Json| rule.is_null() || rule.as_object().is_some_and(Map::is_empty);
+    members.get("targeting").filter(|rule| !is_empty(rule))
+}
+
+fn variants(definition: &[u8]) -> Result<Vec<Variant>, Invalid> {
+    let text = json::find(definition, b"variants").unwrap_or_default();
+    let all: BTreeMap<String, &RawValue> = serde_json::from_slice(text).unwrap_or_default();
+    if all.is_empty() {
+        return Err(Invalid::at(
+            "variants",
+            "expected an object such as {\"on\": true, \"off\": false}",
+        ));
+    }
+    let variant = |(index, (name, json)): (usize, (String, &RawValue))| Variant {
+        index,
+        name,
+        json: json.get().to_owned(),
+        kind: Kind::of(json.get()),
+    };
+    Ok(all.into_iter().enumerate().map(variant).collect())
+}
+
+/// Notes the mistakes outside the rule.
+fn review(members: &Map<String, Json>, compiler: &mut Compiler) {
+    for name in members.keys().filter(|name| !FIELDS.contains(&name.as_str())) {
+        compiler.note(
+            "",
+            format!(
+                "{} is not a field; a flag has {}",
+                quoted(name),
+                FIELDS[..6].join(", ")
+            ),
+        );
+    }
+    let first = &compiler.variants[0];
+    for Variant { name, kind, .. } in compiler.variants {
+        let place = "variants";
+        if *kind == Kind::Null || name.is_empty() {
+            compiler.note(
+                place,
+                format!("{} needs a name, and a value other than null", quoted(name)),
+            );
+        } else if !kind.accepts(first.kind) && !first.kind.accepts(*kind) {
+            let [one, other] = [(&first.name, first.kind), (name, *kind)]
+                .map(|(name, kind)| format!("{} is {}", quoted(name), kind.name()));
+            compiler.note(place, format!("{one}, but {other}; give all variants one type"));
+        }
+    }
+    let is_scalar = |value: &Json| value.is_string() || value.is_number() || value.is_boolean();
+    let is_flat = |metadata: &Json| {
+        metadata
+            .as_object()
+            .is_some_and(|all| all.values().all(is_scalar))
+    };
+    if !members.get("metadata").is_none_or(is_flat) {
+        compiler.note(
+            "metadata",
+            "expected an object of texts, numbers and booleans".to_owned(),
+        );
+    }
+}
+
+impl Flag {
+    /// Compiles a stored flag. `name` is its key without the prefix and [`FOLDER`](crate::FOLDER).
+    pub fn compile(name: &[u8], definition: &[u8]) -> Result<Flag, Invalid> {
+        let members = parse(definition)?;
+        let is_enabled = match members.get("state").and_then(Json::as_str) {
+            Some("ENABLED") => true,
+            Some("DISABLED") => false,
+            _ => return Err(Invalid::at("state", "expected \"ENABLED\" or \"DISABLED\"")),
+        };
+        let variants = variants(definition)?;
+        let mut compiler = Compiler {
+            variants: &variants,
+            mistake: None,
+        };
+        review(&members, &mut compiler);
+        let default = match members.get("defaultVariant").unwrap_or(&Json::Null) {
+            Json::String(name) if !name.is_empty() => Value::owned(name.as_str()),
+            Json::Bool(flag) => Value::Bool(*flag),
+            Json::String(_) | Json::Null => Value::Null,
+            _ => {
+                return Err(Invalid::at(
+                    "defaultVariant",
+                    "expected the name of a variant, or null",
+                ));
+            }
+        };
+        compiler.expect_variant("defaultVariant", &default);
+        let rule = match targeting(&members) {
+            Some(rule) if rule.to_string().len() > MAX_RULE_BYTES => {
+                let cause =
+                    format!("a rule has at most {MAX_RULE_BYTES} bytes; replace a long list by an attribute");
+                return Err(Invalid::at("targeting", cause));
+            }
+            Some(rule @ Json::Object(_)) => Some(compiler.compile(rule, "targeting", true)?),
+            Some(_) => return Err(Invalid::at("targeting", "expected an object with one operator")),
+            None => None,
+        };
+        Ok(Flag {
+            name: Value::owned(name),
+            is_enabled,
+            mistake: compiler.mistake,
+            variants,
+            default,
+            rule,
+        })
+    }
+
+    /// Returns why writers refuse a flag that readers evaluate, such as the name of a variant that does not exist.
+    pub fn check(&self) -> Result<(), Invalid> {
+        self.mistake.clone().map_or(Ok(()), Err)
+    }
+
+    /// Returns all variants.
+    pub fn variants(&self) -> &[Variant] {
+        &self.variants
+    }
+
+    /// Returns whether the outcome is the same for every context.
+    pub fn is_constant(&self) -> bool {
+        !self.is_enabled || self.rule.is_none()
+    }
+
+    /// Evaluates the flag for a caller whose default has the kind `wanted`.
+    pub fn evaluate<'c>(
+        &self,
+        wanted: Kind,
+        context: impl Context<'c>,
+        now_unix_ms: fn() -> u64,
+    ) -> Outcome<'_> {
+        let outcome = self.run(wanted, &mut self.begin(context, now_unix_ms, None));
+        outcome.unwrap_or_else(Outcome::from)
+    }
+
+    /// Like [`Flag::evaluate`] for any kind, with a sentence for each step of the rule.
+    pub fn explain(&self, context: &Json, now_unix_ms: fn() -> u64) -> (Outcome<'_>, Vec<String>) {
+        let mut evaluation = self.begin(context, now_unix_ms, Some(Vec::new()));
+        let outcome = self
+            .run(Kind::Null, &mut evaluation)
+            .unwrap_or_else(Outcome::from);
+        (outcome, evaluation.notes.unwrap_or_default())
+    }
+
+    fn begin<C>(
+        &self,
+        context: C,
+        now_unix_ms: fn() -> u64,
+        notes: Option<Vec<String>>,
+    ) -> Evaluation<'_, C> {
+        Evaluation {
+            name: &self.name,
+            context,
+            now_unix_ms,
+            budget: Budget::new(),
+            notes,
+        }
+    }
+
+    fn run<'f: 'a, 'a, 'c: 'a>(
+        &'f self,
+        wanted: Kind,
+        evaluation: &mut Evaluation<'a, impl Context<'c>>,
+    ) -> Result<Outcome<'f>, Fault> {
+        let (name, reason) = match &self.rule {
+            _ if !self.is_enabled => (Value::Null, Reason::Disabled),
+            None if matches!(self.default, Value::Null) => (Value::Null, Reason::Default),
+            None => (self.default.lend(), Reason::Static),
+            Some(rule) => match evaluation.run(rule)? {
+                Value::Null => (self.default.lend(), Reason::Default),
+                name => (name, Reason::TargetingMatch),
+            },
+        };
+        let variant = (!matches!(name, Value::Null)).then(|| self.variant(&name, wanted));
+        let variant = variant.transpose()?;
+        Ok(Outcome { variant, reason })
+    }
+
+    fn variant(&self, name: &Value, wanted: Kind) -> Result<&Variant, Fault> {
+        let index = name.word().and_then(|name| {
+            (self.variants)
+                .binary_search_by(|variant| variant.name.as_bytes().cmp(&name))
+                .ok()
+        });
+        match index
+            .map(|index| &self.variants[index])
+            .filter(|variant| variant.kind != Kind::Null)
+        {
+            Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
+            Some(Variant { name, kind, .. }) => {
+                let (name, kind, wanted) = (quoted(name), kind.name(), wanted.name());
+                let message =
+                    format!("the variant {name} is {kind}, but the default is {wanted}; pass {kind}");
+                Err(Fault::new(Code::TypeMismatch, message))
+            }
+            None => {
+                let message =
+                    "the flag has chosen a variant that it lacks; `cfgctl flag eval` shows the steps";
+                Err(Fault::new(Code::General, message))
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The flags that cfgctl and the console show and change without JsonLogic.
+//!
+//! An edit replaces single fields of the definition, so its variants and metadata stay as they were written.
+
+use cfgstore_paths::edit;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use crate::condition::Condition;
+use crate::context::TARGETING_KEY;
+use crate::flag::{parse, targeting};
+use crate::outcome::Invalid;
+
+/// Who gets the variant `on` instead of `off`: the users, and the share of those who meet all conditions.
+///
+/// Without a share, that is all who meet them. Without a share and conditions, it is only the users, or everybody if
+/// there are none.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Form {
+    /// Values of `targetingKey`.
+    pub users: Vec<String>,
+    /// All must hold.
+    pub conditions: Vec<Condition>,
+    /// A percentage with at most four decimals.
+    pub share: Option<f64>,
+}
+
+impl Form {
+    /// A flag that is off, and has the default form.
+    pub const NEW: &[u8] =
+        br#"{"state":"DISABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}"#;
+
+    /// Returns `None` unless [`Form::write`] would give the same rule back.
+    pub fn read(definition: &[u8]) -> Option<Form> {
+        let members = parse(definition).ok()?;
+        let variants = members.get("variants")?;
+        let stored = (
+            members.get("defaultVariant")?.as_str()?,
+            targeting(&members).cloned(),
+        );
+        let form = Form::guess(stored.0, stored.1.as_ref())?;
+        (variants.get("on").and(variants.get("off")).is_some() && form.fields().ok()? == stored)
+            .then_some(form)
+    }
+
+    fn guess(default: &str, rule: Option<&Json>) -> Option<Form> {
+        let mut form = Form::default();
+        let Some(rule) = rule else {
+            form.share = (default == "off").then_some(0.0);
+            return Some(form);
+        };
+        let mut branches = rule["if"]
+            .as_array()
+            .map_or(std::slice::from_ref(rule), Vec::as_slice);
+        if let [first, _, rest @ ..] = branches
+            && let Some(users) = first.pointer("/in/1")
+        {
+            (form.users, branches) = (Vec::deserialize(users).ok()?, rest);
+        }
+        if let [first, rest @ ..] = branches
+            && let Some(conditions) = first["and"].as_array()
+        {
+            (form.conditions, branches) = (
+                conditions.iter().map(Condition::guess).collect::<Option<_>>()?,
+                rest,
+            );
+        }
+        let [on, off] = [0, 1].map(|index| branches.first()?["fractional"][index][1].as_f64());
+        form.share = on.zip(off).map(|(on, off)| on * 100.0 / (on + off));
+        Some(form)
+    }
+
+    /// Returns the default variant and the rule.
+    fn fields(&self) -> Result<(&'static str, Option<Json>), Invalid> {
+        let is_plain = self.users.is_empty() && self.conditions.is_empty();
+        let chosen = match self.share {
+            None if is_plain => return Ok(("on", None)),
+            Some(0.0) if is_plain => return Ok(("off", None)),
+            None if self.conditions.is_empty() => json!("off"),
+            None => json!("on"),
+            Some(share) => fractional(share)?,
+        };
+        let mut branches = Vec::new();
+        if !self.users.is_empty() {
+            branches.extend([
+                json!({ "in": [{ "var": TARGETING_KEY }, self.users] }),
+                json!("on"),
+            ]);
+        }
+        let conditions = self
+            .conditions
+            .iter()
+            .map(Condition::to_rule)
+            .collect::<Result<Vec<_>, _>>()?;
+        match conditions.is_empty() {
+            true => branches.push(chosen),
+            false => branches.extend([json!({ "and": conditions }), chosen, json!("off")]),
+        }
+        let rule = if is_plain {
+            branches.remove(0)
+        } else {
+            json!({ "if": branches })
+        };
+        // The default applies to visitors without an id, who belong only to the whole.
+        Ok((if self.share == Some(100.0) { "on" } else { "off" }, Some(rule)))
+    }
+
+    /// Returns the definition with this form in place of the one that it has.
+    pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, Invalid> {
+        let cause = "this flag has a rule or variants of its own; change it as JSON";
+        let before = Form::read(definition).ok_or_else(|| Invalid::at("", cause))?;
+        // Removing the last user or condition must not turn a flag on for everybody.
+        let is_emptied = *self == Form::default() && before.share.is_none() && before != *self;
+        let (default, rule) = if is_emptied { ("off", None) } else { self.fields()? };
+        let definition = set(definition, "defaultVariant", &default.into())?;
+        match rule {
+            Some(rule) => set(&definition, "targeting", &rule),
+            None => Ok(edit::remove(&definition, b"targeting").unwrap_or(definition)),
+        }
+    }
+
+    fn audience(&self) -> String {
+        let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
+        let others = match (self.share, conditions.is_empty()) {
+            (Some(0.0), true) => None,
+            (None, true) if !self.users.is_empty() => None,
+            (None | Some(100.0), true) => return "everybody".to_owned(),
+            (Some(share), true) => Some(format!("{share}% of all users")),
+            (None | Some(100.0), false) => Some(format!("all with {conditions}")),
+            (Some(share), false) => Some(format!("{share}% of those with {conditions}")),
+        };
+        let users = match &self.users[..] {
+            [] => None,
+            [user] => Some(format!("the user {user}")),
+            users => Some(format!("{} listed users", users.len())),
+        };
+        match (users, others) {
+            (Some(users), Some(others)) => format!("{users}, and for {others}"),
+            (users, others) => users.or(others).unwrap_or_else(|| "nobody".to_owned()),
+        }
+    }
+}
+
+/// A user's place does not depend on the sum of the weights, so that may change.
+fn fractional(share: f64) -> Result<Json, Invalid> {
+    let millionths = (share * 1e4).round();
+    if !(0.0..=100.0).contains(&share) || (millionths - share * 1e4).abs() > 1e-6 {
+        return Err(Invalid::at(
+            "",
+            "a share is from 0% to 100%, with at most four decimals",
+        ));
+    }
+    let (on, total) = if share.fract() == 0.0 {
+        (share as u32, 100)
+    } else {
+        (millionths as u32, 1_000_000)
+    };
+    Ok(json!({ "fractional": [["on", on], ["off", total - on]] }))
+}
+
+fn set(definition: &[u8], field: &str, value: &Json) -> Result<Vec<u8>, Invalid> {
+    let edited = edit::set(definition, field.as_bytes(), value.to_string().as_bytes());
+    edited.map_err(|error| Invalid::at("", error.to_string()))
+}
+
+/// Returns the definition turned on or off. Its rule stays.
+pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, Invalid> {
+    parse(definition)?;
+    set(
+        definition,
+        "state",
+        &json!(if is_on { "ENABLED" } else { "DISABLED" }),
+    )
+}
+
+/// Returns whether a valid flag is on, and for whom, such as `for 10% of all users`.
+pub fn summary(definition: &[u8]) -> (bool, String) {
+    let members = parse(definition).unwrap_or_default();
+    let field = |name: &str| members.get(name).unwrap_or(&Json::Null);
+    let audience = match (Form::read(definition), targeting(&members)) {
+        (Some(form), _) => format!("for {}", form.audience()),
+        (None, Some(_)) => "by a rule of its own".to_owned(),
+        (None, None) => format!("with the variant {}", field("defaultVariant")),
+    };
+    (field("state") == "ENABLED", audience)
+}

@@ -1,0 +1,31 @@
+//! Feature flags in flagd's format. PHP, C, Python, cfgctl and the console share this crate, which performs no I/O.
+//!
+//! A [`Flag`] is compiled once, and evaluated for a [`Context`]. A [`Form`] stands for the rules that people write
+//! without JsonLogic. Where the implementations of JsonLogic differ, we follow flagd's evaluator for Python, with which
+//! `tests/flags` compares ours.
+
+#![forbid(unsafe_code)]
+
+mod bucket;
+mod condition;
+mod context;
+mod evaluation;
+mod flag;
+mod form;
+mod operators;
+mod outcome;
+mod rule;
+mod value;
+
+pub use bucket::hash_of_subject;
+pub use condition::Condition;
+pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
+pub use flag::{Flag, Kind, MAX_DEFINITION_BYTES, Variant};
+pub use form::{Form, summary, switch};
+pub use outcome::{Code, Fault, Invalid, Outcome, Reason};
+
+/// The flags of a reader are the keys below its prefix and this.
+pub const FOLDER: &str = "flags/";
+
+/// The deepest nesting of a definition or a context. A thread of musl has a stack of only 128 KiB.
+const MAX_DEPTH: usize = 48;

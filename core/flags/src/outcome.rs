@@ -1,0 +1,153 @@
+//! The result of an evaluation, in the words of OpenFeature, and the refusal of a definition.
+
+use serde_json::json;
+use thiserror::Error;
+
+use crate::flag::Variant;
+
+/// Why a text is not a flag.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{}{cause}", if place.is_empty() { String::new() } else { format!("at {place}: ") })]
+pub struct Invalid {
+    /// A path in the definition, such as `targeting.if.0`. It is empty for the whole.
+    pub place: String,
+    /// What is wrong there, and what is expected.
+    pub cause: String,
+}
+
+impl Invalid {
+    pub(crate) fn at(place: &str, cause: impl Into<String>) -> Invalid {
+        Invalid {
+            place: place.to_owned(),
+            cause: cause.into(),
+        }
+    }
+}
+
+/// The kind of a [`Fault`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Code {
+    /// The key does not exist.
+    FlagNotFound,
+    /// Its value is [`Invalid`].
+    ParseError,
+    /// The variant and the caller's default differ in their types.
+    TypeMismatch,
+    /// The context is too large, or has an attribute of a type that JSON lacks.
+    InvalidContext,
+    /// The rule has failed, or the key cannot be read.
+    General,
+}
+
+impl Code {
+    /// Returns OpenFeature's name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Code::FlagNotFound => "FLAG_NOT_FOUND",
+            Code::ParseError => "PARSE_ERROR",
+            Code::TypeMismatch => "TYPE_MISMATCH",
+            Code::InvalidContext => "INVALID_CONTEXT",
+            Code::General => "GENERAL",
+        }
+    }
+}
+
+/// Why an evaluation has no result of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{message}")]
+pub struct Fault {
+    /// The kind.
+    pub code: Code,
+    /// What happened. It quotes no attribute.
+    pub message: Box<str>,
+}
+
+impl Fault {
+    /// Creates a fault.
+    #[cold]
+    pub fn new(code: Code, message: impl Into<Box<str>>) -> Fault {
+        let message = message.into();
+        Fault { code, message }
+    }
+
+    /// Returns the fault for a flag whose key does not exist.
+    pub fn not_found(name: &[u8]) -> Fault {
+        let (folder, name) = (crate::FOLDER, String::from_utf8_lossy(name));
+        let message = format!("the key \"{folder}{name}\" does not exist; create it with `cfgctl flag init`");
+        Fault::new(Code::FlagNotFound, message)
+    }
+}
+
+impl From<&Invalid> for Fault {
+    fn from(invalid: &Invalid) -> Fault {
+        Fault::new(Code::ParseError, format!("the flag is invalid: {invalid}"))
+    }
+}
+
+/// Why an evaluation has its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The flag has no rule.
+    Static,
+    /// The rule has named the variant.
+    TargetingMatch,
+    /// The rule has named none, or the flag has no default variant.
+    Default,
+    /// The flag is off.
+    Disabled,
+    /// The evaluation has failed.
+    Error(Fault),
+}
+
+/// The result of an evaluation.
+#[derive(Clone, Debug)]
+pub struct Outcome<'a> {
+    /// `None` stands for the caller's default.
+    pub variant: Option<&'a Variant>,
+    /// Why.
+    pub reason: Reason,
+}
+
+impl From<Fault> for Outcome<'_> {
+    fn from(fault: Fault) -> Self {
+        let reason = Reason::Error(fault);
+        Outcome {
+            variant: None,
+            reason,
+        }
+    }
+}
+
+impl Outcome<'_> {
+    /// Returns OpenFeature's name of the reason.
+    pub fn reason_name(&self) -> &'static str {
+        match self.reason {
+            Reason::Static => "STATIC",
+            Reason::TargetingMatch => "TARGETING_MATCH",
+            Reason::Default => "DEFAULT",
+            Reason::Disabled => "DISABLED",
+            Reason::Error(_) => "ERROR",
+        }
+    }
+
+    /// Returns why the evaluation has failed, if it has.
+    #[inline]
+    pub fn fault(&self) -> Option<&Fault> {
+        match &self.reason {
+            Reason::Error(fault) => Some(fault),
+            _ => None,
+        }
+    }
+
+    /// Returns an object with `value`, `variant`, `reason`, `error` and `message`. `default` must be JSON.
+    pub fn to_json(&self, default: &str) -> String {
+        let rest = json!({
+            "variant": self.variant.map(|variant| &variant.name),
+            "reason": self.reason_name(),
+            "error": self.fault().map(|fault| fault.code.name()),
+            "message": self.fault().map(|fault| &fault.message),
+        });
+        let value = self.variant.map_or(default, |variant| &variant.json);
+        format!("{{\"value\":{value},{}", &rest.to_string()[1..])
+    }
+}

@@ -1,0 +1,179 @@
+//! The values of a rule, and how they convert and compare.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Value<'a> {
+    Null,
+    Bool(bool),
+    Int(i64),
+    Float(f64),
+    /// PHP's strings need not be UTF-8.
+    Text(Cow<'a, [u8]>),
+    List(Arc<[Value<'a>]>),
+    /// A rule reaches the members of an object only by their paths.
+    Object,
+}
+
+impl<'a> Value<'a> {
+    pub fn owned(text: impl Into<Vec<u8>>) -> Value<'a> {
+        Value::Text(Cow::Owned(text.into()))
+    }
+
+    /// Like `clone`, without a copy of a text.
+    #[inline]
+    pub fn lend(&'a self) -> Value<'a> {
+        match self {
+            Value::Text(text) => Value::Text(Cow::Borrowed(text)),
+            other => other.clone(),
+        }
+    }
+
+    #[inline]
+    pub fn is_true(&self) -> bool {
+        match self {
+            Value::Null => false,
+            Value::Bool(flag) => *flag,
+            Value::Int(number) => *number != 0,
+            Value::Float(number) => *number != 0.0 && !number.is_nan(),
+            Value::Text(text) => !text.is_empty(),
+            Value::List(items) => !items.is_empty(),
+            Value::Object => true,
+        }
+    }
+
+    fn is_number(&self) -> bool {
+        matches!(self, Value::Bool(_) | Value::Int(_) | Value::Float(_))
+    }
+
+    /// Returns a boolean, an integer or a float.
+    pub fn number(&self) -> Value<'static> {
+        match self {
+            Value::Null => Value::Int(0),
+            Value::Bool(flag) => Value::Bool(*flag),
+            Value::Int(number) => Value::Int(*number),
+            Value::Float(number) => Value::Float(*number),
+            Value::Text(text) => {
+                let text = str::from_utf8(text).unwrap_or_default().trim();
+                let is_word = text.ends_with(['f', 'F']);
+                Value::Float(text.parse().ok().filter(|_| !is_word).unwrap_or(f64::NAN))
+            }
+            Value::List(items) if items.len() < 2 => items.first().map_or(Value::Int(0), Value::number),
+            Value::List(_) | Value::Object => Value::Float(f64::NAN),
+        }
+    }
+
+    /// Returns the number, unless it is a float.
+    pub fn integer(&self) -> Option<i64> {
+        match self.number() {
+            Value::Bool(flag) => Some(flag.into()),
+            Value::Int(number) => Some(number),
+            _ => None,
+        }
+    }
+
+    pub fn float(&self) -> f64 {
+        match self.number() {
+            Value::Float(number) => number,
+            other => other.integer().unwrap_or_default() as f64,
+        }
+    }
+
+    pub fn text(&self) -> Cow<'_, [u8]> {
+        Cow::Owned(match self {
+            Value::Text(text) => return Cow::Borrowed(text),
+            Value::Null => "null".into(),
+            Value::Bool(true) => "True".into(),
+            Value::Bool(false) => "False".into(),
+            Value::Int(number) => number.to_string().into(),
+            Value::Float(number) => fifteen_digits(*number).into(),
+            Value::List(items) => Vec::from_iter(items.iter().map(Value::text)).join(&b','),
+            Value::Object => "[object Object]".into(),
+        })
+    }
+
+    /// Returns the value as the name of a variant or as a version. A whole float keeps its `.0`.
+    #[inline]
+    pub fn word(&self) -> Option<Cow<'_, [u8]>> {
+        match self {
+            Value::Text(text) => Some(Cow::Borrowed(text)),
+            Value::Bool(flag) => Some(Cow::Borrowed(if *flag { b"true" } else { b"false" })),
+            Value::Int(_) => Some(self.text()),
+            Value::Float(number) => Some(Cow::Owned(format!("{number:?}").into())),
+            Value::Null | Value::List(_) | Value::Object => None,
+        }
+    }
+
+    /// The operator `===`.
+    #[inline]
+    pub fn is_same(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Text(left), Value::Text(right)) => left == right,
+            (Value::Null, Value::Null) => true,
+            (Value::List(left), Value::List(right)) => {
+                left.len() == right.len() && left.iter().zip(&**right).all(|(a, b)| a.is_same(b))
+            }
+            _ => self.is_number() && other.is_number() && self.order(other) == Some(Ordering::Equal),
+        }
+    }
+
+    /// The operator `==`.
+    #[inline]
+    pub fn equals(&self, other: &Value) -> bool {
+        match (self, other) {
+            (Value::Text(left), Value::Text(right)) => left == right,
+            _ if self.is_number() || other.is_number() => self.order(other) == Some(Ordering::Equal),
+            (Value::Null, _) | (_, Value::Null) => self.is_same(other),
+            (Value::Text(_), _) | (_, Value::Text(_)) => self.text() == other.text(),
+            _ => false,
+        }
+    }
+
+    pub fn order(&self, other: &Value) -> Option<Ordering> {
+        let has_text = matches!(self, Value::Text(_)) || matches!(other, Value::Text(_));
+        if has_text && !self.is_number() && !other.is_number() {
+            return Some(self.text().cmp(&other.text()));
+        }
+        // Integers above 2^53 can be equal as floats.
+        let exact = |value: &Value| value.integer().map_or_else(|| value.float() as i128, i128::from);
+        let order = self.float().partial_cmp(&other.float())?;
+        Some(order.then_with(|| exact(self).cmp(&exact(other))))
+    }
+
+    /// Returns a short form for an explanation.
+    pub fn shown(&self) -> String {
+        match self {
+            Value::Text(text) => quoted(&String::from_utf8_lossy(text)),
+            Value::List(items) if items.len() > 4 => format!("a list of {} items", items.len()),
+            Value::List(items) => format!("[{}]", Vec::from_iter(items.iter().map(Value::shown)).join(", ")),
+            Value::Object => "an object".to_owned(),
+            other => String::from_utf8_lossy(&other.word().unwrap_or(Cow::Borrowed(b"null"))).into_owned(),
+        }
+    }
+}
+
+/// Returns the start of a text as a JSON string, for a message.
+pub(crate) fn quoted(text: &str) -> String {
+    let start = match text.char_indices().nth(60) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    };
+    serde_json::Value::from(start).to_string()
+}
+
+/// C's `%.15g`.
+fn fifteen_digits(number: f64) -> String {
+    let scientific = format!("{number:.14e}");
+    let Some((digits, exponent)) = scientific.split_once('e') else {
+        return scientific.to_lowercase();
+    };
+    match exponent.parse::<i32>().unwrap_or_default() {
+        -4..15 => scientific.parse().unwrap_or(number).to_string(),
+        exponent => format!(
+            "{}e{exponent:+03}",
+            digits.trim_end_matches('0').trim_end_matches('.')
+        ),
+    }
+}

@@ -1,0 +1,229 @@
+//! The frozen bucketing, the refusals, the limits and the forms. `tests/flags` compares the operators with flagd's.
+
+use cfgstore_flags::{Code, Condition, Flag, Form, Kind, hash_of_subject, parse_context, summary, switch};
+use serde_json::{Value, json};
+
+fn definition(rule: Value) -> Vec<u8> {
+    let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off", "targeting": rule});
+    flag.to_string().into()
+}
+
+fn evaluate(definition: &[u8], context: &Value) -> Result<bool, Code> {
+    let flag = Flag::compile(b"checkout", definition).unwrap();
+    let outcome = flag.evaluate(Kind::Bool, context, || 5_000);
+    outcome.fault().map_or(
+        Ok(outcome.variant.is_some_and(|variant| variant.json == "true")),
+        |fault| Err(fault.code),
+    )
+}
+
+/// These numbers must never change. They are from flagd's evaluator.
+#[test]
+fn the_bucketing_is_frozen() {
+    let long = format!("\"{}\"", "x".repeat(300));
+    for (input, hash) in [
+        (r#"["checkout", "user-1"]"#, 3_114_211_850),
+        (r#"42"#, 1_424_811_390),
+        (r#""42""#, 3_523_753_046),
+        (r#"-1"#, 2_129_959_832),
+        (r#"1000000"#, 702_868_760),
+        (r#"1099511627776"#, 1_519_498_675),
+        (r#"7.0"#, 1_753_412_482),
+        (r#"1.5"#, 346_941_878),
+        (r#"0.1"#, 109_103_420),
+        (r#"100000.5"#, 1_826_359_323),
+        (r#"5.960464477539063e-08"#, 3_845_981_227),
+        (r#"true"#, 836_216_331),
+        (r#""""#, 661_569_231),
+        (r#""Zürich 🌍""#, 575_712_211),
+        (&long, 416_732_956),
+    ] {
+        // Only the input's own bucket among 2^31 - 1 is on.
+        let total = i64::from(i32::MAX);
+        let bucket = (hash * total) >> 32;
+        let rule = json!({"fractional": [{"var": "input"}, ["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
+        let input: Value = serde_json::from_str(input).unwrap();
+        let is_on = match input.is_array() {
+            // A list in the first place would be a variant.
+            true => {
+                let rule = json!({"fractional": [["off", bucket], ["on", 1], ["off", total - bucket - 1]]});
+                evaluate(&definition(rule), &input[1])
+            }
+            false => evaluate(&definition(rule), &json!({ "input": input })),
+        };
+        assert_eq!(is_on, Ok(true), "{input}");
+    }
+    assert_eq!(hash_of_subject(7, b"user-1"), 3_989_872_564);
+}
+
+#[test]
+fn a_share_grows_without_moving_anybody_out() {
+    let mut before = vec![false; 20_000];
+    for share in [0.0, 0.5, 1.0, 12.3456, 50.0, 99.9, 100.0] {
+        let form = Form {
+            share: Some(share),
+            ..Form::default()
+        };
+        let flag = Flag::compile(b"f", &switch(&form.write(Form::NEW).unwrap(), true).unwrap()).unwrap();
+        let is_on = |user| {
+            flag.evaluate(Kind::Bool, &json!(user), || 0)
+                .variant
+                .unwrap()
+                .name
+                == "on"
+        };
+        let now = Vec::from_iter((0..before.len()).map(is_on));
+        assert!(
+            before.iter().zip(&now).all(|(before, now)| before <= now),
+            "{share}"
+        );
+        assert!(
+            (now.iter().filter(|is_on| **is_on).count() as f64 / 200.0 - share).abs() < 1.0,
+            "{share}"
+        );
+        before = now;
+    }
+}
+
+#[test]
+fn a_refusal_has_the_place_and_the_cause() {
+    let deep = (0..24).fold(json!(true), |rule, _| json!({ "!": [rule] }));
+    #[rustfmt::skip]
+    let cases = [
+        (json!({"if": [{"like": [1, 2]}, "on"]}), false, r#"at targeting.if.0: "like" is not an operator"#),
+        (json!({"or": [{"some": [[], 1]}]}), false, r#"at targeting.or.0: "some" is a loop"#),
+        (json!({"var": "a", "in": []}), false, "at targeting: an object must have exactly one operator"),
+        (json!({"var": {"cat": ["a"]}}), false, "at targeting.var: expected the name of an attribute"),
+        (json!({"in": [1, vec![1; 9_000]]}), false, "at targeting: a rule has at most 16384 bytes"),
+        (json!({"in": [1, vec![1; 40_000]]}), false, "a flag has at most 65536 bytes"),
+        (deep, false, "a flag has at most 48 levels"),
+        (json!({"if": [true, "onn", "off"]}), true, r#"at targeting.if.1: "onn" is not a variant; the flag has "off", "on""#),
+        (json!({"if": [{"==": [1]}, "on"]}), true, "at targeting.if.0.==: the number of arguments is 1; expected at least 2"),
+        (json!({"fractional": [["on", 0.5]]}), true, "at targeting.fractional.0: expected a variant and a whole weight"),
+        (json!({"fractional": [["on", 0]]}), true, "at targeting.fractional: the sum of the weights is 0"),
+        (json!({"fractional": [["on"], ["of"]]}), true, r#"at targeting.fractional.1: "of" is not a variant"#),
+        (json!({"if": [{"sem_ver": [{"var": "v"}, "=>", "1"]}, "on"]}), true, "at targeting.if.0.sem_ver: expected two versions"),
+    ];
+    for (rule, is_readable, message) in cases {
+        let compiled = Flag::compile(b"f", &definition(rule));
+        assert_eq!(compiled.is_ok(), is_readable, "{message}");
+        let refusal = compiled.and_then(|flag| flag.check()).unwrap_err().to_string();
+        assert!(refusal.starts_with(message), "{refusal}");
+    }
+    for (text, message) in [
+        ("true", "expected an object"),
+        ("{\n,", "it is not JSON: key must be a string at line 2"),
+        (r#"{"state":"on"}"#, "at state:"),
+        (r#"{"state":"ENABLED","variants":{}}"#, "at variants:"),
+        (
+            r#"{"state":"ENABLED","variants":{"a":1,"b":"2"}}"#,
+            r#"at variants: "a" is an integer, but "b" is a text"#,
+        ),
+        (
+            r#"{"state":"ENABLED","variants":{"a":1},"defaultVariant":"b"}"#,
+            "at defaultVariant:",
+        ),
+        (
+            r#"{"state":"ENABLED","variants":{"a":1},"targetting":{}}"#,
+            r#""targetting" is not a field"#,
+        ),
+    ] {
+        let refusal = Flag::compile(b"f", text.as_bytes())
+            .and_then(|flag| flag.check())
+            .unwrap_err()
+            .to_string();
+        assert!(refusal.starts_with(message), "{refusal}");
+    }
+}
+
+#[test]
+fn only_what_the_rule_reads_counts_towards_the_limit_of_a_context() {
+    let context = json!({"large": "x".repeat(40_000), "list": vec![0; 5_000], "small": 1});
+    let reading = |names: &[&str]| {
+        let reads = Vec::from_iter(names.iter().map(|name| json!({ "var": name })));
+        evaluate(&definition(json!({"if": [{"and": reads}, "on"]})), &context)
+    };
+    assert_eq!(reading(&["small", "large"]), Ok(true));
+    assert_eq!(
+        [reading(&["large", "large"]), reading(&["list"])],
+        [Err(Code::InvalidContext); 2]
+    );
+    for text in [
+        "[".repeat(49) + &"]".repeat(49),
+        context.to_string().repeat(2),
+        "{".to_owned(),
+    ] {
+        assert_eq!(
+            parse_context(text.as_bytes()).unwrap_err().code,
+            Code::InvalidContext
+        );
+    }
+}
+
+fn form(users: &[&str], conditions: &[&str], share: Option<f64>) -> Form {
+    Form {
+        users: users.iter().map(|user| user.to_string()).collect(),
+        conditions: conditions.iter().map(|text| text.parse().unwrap()).collect(),
+        share,
+    }
+}
+
+#[test]
+fn every_form_reads_back_and_keeps_the_rest_of_its_definition() {
+    let start = br#"{ "metadata": {"n": 1.10}, "state":"ENABLED", "variants":{"on":"a","off":"b"}, "defaultVariant":"on"}"#;
+    let conditions = [
+        "targetingKey in a,b",
+        r#"zip = "01234""#,
+        r#"id != "7""#,
+        "n < -1.5",
+        "v version~ 2.1",
+        "m ends_with @a b",
+    ];
+    for users in [&[][..], &["u"], &["1", "2"]] {
+        for conditions in [&[][..], &conditions[..1], &conditions] {
+            for share in [None, Some(0.0), Some(0.0007), Some(33.3), Some(10.0), Some(100.0)] {
+                let form = form(users, conditions, share);
+                let written = form.write(start).unwrap();
+                assert_eq!(Flag::compile(b"f", &written).unwrap().check(), Ok(()));
+                assert_eq!(Form::read(&written), Some(form));
+                assert!(written.starts_with(&start[..70]));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_condition_means_what_it_says() {
+    for (condition, matches, differs) in [
+        ("a = 18", json!("18"), json!(19)),
+        ("a = true", json!(true), json!(null)),
+        ("a != DE", json!("AT"), json!("DE")),
+        ("a < 18", json!(17), json!(null)),
+        ("a >= -1", json!(0), json!(null)),
+        ("a in DE, AT", json!("AT"), json!("A")),
+        ("a in 1,2", json!(2), json!(3)),
+        ("a starts_with 49", json!("4930"), json!(null)),
+        ("a version>= 2.10", json!("v2.10.1"), json!("2.9")),
+    ] {
+        let definition = switch(&form(&[], &[condition], None).write(Form::NEW).unwrap(), true).unwrap();
+        let results = [matches, differs].map(|value| evaluate(&definition, &json!({ "a": value })));
+        assert_eq!(results, [Ok(true), Ok(false)], "{condition}");
+    }
+    for wrong in ["", "a=1", "a =", "a like b", "a > 2.1.0"] {
+        assert!(
+            wrong.parse::<Condition>().unwrap_err().cause.contains("expected"),
+            "{wrong}"
+        );
+    }
+}
+
+#[test]
+fn no_edit_widens_a_flag_by_accident_or_rewrites_a_foreign_rule() {
+    let listed = form(&["alice"], &[], None).write(Form::NEW).unwrap();
+    assert_eq!(summary(&listed), (false, "for the user alice".to_owned()));
+    assert_eq!(summary(&Form::default().write(&listed).unwrap()).1, "for nobody");
+
+    let foreign = definition(json!({"fractional": [{"var": "email"}, ["on", 1], ["off", 1]]}));
+    assert!(Form::read(&foreign).is_none() && Form::default().write(&foreign).is_err());
+    assert_eq!(switch(&switch(&foreign, false).unwrap(), true).unwrap(), foreign);
+}

@@ -1,0 +1,97 @@
+//! Feature flags.
+
+use std::ffi::c_char;
+
+use cfgstore_client::Result;
+use cfgstore_client::paths::json;
+use cfgstore_local::Store;
+use cfgstore_local::flags::{Code, Fault, Kind, Outcome, parse_context};
+
+use crate::boundary::{bytes, handle, invalid, out, reading, unfailing};
+use crate::error::cfgstore_error_t;
+use crate::result::cfgstore_result_t;
+use crate::status::cfgstore_status_t;
+use crate::store::{cfgstore_t, key_argument, value_argument};
+
+/// Returns the value of the boolean flag in the key "flags/NAME" of the first layer that has it. Returns `fallback` if
+/// the flag is missing, off, invalid or of another type, and on every failure; cfgstore_flag_details() tells which.
+///
+/// `context` is JSON of at most 64 KiB: an object of attributes, such as {"targetingKey":"u1","country":"DE"}, or only
+/// the user's id. Its length may be 0.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_flag(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    fallback: bool,
+    context: *const c_char,
+    context_length: usize,
+) -> bool {
+    let is_true = |outcome: Outcome| outcome.variant.map_or(fallback, |variant| variant.json == "true");
+    unfailing(fallback, || {
+        let flag = || {
+            let (store, name) = (&handle(store, "store")?.store, key_argument(name, name_length)?);
+            evaluate(store, name, Kind::Bool, (context, context_length), is_true)
+        };
+        flag().unwrap_or(fallback)
+    })
+}
+
+/// Like cfgstore_flag(), for a flag of any type. `fallback` is JSON, whose type the flag must have unless it is null.
+///
+/// Returns one item, whose value is an object such as {"value":"blue","variant":"b","reason":"TARGETING_MATCH",
+/// "error":null,"message":null}. Its revisions are 0. Fails only if an argument is invalid.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn cfgstore_flag_details(
+    store: *const cfgstore_t,
+    name: *const c_char,
+    name_length: usize,
+    fallback: *const c_char,
+    fallback_length: usize,
+    context: *const c_char,
+    context_length: usize,
+    result: *mut *mut cfgstore_result_t,
+    error: *mut cfgstore_error_t,
+) -> cfgstore_status_t {
+    reading(error, || {
+        let result = out(result, "result")?;
+        let (store, name) = (&handle(store, "store")?.store, key_argument(name, name_length)?);
+        let fallback = value_argument(fallback.cast(), fallback_length)?;
+        let fallback =
+            json::parse(&fallback).ok_or_else(|| invalid("fallback is not JSON; pass false or null"))?;
+        let to_json = |outcome: Outcome| outcome.to_json(fallback);
+        let details = evaluate(
+            store,
+            name,
+            Kind::of(fallback),
+            (context, context_length),
+            to_json,
+        )?;
+        result.give(cfgstore_result_t::of_value(name, details.into(), 0));
+        Ok(())
+    })
+}
+
+fn evaluate<T>(
+    store: &Store,
+    name: &[u8],
+    wanted: Kind,
+    (context, length): (*const c_char, usize),
+    convert: impl FnOnce(Outcome) -> T,
+) -> Result<T> {
+    let context = parse_context(bytes(
+        context.cast(),
+        length,
+        isize::MAX.cast_unsigned(),
+        "context",
+    )?);
+    let guard = store
+        .read()
+        .map_err(|error| Fault::new(Code::General, error.message));
+    Ok(
+        match (guard.and_then(|guard| store.flag(&guard, name)), context) {
+            (Ok(flag), Ok(context)) => convert(flag.evaluate(wanted, &context, cfgstore_os::now_unix_ms)),
+            (Err(fault), _) | (_, Err(fault)) => convert(fault.into()),
+        },
+    )
+}

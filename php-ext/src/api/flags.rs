@@ -1,0 +1,165 @@
+//! `flag()` and `flagDetails()`. Like the [getters](super::getters), `flag()` first tries the cache.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use cfgstore_local::flags::{Code, Fault, Outcome};
+use ext_php_rs::args::Arg;
+use ext_php_rs::builders::FunctionBuilder;
+use ext_php_rs::ffi;
+use ext_php_rs::flags::DataType;
+use ext_php_rs::types::{ZendStr, Zval};
+use ext_php_rs::zend::ExecuteData;
+
+use super::getters::{Origin, origin};
+use crate::engine::arguments;
+use crate::engine::class::{Class, data_class};
+use crate::engine::convert::{ToPhp, Type, convert};
+use crate::engine::zval::{self, Shared};
+use crate::failure::{Failure, Result, boundary};
+use crate::read::CompiledFlag;
+use crate::stats;
+
+data_class! {
+    /// The value of a flag, and why.
+    pub struct FlagDetails {
+        value: Shared,
+        variant: Option<String>,
+        reason: &'static str,
+        error: Option<&'static str>,
+        message: Option<String>,
+    }
+}
+
+impl FlagDetails {
+    fn new(value: Shared, outcome: &Outcome) -> FlagDetails {
+        FlagDetails {
+            value,
+            variant: outcome.variant.map(|variant| variant.name.clone()),
+            reason: outcome.reason_name(),
+            error: outcome.fault().map(|fault| fault.code.name()),
+            message: outcome.fault().map(Fault::to_string),
+        }
+    }
+}
+
+pub fn signatures<O: Origin>() -> [FunctionBuilder<'static>; 2] {
+    let complete = |builder: FunctionBuilder<'static>, returned: Type| {
+        builder
+            .arg(Arg::new("name", DataType::String))
+            .not_required()
+            .arg(Arg::new("default", DataType::Mixed).default("false"))
+            .arg(Arg::new("context", DataType::Mixed).default("null"))
+            .returns(returned.data_type(), false, false)
+    };
+    [
+        complete(FunctionBuilder::new("flag", flag::<O>), Type::of(Type::MIXED)),
+        complete(
+            FunctionBuilder::new("flagDetails", read::<O, true>),
+            FlagDetails::TYPE,
+        ),
+    ]
+}
+
+/// Keeps `$default` mixed. The registration takes null from each parameter whose default is another value.
+pub fn complete(class: Class) {
+    for method in ["flag", "flagDetails"] {
+        class.widen_parameter(method, 1, Type::NULL);
+    }
+}
+
+/// Passes the default and the context to `body`.
+#[inline(always)]
+fn with_optional<T>(given: &[Zval], body: impl FnOnce(&Zval, &Zval) -> T) -> T {
+    let (no, null) = (zval::simple(ffi::IS_FALSE), zval::simple(ffi::IS_NULL));
+    body(given.first().unwrap_or(&no), given.get(1).unwrap_or(&null))
+}
+
+extern "C" fn flag<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) {
+    if cached::<O>(frame, result).is_none() {
+        read::<O, false>(frame, result);
+    }
+}
+
+#[inline(always)]
+fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
+    let origin = origin::<O>(frame);
+    let (name, rest) = arguments::of_frame(frame)
+        .split_first()
+        .filter(|(_, rest)| rest.len() <= 2)?;
+    // SAFETY: nothing that could change the scope runs before the result is set.
+    let scope = unsafe { origin.cache() }?.known_flags()?;
+    // SAFETY: the same holds.
+    let slot = unsafe { scope.slot(zval::as_string(name)?) }?;
+    let view = slot.view.get();
+    let is_current = origin.is_fixed_at(scope, view)
+        || (O::FOLLOWS && scope.store.is_newest(view))
+        || origin.has_chosen(scope, view);
+    is_current.then_some(())?;
+    with_optional(rest, |default, context| {
+        match slot.flag().map(|flag| (flag, flag.constant(default))) {
+            None => zval::copy(result, default),
+            Some((_, Some(value))) => zval::copy(result, value),
+            Some((flag, None)) => evaluate(flag, default, context, result)?,
+        }
+        scope.store.stats.count_read(slot.flag().is_some());
+        Some(())
+    })
+}
+
+/// Leaves a fault and a panic to the slow path, which reports them.
+#[inline(never)]
+fn evaluate(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
+    let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context))).ok()?;
+    outcome
+        .fault()
+        .is_none()
+        .then(|| flag.deliver(&outcome, default, result))
+}
+
+#[inline(never)]
+extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, result: &mut Zval) {
+    let origin = origin::<O>(frame);
+    let Some((name, rest)) = arguments::counted(frame, 1, 3).and_then(<[Zval]>::split_first_mut) else {
+        return;
+    };
+    let Some(name) = arguments::coerce(name, Type::STRING).and_then(zval::as_hashed_string) else {
+        return;
+    };
+    boundary(|| {
+        let details = with_optional(rest, |default, context| {
+            let message = match details(origin, name, default, context) {
+                Err(Failure::Store(error)) => error.message,
+                Err(Failure::Other(other)) => other.1,
+                other => return other,
+            };
+            Ok(FlagDetails::new(
+                Shared::copy_of(default),
+                &Fault::new(Code::General, message).into(),
+            ))
+        })?;
+        if details
+            .error
+            .is_some_and(|error| error != Code::FlagNotFound.name())
+        {
+            stats::count_flag_error();
+        }
+        match HAS_DETAILS {
+            true => zval::init(result, convert(&details)?),
+            false => zval::copy(result, &details.value),
+        }
+        Ok(())
+    });
+}
+
+fn details(origin: &impl Origin, name: &ZendStr, default: &Zval, context: &Zval) -> Result<FlagDetails> {
+    let (reader, name) = (origin.reader()?.of_flags(), zval::bytes(name));
+    let Some(flag) = reader.flag(name)? else {
+        return Ok(FlagDetails::new(
+            Shared::copy_of(default),
+            &Fault::not_found(name).into(),
+        ));
+    };
+    let (outcome, mut value) = (flag.evaluate(default, context), Zval::new());
+    flag.deliver(&outcome, default, &mut value);
+    Ok(FlagDetails::new(Shared::new(value), &outcome))
+}

@@ -1,0 +1,117 @@
+//! A compiled flag with its variants as PHP values, and PHP's values as its context.
+
+use cfgstore_local::flags::{Context, Fault, Flag, Kind, Outcome, Shape};
+use ext_php_rs::ffi;
+use ext_php_rs::types::Zval;
+
+use super::value::Value;
+use crate::engine::{sys, zval};
+use crate::failure::Result;
+
+/// What the slot of a flag holds.
+pub struct CompiledFlag {
+    flag: std::result::Result<Flag, Fault>,
+    variants: Vec<Value>,
+    /// For a flag that needs no context: the index of its variant, or `None` for the caller's default.
+    constant: Option<Option<usize>>,
+}
+
+impl CompiledFlag {
+    pub(super) fn new(name: &[u8], definition: &[u8], outlives_request: bool) -> Result<CompiledFlag> {
+        let flag = Flag::compile(name, definition).map_err(|invalid| Fault::from(&invalid));
+        let variants = flag.iter().flat_map(Flag::variants);
+        let variants = variants.map(|variant| Value::decode(variant.json.as_bytes(), outlives_request));
+        let mut compiled = CompiledFlag {
+            variants: variants.collect::<Result<_>>()?,
+            constant: None,
+            flag,
+        };
+        if compiled.flag.as_ref().is_ok_and(Flag::is_constant) {
+            let outcome = compiled.evaluate(&Zval::new(), &Zval::new());
+            compiled.constant = outcome
+                .fault()
+                .is_none()
+                .then(|| outcome.variant.map(|variant| variant.index));
+        }
+        Ok(compiled)
+    }
+
+    pub(super) fn has_request_values(&self) -> bool {
+        self.variants.iter().any(Value::has_request_values)
+    }
+
+    /// Returns the value if that needs neither an evaluation nor a conversion.
+    #[inline(always)]
+    pub fn constant<'a>(&'a self, default: &'a Zval) -> Option<&'a Zval> {
+        let Some(index) = self.constant? else {
+            return Some(default);
+        };
+        let value = &*self.variants.get(index)?.zval;
+        (kind(value) == kind(default) || default.is_null()).then_some(value)
+    }
+
+    /// This runs no PHP code, and takes no request memory.
+    #[inline]
+    pub fn evaluate(&self, default: &Zval, context: &Zval) -> Outcome<'_> {
+        match &self.flag {
+            Ok(flag) => flag.evaluate(kind(default), Attribute(context), cfgstore_os::now_unix_ms),
+            Err(fault) => fault.clone().into(),
+        }
+    }
+
+    /// Writes the value of one of its outcomes into `result`, without releasing the old content.
+    #[inline]
+    pub fn deliver(&self, outcome: &Outcome, default: &Zval, result: &mut Zval) {
+        let value = outcome
+            .variant
+            .map_or(default, |variant| &self.variants[variant.index].zval);
+        zval::copy(result, value);
+        if let (Kind::Float, Some(integer)) = (kind(default), value.long()) {
+            result.value.dval = integer as f64;
+            result.u1.type_info = ffi::IS_DOUBLE;
+        }
+    }
+}
+
+#[inline(always)]
+fn kind(value: &Zval) -> Kind {
+    match zval::type_of(value) {
+        ffi::IS_FALSE | ffi::IS_TRUE => Kind::Bool,
+        ffi::IS_NULL => Kind::Null,
+        ffi::IS_LONG => Kind::Int,
+        ffi::IS_DOUBLE => Kind::Float,
+        ffi::IS_STRING => Kind::Text,
+        _ => Kind::Structure,
+    }
+}
+
+/// An object is refused, because reading it could run PHP code.
+struct Attribute<'a>(&'a Zval);
+
+impl<'a> Context<'a> for Attribute<'a> {
+    #[inline]
+    fn member(&self, name: &str) -> Option<Self> {
+        Some(Attribute(
+            zval::find(zval::as_array(self.0)?, name.as_bytes())?.dereference(),
+        ))
+    }
+
+    #[inline]
+    fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>> {
+        let value = self.0;
+        if let Some(text) = zval::as_string(value) {
+            return Shape::Text(zval::bytes(text).into());
+        }
+        match zval::as_array(value) {
+            Some(array) if sys::cfg_is_list(array) => {
+                Shape::List(zval::entries(array).map(|(_, item)| Attribute(item)))
+            }
+            Some(_) => Shape::Object,
+            None if value.is_null() => Shape::Null,
+            None => (value.long().map(Shape::Int))
+                .or_else(|| value.bool().map(Shape::Bool))
+                .or_else(|| value.double().map(Shape::Float))
+                .unwrap_or(Shape::Other),
+        }
+    }
+}
