@@ -16,7 +16,7 @@ PLATFORM :=
 export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
+.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: console demo-console test-console bench-console screenshot
 
@@ -40,6 +40,7 @@ help:
 	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-console       Runs all tests of the console in Chromium; make test runs the quick ones."
+	@echo "make test-flags         Compares 100,000 random flags with flagd's evaluator; make test compares 2,000."
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
@@ -53,7 +54,7 @@ help:
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
-	@echo "make bench-languages    Measures reads in C and Python beside a dictionary and Redis."
+	@echo "make bench-languages    Measures reads in C and Python beside a dictionary, Redis and flagd."
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
@@ -142,6 +143,9 @@ test-console:
 test-frameworks:
 	@tests/run --long -n 4 bindings/php
 
+test-flags:
+	@tests/run --long -rP tests/flags/test_oracle.py
+
 test-monitoring test-zookeeper: test-%:
 	@tests/run --long -n 2 tests/foreign/$*
 
@@ -167,9 +171,11 @@ bench-musl: build
 	@php php-ext/bench/musl.php php $(abspath $(BUILD))/cfgstore.so "$$($$(scripts/get-php.sh 8.2 $(MUSL)) --php-binary)" \
 		$(abspath $(BUILD))/$(MUSL)/php/8.2/cfgstore.so $(BUILD)/cfgctl
 
+# tests/run installs flagd's evaluator.
 bench-languages: build
 	@scripts/setup.sh bench-languages
-	@bindings/bench/bench.py $(BUILD)
+	@CFGSTORE_BUILD_DIR=$(BUILD) tests/run --version >/dev/null
+	@$${CFGSTORE_FOREIGN_DIR:-target/foreign}/pytest/bin/python bindings/bench/bench.py $(BUILD)
 
 bench-cluster: setup-test build
 	@scripts/bench/bench-cluster.sh $(MODE)

@@ -96,6 +96,29 @@ def measure_python(**names):
     report(costs, targets)
 
 
+def measure_flags(config):
+    from openfeature.contrib.tools.flagd.core import FlagdCore
+    from openfeature.evaluation_context import EvaluationContext
+
+    print("Flags in Python")
+    rule = {"if": [{"==": [{"var": "country"}, "DE"]}, {"fractional": [["on", 90], ["off", 10]]}, "off"]}
+    flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off", "targeting": rule}
+    config.put("flags/checkout", flag)
+    flagd, user = FlagdCore(), {"targetingKey": "user-1", "country": "DE"}
+    flagd.set_flags({"flags": {"checkout": flag}})
+    context = EvaluationContext("user-1", {"country": "DE"})
+    calls = {
+        "flagd's evaluator": lambda: flagd.resolve_boolean_value("checkout", False, context).value,
+        "config.flag('checkout', False, user)": lambda: config.flag("checkout", False, user),
+    }
+    costs = {name: [] for name in calls}
+    for _ in range(41):
+        for name, call in calls.items():
+            assert call()
+            costs[name].append(timeit.timeit(call, timer=time.thread_time, number=1000) / 1000 * 1e9)
+    report(costs, {"config.flag('checkout', False, user)": ("flagd's evaluator", 1)})
+
+
 def main(stack):
     directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
     store = directory / "store"
@@ -121,6 +144,7 @@ def main(stack):
         transaction.commit()
     measure_c(directory, address, port)
     measure_python(config=config, view=config.view(), layered=layered, linearizable=linearizable, redis=redis)
+    measure_flags(config)
 
 
 with contextlib.ExitStack() as cleanup:

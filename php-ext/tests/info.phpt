@@ -42,6 +42,7 @@ cfgstore.timeout => 5 => 5
 cfgstore.value_mode => immutable => immutable
 cfgstore.consistency => auto => auto
 cfgstore.release => auto => auto
+cfgstore.subject_cookie => no value => no value
 cfgstore.stale_after => 30 => 30
 cfgstore.on_stale => serve => serve
 cfgstore.trace => 1 => 1

@@ -15,6 +15,7 @@ run() {
     summary+=("$target" "$outcome in $((SECONDS - began)) s")
 }
 
+run test-flags
 run test-releases
 run test-situations
 run test-console

@@ -129,7 +129,7 @@ def add_change_sets(server):
     server.v3("changesets/publish", id=4, emergency_reason="outage")
 
 
-def add_releases(server):
+def add_releases(server, share):
     """Change set 6 stays at its second step, 7 is withdrawn, and 8 is published."""
     server.cfgctl("notify", "set", "releases", "--prefix", "/quiet/", "--kinds", "released,withdrawn", "--dogstatsd")
     server.cfgctl("put", "/shop/live/6/old", 1)
@@ -138,7 +138,7 @@ def add_releases(server):
         entries = [{"key": b64(f"/shop/live/{number}"), "value": b64(number)}]
         pruned = {"key": b64(f"/shop/live/{number}"), "range_end": b64(f"/shop/live/{number}0")}
         server.v3("changesets/propose", description=f"für {number}", apply={"entries": entries, **pruned})
-        steps = ["10%"] if number == "8" else ["label:ring=0", "12.5%", "hosts:50%"]
+        steps = ["10%"] if number == "8" else ["label:ring=0", share, "hosts:50%"]
         server.v3("releases/start", id=number, plan={"steps": steps, "manual": True, "slow_ms": 250})
     server.v3("releases/advance", id=6, step=1)
     server.v3("releases/withdraw", id=7, reason="wrong prices")
@@ -200,8 +200,9 @@ def create(workspace, target):
     levels += [3] * workspace.knows("draft-04", "cfgctl", "schema", "bind")
     levels += [4] * workspace.knows("\n  protect ", "cfgctl")
     levels += [5] * workspace.knows("\n  release ", "cfgctl")
+    levels += [6] * workspace.knows("--sticky", "cfgctl", "release", "start")
     for level in levels:
-        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-"][level]
+        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-", "sticky-"][level]
         # A level has the content of all lower ones, so those between need only a snapshot of each new version.
         is_top, is_new = level == levels[-1], not any(FIXTURES.glob(f"*/{label}stopped.json"))
         for ending in ["killed"] * (is_top or level == 0) + ["stopped"] * (is_top or is_new):
@@ -221,7 +222,7 @@ def create(workspace, target):
             if level >= 4:
                 add_change_sets(server)
             if level >= 5:
-                add_releases(server)
+                add_releases(server, "12.5%" if level == 5 else "users:12.5%")
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

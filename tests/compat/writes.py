@@ -23,7 +23,7 @@ class Writes:
     KINDS = (
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
-        *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases"),
+        *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -216,14 +216,17 @@ class Writes:
         self.v3("changesets/publish", id=proposed["change_set"]["id"])
         self.expected[key] = "2"
 
-    def releases(self):
+    def releases(self, step="10%"):
         key = self.prefix + "released"
         entries = [{"key": b64(key), "value": b64("2")}]
         number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
-        self.v3("releases/start", id=number, plan={"steps": ["10%"], "manual": True})
+        self.v3("releases/start", id=number, plan={"steps": [step], "manual": True})
         self.every_member_refuses(key, "1", b"frozen")
         self.v3("releases/advance", id=number, step=1)
         self.expected[key] = "2"
+
+    def sticky(self):
+        self.releases("users:10%")
 
 
 def wait_for_instances(members, service, count):

@@ -286,6 +286,14 @@ static cfgstore_status_t run(void) {
     } else if (IS("refresh")) {
         TRY(cfgstore_refresh(store, &revision, &error));
         return print_number(revision);
+    } else if (IS("flag")) {
+        TRY(cfgstore_flag_details(store, TEXT(1), TEXT(2), TEXT(3), &result, &error));
+        const char *details = (const char *)cfgstore_result_item(result, 0)->value;
+        fprintf(out, "%.*s}", (int)(strstr(details, ",\"message\":") - details), details);
+    } else if (IS("is_on")) {
+        return print_bool(cfgstore_flag(store, TEXT(1), false, TEXT(2)));
+    } else if (IS("subject")) {
+        return cfgstore_set_subject(store, TEXT(1), &error);
     } else if (IS("begin")) {
         cfgstore_begin_request(store);
     } else if (IS("end")) {

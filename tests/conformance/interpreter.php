@@ -47,6 +47,10 @@ $operations = [
     'history' => fn ($key) => array_map(fn ($entry) => [$entry->value, $entry->comment], $state->client->history($key)),
     'rollback' => fn ($key, $revision, $comment) => $state->client->rollback($key, $revision, $comment),
     'call' => fn ($method, $request = 'null') => $state->client->call($method, (array) $json($request)),
+    'flag' => fn ($name, $default, $context = 'null') =>
+        array_slice((array) $state->client->flagDetails($name, $json($default), json_decode($context, true)), 0, 4),
+    'is_on' => fn ($name, $context = 'null') => $state->client->flag($name, context: json_decode($context, true)),
+    'subject' => fn ($subject) => $state->client->setSubject($subject),
     'begin' => fn () => $state->client->beginRequest(),
     'end' => fn () => $state->client->endRequest(),
     'fail' => fn () => $state->client->endRequest(failed: true),

@@ -140,6 +140,16 @@ class Interpreter:
     def refresh(self) -> int:
         return self.client.refresh()
 
+    def flag(self, name: str, default: str, context: str = "null") -> object:
+        details = self.client.flag_details(name, json.loads(default), json.loads(context))
+        return {"value": details.value, "variant": details.variant, "reason": details.reason, "error": details.error}
+
+    def is_on(self, name: str, context: str = "null") -> object:
+        return self.client.flag(name, context=json.loads(context))
+
+    def subject(self, subject: str) -> None:
+        self.client.set_subject(subject)
+
     def begin(self) -> None:
         self.client.begin_request()
 

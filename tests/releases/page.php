@@ -6,6 +6,9 @@ $config = new Cfgstore\Client(prefix: '/shop/');
 if ($_SERVER['QUERY_STRING'] === 'other') {
     exit($config->get('other', 'other'));
 }
+if (isset($_GET['as'])) {
+    $config->setSubject($_GET['as']);
+}
 $mode = $config->get('mode');
 match ($mode) {
     'throw' => throw new RuntimeException('broken'),

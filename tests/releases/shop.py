@@ -57,12 +57,13 @@ class Pool(harness.Fpm):
     """php-fpm for one host."""
 
     def __init__(self, world, host, workers=4):
-        super().__init__(world, f"cfgstore.data_dir={host.dir}", "display_errors=0", workers=workers)
+        settings = "display_errors=0", "cfgstore.subject_cookie=visitor"
+        super().__init__(world, f"cfgstore.data_dir={host.dir}", *settings, workers=workers)
         harness.eventually(lambda: self.get("other") == "other")
 
-    def get(self, query=""):
+    def get(self, query="", **fields):
         """Returns the page, or None if the request has failed."""
-        head, body = self.respond(PAGE, query)
+        head, body = self.respond(PAGE, query, **fields)
         return body if body and "Status: 5" not in head else None
 
     def pages(self, count):

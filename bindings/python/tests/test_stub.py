@@ -83,7 +83,7 @@ class Stub(unittest.TestCase):
                 with self.subTest(member=f"{name}.{member}"):
                     found = inspect.getattr_static(real, member)
                     is_property = any(ast.unparse(mark) == "property" for mark in stub.decorator_list)
-                    self.assertEqual(is_property, inspect.isgetsetdescriptor(found))
+                    self.assertEqual(is_property, inspect.isdatadescriptor(found))
                     if not is_property and not member.startswith("__"):
                         self.assertEqual(parameters(stub), parameters(found))
                     if not member.startswith("__"):

@@ -6,6 +6,7 @@ use Cfgstore\Connection;
 
 require __DIR__ . '/classes.php';
 require 'Psr/SimpleCache/autoload.php';
+require PACKAGE . '/tests/Foreign/open-feature.php';
 
 describe_classes('/^Cfgstore\\\\(?!Laravel|Symfony)/');
 

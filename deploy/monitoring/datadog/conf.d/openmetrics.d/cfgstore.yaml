@@ -52,6 +52,7 @@ instances:
       - php_reads: php.reads
       - php_decodes: php.decodes
       - php_exceptions: php.exceptions
+      - php_flag_errors: php.flag.errors
       - php_revision: php.revision
       - php_view_age_seconds: php.view.age
       - store_revision: store.revision

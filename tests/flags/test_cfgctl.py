@@ -1,0 +1,113 @@
+"""`cfgctl flag`, and what PHP makes of its flags."""
+
+import json
+
+import harness
+import pytest
+
+KEY = "/shop/flags/checkout"
+OWN = '{"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": {"if": [{"<": [1.10, {"var": "n"}]}, "on"]}}'
+
+
+@pytest.fixture
+def host(world):
+    return world.store()
+
+
+def refusal(host, *arguments, code=2, **options):
+    done = host.try_ctl("flag", *arguments, **options)
+    assert done.returncode == code, done
+    return done.stderr
+
+
+def test_a_flag_grows_from_one_user_to_everybody(host):
+    def who(*arguments):
+        said = host.ctl("flag", *arguments).split(" is ", 1)[1].strip()
+        code = """$c = new Cfgstore\\Client(prefix: '/shop/');
+            foreach ([42, ['targetingKey' => 'user-1', 'country' => 'DE'], 'user-1', null] as $user) {
+                echo (int) $c->flag('checkout', false, $user);
+            }"""
+        return said, host.php(code)
+
+    assert who("init", KEY) == ("off; --on turns it on for everybody", "0000")
+    assert who("set", KEY, "--add-user", "42", "--on") == ("on for the user 42", "1000")
+    assert who("set", KEY, "--when", "country in DE, AT") == ("on for the user 42, and for all with country in DE,AT", "1100")
+    assert who("set", KEY, "--share", "72.5%")[1] == "1000"
+    assert who("set", KEY, "--share", "72.51%")[1] == "1100"
+    explained = host.ctl("flag", "eval", KEY, "--for", "user-1", "country=DE")
+    assert explained.startswith("true (variant on): the rule chose it\n")
+    assert 'the user is at 72.5083%, and "on" has 0% to 72.51%' in explained
+    assert who("set", KEY, "--remove-when", "country", "--remove-user", "42", "--share", "100%") == ("on for everybody", "1111")
+    assert who("set", KEY, "--off")[1] == "0000"
+    assert host.ctl("flag", "list", "/shop") == "checkout  off  when on, for everybody\n"
+
+
+def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
+    assert "cfgctl flag init" in refusal(host, "set", KEY, "--off", code=1)
+    assert "PREFIX/flags/NAME" in refusal(host, "init", "checkout")
+    host.ctl("flag", "init", KEY, "--share", "1%")
+    before = host.ctl("--json", "get", KEY)
+    assert "exists" in refusal(host, "init", KEY, code=4)
+    for arguments, cause in [
+        ((), "name a change"),
+        (("--share", "0.5"), "such as 10%"),
+        (("--share", "101%"), "from 0% to 100%"),
+        (("--when", "country=DE"), "with spaces between them"),
+        (("--when", "app version> new"), "at targeting.if.0.and.0.sem_ver: expected two versions"),
+        (("--remove-user", "bob"), "not in its list"),
+        (("--variant", "on=blue"), "give all variants one type"),
+        (("--add-user", ",".join(map(str, range(4000)))), "at most 16384 bytes"),
+    ]:
+        assert cause in refusal(host, "set", KEY, *arguments)
+    wrong = OWN.replace('"on"]', '"\\u001bon"]')
+    assert 'at targeting.if.1: "\\u001bon" is not a variant' in refusal(host, "set", KEY, "--file", "-", stdin=wrong)
+    assert host.ctl("--json", "get", KEY) == before
+
+
+def test_a_rule_of_its_own_is_never_rewritten(host):
+    host.ctl("put", KEY, OWN)
+    assert "change it with --file" in refusal(host, "set", KEY, "--share", "5%")
+    host.ctl("flag", "set", KEY, "--off")
+    assert host.ctl("get", KEY).strip() == OWN.replace("ENABLED", "DISABLED")
+
+
+def test_each_write_can_be_proposed(host):
+    host.ctl("protect", "set", "/shop/", "--approvals", "0")
+    file = json.dumps({"flags": {"other": json.loads(OWN)}})
+    for number, write in enumerate([("init", KEY), ("set", KEY, "--on"), ("import", "-", "/shop/")], 1):
+        refusal(host, *write, code=9, stdin=file)
+        assert host.ctl("flag", *write, "--propose", "--comment", "why", stdin=file) == f"change set {number}\n"
+        host.ctl("change", "publish", number)
+    assert host.ctl("flag", "list", "/shop/flags/") == "checkout  on  for everybody\nother     on  by a rule of its own\n"
+
+
+def test_a_file_of_flagd_is_imported_whole_or_not_at_all(host, world):
+    flag = {"state": "ENABLED", "variants": {"true": 1, "false": 0}, "description": "für uns", "targeting": {"$ref": "staff"}}
+    evaluators = {"staff": {"or": [{"$ref": "mail"}]}, "mail": {"ends_with": [{"var": "user.mail"}, "@shop"]}}
+    content, file = {"flags": {"a": flag}, "$evaluators": evaluators, "metadata": {"team": "x"}}, world.dir / "flags.json"
+    for shared, cause in [
+        ({"staff": {"$ref": "staff"}}, "a cycle"),
+        ({"staff": {"or": [{"$ref": "staff"}] * 9}}, "a cycle"),
+        ({"staff": {"$ref": "none"}}, 'has no "none"'),
+        ({"staff": {"map": []}}, 'a: at targeting: "map" is a loop'),
+    ]:
+        file.write_text(json.dumps({"flags": {"good": json.loads(OWN), "a": flag}, "$evaluators": shared}))
+        assert cause in refusal(host, "import", file, "/shop/")
+    file.write_text(json.dumps(content, indent=1, ensure_ascii=False), encoding="utf-16", newline="\r\n")
+    assert "1 of 1 flags changed below /shop/flags/" in host.ctl("flag", "import", file, "/shop/")
+    assert json.loads(host.ctl("--json", "flag", "eval", "/shop/flags/a", "user.mail=a@shop"))["value"] == 1
+    exported = host.ctl("flag", "export", "/shop/")
+    expanded = {"targeting": {"or": [evaluators["mail"]]}, "metadata": {"team": "x"}}
+    assert json.loads(exported) == {"flags": {"a": flag | expanded}}
+    assert "0 of 1 flags changed" in host.ctl("flag", "import", "-", "/shop/", stdin=exported)
+
+
+def test_an_invalid_flag_of_another_client_gives_the_default_a_reason_and_a_metric(host, world):
+    host.ctl("put", KEY, OWN.replace('"<"', '"like"'))
+    assert 'checkout  invalid  at targeting.if.0: "like" is not' in host.ctl("flag", "list", "/shop/")
+    page = world.dir / "page.php"
+    page.write_text("""<?php $c = new Cfgstore\\Client(prefix: '/shop/');
+        echo $c->flag('checkout', 'a'), $c->flag('none', 'b'), $c->flagDetails('checkout')->error;""")
+    pool = harness.Fpm(world, f"cfgstore.data_dir={host.dir}", workers=1)
+    assert [pool.respond(page)[1] for _ in range(2)] == ["abPARSE_ERROR"] * 2
+    harness.eventually(lambda: 'cfgstore_php_flag_errors_total{pool="shop"} 4\n' in host.ctl("metrics"))
