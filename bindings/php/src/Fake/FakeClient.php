@@ -73,6 +73,13 @@ final class FakeClient implements ClientInterface
         return $this->store->access(static fn (State $state): float => $state->now());
     }
 
+    /** Replaces a flag with one that gives this value to everybody, and returns the revision. */
+    public function putFlag(string $name, #[\SensitiveParameter] mixed $value): int
+    {
+        $flag = ['state' => 'ENABLED', 'variants' => ['pinned' => $value], 'defaultVariant' => 'pinned'];
+        return $this->put("flags/$name", $flag);
+    }
+
     public function withPrefix(string $prefix): self
     {
         $layers = array_map(static fn (string $layer): string => $layer . $prefix, $this->layers->prefixes);
@@ -191,6 +198,12 @@ final class FakeClient implements ClientInterface
     public function beginRequest(): void
     {
         $this->store->beginUnit();
+    }
+
+    /** The fake has no releases, so the subject has no effect. */
+    public function setSubject(string $subject): void
+    {
+        Check::size('the subject', strlen($subject), 4096);
     }
 
     public function endRequest(bool $failed = false): void

@@ -162,6 +162,54 @@ final class ParityTest extends TestCase
         });
     }
 
+    public function testFlagsWithoutARule(): void
+    {
+        $flags = ['not JSON', '[]', '"x"', 'null', '{}', '{"state":"on","variants":{"a":1}}', '{"state":"DISABLED"}'];
+        $variants = ['true', '1', '1.0', '1e2', '9223372036854775808', '"x"', '[]', '{"k":{}}', 'null'];
+        array_push($variants, '"' . str_repeat('x', 65536) . '"', ...array_map(
+            fn (int $depth) => str_repeat('[', $depth) . str_repeat(']', $depth),
+            [46, 47],
+        ));
+        $rests = [
+            ...array_map(fn (string $value) => "\"variants\":{\"a\":$value},\"defaultVariant\":\"a\"", $variants),
+            '"variants":{}', '"variants":[1],"defaultVariant":"0"', '"variants":{"a":1}',
+        ];
+        foreach (['"0"', '"b"', '""', 'null', 'true', 'false', '0', '[]'] as $name) {
+            $rests[] = "\"variants\":{\"0\":1,\"true\":2,\"\":3},\"defaultVariant\":$name,\"other\":1";
+        }
+        foreach (['{}', 'null', '[]', 'false', '"a"'] as $rule) {
+            $rests[] = "\"variants\":{\"a\":1},\"defaultVariant\":\"a\",\"targeting\":$rule";
+        }
+        foreach ($rests as $rest) {
+            array_push($flags, "{\"state\":\"ENABLED\",$rest}", "{\"state\":\"DISABLED\",$rest}");
+        }
+        $flags[] = '{"state":"DISABLED","variants":{"a":1},"targeting":{"if":[true,"a"]}}';
+        $this->compare(function (Client|FakeClient $root, \Closure $layered) use ($flags) {
+            $write = $root->transaction()->put('top/flags/merged', ['state' => 'ENABLED']);
+            $valid = ['state' => 'ENABLED', 'variants' => ['a' => 1], 'defaultVariant' => 'a'];
+            $write->put('base/flags/merged', $valid)->put('base/flags/later', $valid);
+            $write->put('top/flags/in', ['side' => $valid]);
+            foreach ($flags as $name => $flag) {
+                $write->putBytes("top/flags/$name", $flag);
+            }
+            $write->commit();
+            $client = $layered(['top/', 'base/'], true);
+            foreach ([...array_keys($flags), 'merged', 'later', 'in.side', 'none', ''] as $name) {
+                $what = substr($flags[$name] ?? $name, 0, 140) . " ($name)";
+                yield "no default for $what" => fn () => $client->flag("$name");
+                foreach ([false, null, 7, 0.5, 'mine', ['mine'], new \stdClass()] as $index => $default) {
+                    yield "default $index for $what" => fn () => [
+                        $client->view()->flag("$name", $default, new \stdClass()),
+                        ['message' => ''] + get_object_vars($client->flagDetails("$name", $default, 42)),
+                    ];
+                }
+            }
+            foreach ([0, 4096, 4097] as $bytes) {
+                yield "subject of $bytes bytes" => fn () => $root->setSubject(str_repeat('s', $bytes));
+            }
+        });
+    }
+
     public function testLocksOfAUnitOfWork(): void
     {
         $this->compare(function (ClientInterface $client) {

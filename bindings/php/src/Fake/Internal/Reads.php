@@ -8,6 +8,7 @@ use Cfgstore\Entry;
 use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\Exception\TooLargeException;
 use Cfgstore\Exception\TypeException;
+use Cfgstore\FlagDetails;
 
 /**
  * The methods of ReaderInterface, for FakeClient and FakeView. The number of arguments tells if there is a default.
@@ -103,6 +104,20 @@ trait Reads
     public function cacheKey(): string
     {
         return (string) $this->revision();
+    }
+
+    public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed
+    {
+        return $this->flagDetails($name, $default, $context)->value;
+    }
+
+    public function flagDetails(
+        string $name,
+        #[\SensitiveParameter] mixed $default = false,
+        mixed $context = null,
+    ): FlagDetails {
+        $documents = $this->layers->documents($this->snapshot()->records, "flags/$name");
+        return Flag::evaluate($name, $documents[0] ?? null, $default);
     }
 
     private function read(string $type, string $key, #[\SensitiveParameter] mixed ...$default): mixed
