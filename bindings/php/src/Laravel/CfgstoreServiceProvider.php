@@ -19,6 +19,7 @@ use Illuminate\Contracts\Container\Container;
 use Illuminate\Contracts\Foundation\MaintenanceMode;
 use Illuminate\Support\Facades\Facade;
 use Illuminate\Support\ServiceProvider;
+use Laravel\Pennant\FeatureManager;
 
 /** Connects Laravel to cfgstore. register() runs in every request, so it loads as little as it can. */
 final class CfgstoreServiceProvider extends ServiceProvider
@@ -37,6 +38,8 @@ final class CfgstoreServiceProvider extends ServiceProvider
         if ($old?->get() !== null && $old->get() !== $new) {
             ReplacedRepository::connect($this->app, $old->get(), $new);
         }
+        // Pennant merges its default stores only if there are none, so ours must come after its register().
+        $this->app->booting($this->addPennantStore(...));
     }
 
     /** Adds the services that the settings ask for, and returns the repository that the application is to use. */
@@ -110,6 +113,22 @@ final class CfgstoreServiceProvider extends ServiceProvider
             $config->set('cache.stores.cfgstore', ['driver' => 'cfgstore']);
         }
         return $config->all();
+    }
+
+    private function addPennantStore(): void
+    {
+        if (!$this->app->bound(FeatureManager::class)) {
+            return;
+        }
+        $config = $this->app->make('config');
+        // Unlike has(), all() needs no store.
+        if (!isset($config->all()['pennant']['stores']['cfgstore'])) {
+            $config->set('pennant.stores.cfgstore', ['driver' => 'cfgstore']);
+        }
+        $this->callAfterResolving(FeatureManager::class, function (FeatureManager $manager): void {
+            // Pennant binds the closure to the manager, so it cannot be static.
+            $manager->extend('cfgstore', fn (Container $app): object => Pennant\Driver::create($app, $manager));
+        });
     }
 
     private function addCacheDriver(object $cache, Source $source): object

@@ -18,6 +18,8 @@ use Cfgstore\ReaderInterface;
  */
 final class Source
 {
+    /** See Facades\Cfgstore::flagAttributesUsing(). */
+    public ?\Closure $flagAttributes = null;
     private ?ClientInterface $client = null;
     private ?ClientInterface $state = null;
     private ?ReaderInterface $view = null;
@@ -140,6 +142,16 @@ final class Source
             }
         }
         return null;
+    }
+
+    /** Returns the reader of flags. Without a view it is the client, whose flag() gives the default and the cause. */
+    public function flags(): ReaderInterface
+    {
+        try {
+            return $this->held ? $this->view ??= $this->openView() : $this->client();
+        } catch (ExceptionInterface) {
+            return $this->client();
+        }
     }
 
     private function openView(): ReaderInterface

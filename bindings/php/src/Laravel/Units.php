@@ -6,12 +6,14 @@ namespace Cfgstore\Laravel;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\SubjectCookie;
 use Illuminate\Contracts\Events\Dispatcher;
 use Illuminate\Queue\Events\JobExceptionOccurred;
 use Illuminate\Queue\Events\JobProcessed;
 use Illuminate\Queue\Events\JobProcessing;
 use Illuminate\Queue\Events\Looping;
 use Illuminate\Queue\Jobs\SyncJob;
+use Symfony\Component\HttpFoundation\Request;
 
 /**
  * Makes each job of a queue worker, and each request, task and tick of Octane, a unit of work.
@@ -34,7 +36,7 @@ final class Units
     {
         $events->listen(JobProcessing::class, fn (JobProcessing $event) => $this->beginJob($event->job, $events));
         foreach (['Request', 'Task', 'Tick'] as $kind) {
-            $events->listen(self::OCTANE . "{$kind}Received", fn () => $this->begin());
+            $events->listen(self::OCTANE . "{$kind}Received", fn (object $new) => $this->begin($new->request ?? null));
             $events->listen(self::OCTANE . "{$kind}Terminated", fn (object $event) => $this->end(
                 isset($event->response) && $event->response->getStatusCode() >= 500,
             ));
@@ -75,10 +77,11 @@ final class Units
         }
     }
 
-    private function begin(): void
+    private function begin(?Request $request = null): void
     {
         $this->job = null;
         $this->client()?->beginRequest();
+        SubjectCookie::pass($request, $this->client());
         $this->source->hold(true);
     }
 

@@ -7,6 +7,8 @@ namespace Cfgstore\Symfony;
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\Entry;
+use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\FlagDetails;
 use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Profiler\ReadLog;
 
@@ -92,6 +94,20 @@ final class Config implements ReaderInterface
         return Connection::cacheKey($this->reader(null));
     }
 
+    /** See Cfgstore\Client::flag(). */
+    public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed
+    {
+        return $this->flags($name)->flag($name, $default, $context);
+    }
+
+    public function flagDetails(
+        string $name,
+        #[\SensitiveParameter] mixed $default = false,
+        mixed $context = null,
+    ): FlagDetails {
+        return $this->flags($name)->flagDetails($name, $default, $context);
+    }
+
     /** @internal Keeps reads at the revision of the next one, until follow(). */
     public function hold(): void
     {
@@ -110,6 +126,16 @@ final class Config implements ReaderInterface
         $this->holding = false;
         $this->view = null;
         $this->log?->clear();
+    }
+
+    private function flags(string $name): ReaderInterface
+    {
+        try {
+            return $this->reader("flags/$name");
+        } catch (ExceptionInterface) {
+            // An evaluation must not throw. The client's gives the default and the cause.
+            return ($this->client)();
+        }
     }
 
     private function reader(?string $name): ReaderInterface

@@ -6,6 +6,7 @@ namespace Cfgstore\Symfony;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Exception\UnavailableException;
+use Cfgstore\SubjectCookie;
 use Symfony\Component\DependencyInjection\ContainerInterface;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpFoundation\RequestStack;
@@ -61,6 +62,7 @@ final class UnitListener implements EventSubscriberInterface
     {
         if ($this->isUnit($event)) {
             $this->begin();
+            SubjectCookie::pass($event->getRequest(), $this->began);
             // A request that throws has no response.
             $this->failed = true;
         }

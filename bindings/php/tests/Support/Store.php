@@ -18,10 +18,10 @@ final class Store
     }
 
     /** Returns the environment of a PHP process on this host. With `$autostart` false, a stopped store stays down. */
-    public function env(bool $autostart = true): array
+    public function env(bool $autostart = true, string $settings = ''): array
     {
         $ini = Scratch::folder('ini');
-        $settings = "cfgstore.endpoints=\"$this->endpoints\"\ncfgstore.autostart=" . (int) $autostart . "\n";
+        $settings .= "\ncfgstore.endpoints=\"$this->endpoints\"\ncfgstore.autostart=" . (int) $autostart . "\n";
         file_put_contents("$ini/host.ini", $settings);
         return ['CFGSTORE_DATA_DIR' => $this->dataDir, 'PHP_INI_SCAN_DIR' => getenv('PHP_INI_SCAN_DIR') . ":$ini"];
     }

@@ -6,6 +6,7 @@ namespace Cfgstore\Laravel\Facades;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Fake\FakeClient;
+use Cfgstore\FlagDetails;
 use Cfgstore\Laravel\ConfigRepository;
 use Cfgstore\Laravel\ReplacedRepository;
 use Cfgstore\Laravel\Source;
@@ -34,6 +35,29 @@ final class Cfgstore extends Facade
         }
         self::clearResolvedInstance(ClientInterface::class);
         return $source->fake($values);
+    }
+
+    /** See Cfgstore\Client::flag(). It reads the revision of config(). */
+    public static function flag(
+        string $name,
+        #[\SensitiveParameter] mixed $default = false,
+        mixed $context = null,
+    ): mixed {
+        return self::$app->make(Source::class)->flags()->flag($name, $default, $context);
+    }
+
+    public static function flagDetails(
+        string $name,
+        #[\SensitiveParameter] mixed $default = false,
+        mixed $context = null,
+    ): FlagDetails {
+        return self::$app->make(Source::class)->flags()->flagDetails($name, $default, $context);
+    }
+
+    /** @param callable(mixed): ?array<string, mixed> $attributes Gets a scope of Pennant, which may be null. */
+    public static function flagAttributesUsing(callable $attributes): void
+    {
+        self::$app->make(Source::class)->flagAttributes = $attributes(...);
     }
 
     protected static function getFacadeAccessor(): string

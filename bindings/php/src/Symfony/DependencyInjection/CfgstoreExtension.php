@@ -13,11 +13,13 @@ use Cfgstore\Symfony\EnvVarProcessor;
 use Cfgstore\Symfony\Lock\StoreFactory;
 use Cfgstore\Symfony\Profiler\ReadCollector;
 use Cfgstore\Symfony\Profiler\ReadLog;
+use Cfgstore\Symfony\TwigExtension;
 use Cfgstore\Symfony\UnitListener;
 use Symfony\Component\DependencyInjection\Argument\ServiceClosureArgument;
 use Symfony\Component\DependencyInjection\ContainerBuilder;
 use Symfony\Component\DependencyInjection\Extension\Extension;
 use Symfony\Component\DependencyInjection\Reference;
+use Twig\Extension\AbstractExtension;
 
 /**
  * Defines the bundle's services. They get their client through a closure, because `cache:warmup` builds services on
@@ -55,6 +57,7 @@ final class CfgstoreExtension extends Extension
 
         $container->register('cfgstore.config', Config::class)->setArguments([$client])->setPublic(true);
         $container->setAlias(ReaderInterface::class, 'cfgstore.config');
+        $container->setAlias(Config::class, 'cfgstore.config');
 
         $container->register('cfgstore.env_var_processor', EnvVarProcessor::class)
             ->setArguments([$config, $services])
@@ -66,6 +69,13 @@ final class CfgstoreExtension extends Extension
 
         $container->register('cfgstore.store_factory', StoreFactory::class)
             ->setArguments([new ServiceClosureArgument(new Reference('cfgstore.state'))]);
+
+        if (class_exists(AbstractExtension::class)) {
+            // A later extension replaces a function, so an application keeps a flag() of its own.
+            $container->register('cfgstore.twig_extension', TwigExtension::class)
+                ->setArguments([$config])
+                ->addTag('twig.extension', ['priority' => 100]);
+        }
 
         // Without the profiler nothing refers to these two, and the compiler removes them.
         $container->register('cfgstore.read_log', ReadLog::class);

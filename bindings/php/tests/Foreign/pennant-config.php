@@ -1,0 +1,3 @@
+<?php
+
+return ['stores' => ['array' => ['driver' => 'array']]];
