@@ -169,8 +169,14 @@ INI
     until_true link_metrics || { echo "demo: the metrics page does not show the shop's requests" >&2; exit 1; }
     page metrics | grep -E '^cfgstore_(php_(requests_total|request_errors_total|revision).*"shop"|locks_acquired)' | sed 's/^/  /'
 
+    say "6. Give a feature flag to a share of the visitors. Those who have it keep it as the share grows."
+    show "$build/cfgctl" flag set /shop/flags/free_shipping --share 25%
+    expect free_shipping '5, 6, 9, 12, 14, 17, 20'
+    show "$build/cfgctl" flag set /shop/flags/free_shipping --share 50%
+    expect free_shipping '4, 5, 6, 9, 10, 12, 14, 17, 20'
+
     if [ -z "$endpoints" ]; then
-        say "6. Release a change that breaks the shop to 10 % of the requests. It takes itself back."
+        say "7. Release a change that breaks the shop to 10 % of the requests. It takes itself back."
         break_the_shop
     fi
 
@@ -179,6 +185,7 @@ INI
   Open:        http://127.0.0.1:$port/
   Change it:   CFGSTORE_DATA_DIR=$run/store CFGSTORE_ENDPOINTS=$endpoints $build/cfgctl put /shop/theme '{"banner": "Hello", "colour": "#900"}'
   or:          ETCDCTL_API=3 etcdctl --endpoints=${endpoints:-unix://$run/store/cfgstore.sock} get --prefix /shop/
+  Try a flag:  CFGSTORE_DATA_DIR=$run/store CFGSTORE_ENDPOINTS=$endpoints $build/cfgctl flag set /shop/flags/free_shipping --share 80%
   Watch it:    tail -f $run/watch.log
   In PHP:      PHP_INI_SCAN_DIR=:$run/php.d $php -r 'print_r((new Cfgstore\Client())->get("database"));'
   Stop it:     make demo-stop        (the data stays in $run/store; make demo runs it again)

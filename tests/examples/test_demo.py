@@ -29,6 +29,10 @@ def curl(*arguments):
     return harness.run("curl", "--silent", "--show-error", "--fail", *arguments).stdout
 
 
+def visitors_with_the_flag(shop):
+    return set(re.search(r'id="free_shipping">(.+)', curl(shop))[1].split(", "))
+
+
 def change_banner(world, shop, printed, text):
     """Makes the calls of the console's page, at the address in the last line of `printed`."""
     console, code = re.search(r"(http://[0-9.:]+)/#code=(\S+)", printed.splitlines()[-1]).groups()
@@ -47,6 +51,10 @@ def test_it_runs_twice_and_its_console_changes_the_shop(world, demo):
     printed = demo("start")
     assert "requests with the change failed" in printed
     shop = re.search(r"Open: +(\S+)", printed)[1]
+    command = re.search(r"Try a flag: +(.+)", printed)[1]
+    before = visitors_with_the_flag(shop)
+    harness.run("env", *command.split())
+    assert before < visitors_with_the_flag(shop)
     change_banner(world, shop, printed, "Set in the console")
     change_banner(world, shop, demo("console"), "Set at a new address")
 

@@ -6,6 +6,8 @@ $theme = $config->get('theme');
 $database = $config['database'];
 $features = $config['features'];
 $limits = $config['payment/limits'];
+// A real shop passes the id of its one visitor. This page shows twenty of them.
+$lucky = array_filter(range(1, 20), static fn (int $visitor): bool => $config->flag('free_shipping', false, $visitor));
 $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $value : json_encode($value, JSON_UNESCAPED_SLASHES));
 ?>
 <!doctype html>
@@ -25,6 +27,8 @@ $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $v
     <tr><th>Express checkout<td id="express_checkout"><?= $features['express_checkout'] ? 'on' : 'off' ?>
 
     <tr><th>Gift cards<td id="gift_cards"><?= $features['gift_cards'] ? 'on' : 'off' ?>
+
+    <tr><th>Free shipping, of visitors 1 to 20<td id="free_shipping"><?= implode(', ', $lucky) ?: 'nobody' ?>
 
     <tr><th>Order limit<td id="limit"><?= $h(number_format($limits['per_order'], 2) . ' ' . $limits['currency']) ?>
 
