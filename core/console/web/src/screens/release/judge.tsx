@@ -38,6 +38,7 @@ export function Judge({ set: { state, release } }: { set: Released }) {
         {isRunning &&
           !hasLot(steps.at(-1)?.target) &&
           " This step adds no evidence, because chance does not decide its groups."}
+        {steps.at(-1)?.target.startsWith("users:") && " The evidence is of this step only, and counts each user once."}
         {isRunning && ` So far, ${count(hosts, "host has", "hosts have")} counted requests in this step.`}
       </small>
     </Card>

@@ -66,8 +66,9 @@ export function showDuration(ms: number): string {
 export function audienceOf(target = ""): string {
   if (target.startsWith("label:")) return `the hosts with ${target.slice("label:".length)}`;
   if (target === "100%" || target === "hosts:100%") return "all requests";
-  return target.startsWith("hosts:") ? `${target.slice("hosts:".length)} of the hosts` : `${target} of the requests`;
+  const [share, whole = "requests"] = target.split(":").reverse();
+  return target === "users:100%" ? "all users" : `${share} of the ${whole}`;
 }
 
 /** Returns whether chance decides the group of a request in a step. Only then does the judge gather evidence. */
-export const hasLot = (target = ""): boolean => /^\d/.test(target) && target !== "100%";
+export const hasLot = (target = ""): boolean => /^(users:)?(?!100%)\d/.test(target);

@@ -23,7 +23,7 @@ export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form:
         mono
         required
         label="Steps"
-        hint="Each is a share of the requests (10%), a share of the hosts (hosts:10%), or a label (label:ring=0)."
+        hint="Each is a share of the requests (10%), of the users (users:10%) or of the hosts (hosts:10%), or a label (label:ring=0)."
         {...field("steps")}
       />
       <TextField required label="Time for each step" hint="Such as 30s, 5m or 2h." {...field("wait")} />
