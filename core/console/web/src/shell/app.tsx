@@ -4,6 +4,7 @@ import Access from "../screens/access";
 import Activity from "../screens/activity";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
+import Flags from "../screens/flags";
 import Key from "../screens/key";
 import Keys from "../screens/keys";
 import Overview from "../screens/overview";
@@ -22,6 +23,7 @@ const SCREENS = new Map<string, ComponentType>([
   ["overview", Overview],
   ["keys", Keys],
   ["key", Key],
+  ["flags", Flags],
   ["changes", Changes],
   ["release", Release],
   ["activity", Activity],
@@ -44,7 +46,7 @@ export function App() {
 function Shell() {
   const main = useRef<HTMLElement>(null);
   const { screen, query } = route.value;
-  const place = [screen, query.key, query.id, screen === "keys" && query.prefix, screen === "services" && query.name].join();
+  const place = [screen, query.key, query.id, screen === "keys" && query.prefix, /^(services|flags)$/.test(screen) && query.name].join();
   // The link that had the focus may be gone, so the keyboard starts again at the content.
   useLayoutEffect(() => {
     main.current?.focus();

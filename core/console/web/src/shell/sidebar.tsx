@@ -11,6 +11,7 @@ import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
 const LINKS: [screen: string, label: string, icon: IconName][] = [
   ["overview", "Overview", "overview"],
   ["keys", "Keys", "folder"],
+  ["flags", "Flags", "flag"],
   ["changes", "Change sets", "changes"],
   ["activity", "Activity", "activity"],
   ["services", "Services", "services"],

@@ -20,16 +20,22 @@ import { HiddenPaths } from "./hidden-paths";
 import { bytesOf, indented, isJsonFormat } from "./text";
 import { type EditSource, useEdit } from "./use-edit";
 
-export function EditForm({ onHide, ...source }: EditSource & { onHide?: () => void }) {
-  const { key, stored, rules, secret, frozenBy } = source.subject;
+export type EditFormProps = EditSource & { onHide?: () => void };
+/** `refused` keeps the edit from the store and from the draft. */
+type EditViewProps = Pick<EditFormProps, "subject" | "onHide"> & { editing: ReturnType<typeof useEdit>; refused?: boolean };
+
+export const EditForm = (props: EditFormProps) => <EditView {...props} editing={useEdit(props)} />;
+
+export function EditView({ subject, onHide, editing, refused }: EditViewProps) {
+  const { key, stored, rules, secret, frozenBy } = subject;
   const { edit, comment, change, setPlain, discard, finish, error, conflict, unsaved, pending, check, fitsSchemas } =
-    useEdit(source);
+    editing;
   const [comparing, setComparing] = useState(false);
   // The last problems stay until the next check ends, so that the form does not jump at each key.
   const problems = useRef<Problem[] | undefined>(undefined);
   problems.current = pending && !check.error ? (check.data ?? problems.current) : undefined;
   const writable = mayWrite(key);
-  const blocked = conflict || finish.busy;
+  const blocked = conflict || finish.busy || !!refused;
   const json = isJsonFormat(edit.format);
 
   const tools = (

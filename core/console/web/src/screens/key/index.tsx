@@ -70,7 +70,7 @@ function ReadableKey({ name }: { name: Bytes }) {
   );
 }
 
-function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject }) {
+export function Facts({ subject: { key, stored, rules, schemas } }: { subject: Subject }) {
   return (
     <>
       <span>

@@ -8,11 +8,13 @@ import { useAction } from "../../state/load";
 import { href } from "../../state/router";
 import { info, mayWrite } from "../../state/session";
 import { Button, Card, Empty, ErrorNotice, Notice } from "../../ui";
-import { EditForm } from "./edit-form";
+import { EditForm, type EditFormProps } from "./edit-form";
 import type { Subject } from "./subject";
 
+const keyForm = (props: EditFormProps) => <EditForm {...props} />;
+
 /** Decides which value the editor starts from, and keeps a sealed one closed until the user asks for it. */
-export function ValueTab({ subject }: { subject: Subject }) {
+export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?: typeof keyForm }) {
   const { key, stored, secret } = subject;
   const drafted = draft.value.find((entry) => entry.key === key);
   const source = drafted?.value ?? stored?.value;
@@ -49,14 +51,12 @@ export function ValueTab({ subject }: { subject: Subject }) {
         </Card>
       );
     }
-    return (
-      <EditForm
-        subject={{ ...subject, secret: secret || isSealed(source) }}
-        start={plain ?? source}
-        draftRevision={drafted?.value === undefined ? undefined : drafted.baseRevision}
-        onHide={plain === undefined ? undefined : () => setOpened(undefined)}
-      />
-    );
+    return form({
+      subject: { ...subject, secret: secret || isSealed(source) },
+      start: plain ?? source,
+      draftRevision: drafted?.value === undefined ? undefined : drafted.baseRevision,
+      onHide: plain === undefined ? undefined : () => setOpened(undefined),
+    });
   }
   return (
     <>

@@ -16,7 +16,7 @@ export interface Page<T> {
 
 type Fetch<T> = (position: { cursor: Bytes; limit: number }, signal: AbortSignal) => Promise<Page<T>>;
 
-async function collect<T>(
+export async function collect<T>(
   fetch: Fetch<T>,
   wanted: number,
   signal: AbortSignal,

@@ -1,0 +1,49 @@
+import { Button, Field, Select, TextField } from "../../ui";
+import type { Condition, FlagForm } from "./ask";
+
+const COMPARISONS = ["=", "!=", "<", "<=", ">", ">="];
+const OPERATORS = [...COMPARISONS, "in", "starts_with", "ends_with", ...[...COMPARISONS, "^", "~"].map((sign) => `version${sign}`)];
+
+export type Fields = { users: string; share: string; conditions: Condition[] };
+
+export const linesOf = (text: string): string[] => text.split(/[\r\n]/).flatMap((line) => line.trim() || []);
+
+/** Returns undefined also if an id would not survive as a line. */
+export function fieldsOf(form: FlagForm | null | undefined): Fields | undefined {
+  if (!form?.users.every((user) => linesOf(user)[0] === user)) return undefined;
+  return { users: form.users.join("\n"), share: String(form.share ?? ""), conditions: form.conditions };
+}
+
+export function formOf({ users, share, conditions }: Fields): FlagForm {
+  // NaN would be sent as null, which means everybody. The server refuses -1, and says what a share is.
+  const number = Number(/^\s*(\d{1,3}\.?\d*|\.\d+)\s*%?\s*$/.exec(share)?.[1] ?? -1);
+  return { users: linesOf(users), conditions, share: share.trim() ? number : null };
+}
+
+export function Audience({ fields, onChange }: { fields: Fields; onChange: (fields: Fields) => void }) {
+  const { users, share, conditions } = fields;
+  const replace = (at: number, ...others: Condition[]) =>
+    onChange({ ...fields, conditions: [...conditions.slice(0, at), ...others, ...conditions.slice(at + 1)] });
+  return (
+    <>
+      <Field label="Users" hint="One id on each line. They get the feature whatever the conditions and the share say.">
+        <textarea class="mono" rows={3} spellcheck={false} value={users} onInput={(event) => onChange({ ...fields, users: event.currentTarget.value })} />
+      </Field>
+      {conditions.map((condition, at) => {
+        const field = (part: keyof Condition) => ({ value: condition[part], onChange: (text: string) => replace(at, { ...condition, [part]: text }) });
+        return (
+          <fieldset key={at} class="toolbar" aria-label={`Condition ${at + 1}`}>
+            <TextField mono label="Attribute" placeholder="country" {...field("attribute")} />
+            <Select label="Operator" options={OPERATORS.map((name) => [name, name])} {...field("operator")} />
+            <TextField mono label="Operand" placeholder={condition.operator === "in" ? "DE,AT" : "DE"} {...field("value")} />
+            <Button kind="quiet" onClick={() => replace(at)}>Remove</Button>
+          </fieldset>
+        );
+      })}
+      <div>
+        <Button small icon="plus" onClick={() => replace(conditions.length, { attribute: "", operator: "=", value: "" })}>Add a condition</Button>
+      </div>
+      <TextField label="Share in %" hint="Of the users who meet all conditions. A larger share keeps those who have the feature." value={share} onChange={(share) => onChange({ ...fields, share })} />
+    </>
+  );
+}

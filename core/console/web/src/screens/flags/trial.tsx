@@ -1,0 +1,51 @@
+import { useRef, useState } from "preact/hooks";
+import { isJson, visible } from "../../lib/values";
+import { useLoad } from "../../state/load";
+import { Card, ErrorNotice, Field, TextField } from "../../ui";
+import { type Answer, ask } from "./ask";
+import { linesOf } from "./fields";
+
+/** The leaves are JSON text, so that numbers keep their digits. */
+type Tree = string | Map<string, Tree>;
+
+const jsonOf = (tree: Tree): string =>
+  typeof tree === "string" ? tree : `{${[...tree].map(([name, part]) => `${JSON.stringify(name)}:${jsonOf(part)}`)}}`;
+
+function withValue(tree: Tree | undefined, [name, ...rest]: string[], json: string): Tree {
+  const members = tree instanceof Map ? tree : new Map<string, Tree>();
+  return name === undefined ? json : members.set(name, withValue(members.get(name), rest, json));
+}
+
+/** Reads attributes as `cfgctl flag eval` does. */
+function contextOf(id: string, attributes: string): string {
+  const tree = new Map<string, Tree>();
+  for (const line of linesOf(attributes)) {
+    const [, path, value = ""] = /^([^=]+?)\s*=\s*(.*)/.exec(line) ?? [];
+    if (!path) throw new Error(`"${line}" is not NAME=VALUE, such as country=DE.`);
+    withValue(tree, path.split("."), isJson(value) ? value : JSON.stringify(value));
+  }
+  return jsonOf(id ? tree.set("targetingKey", JSON.stringify(id)) : tree);
+}
+
+export function Trial({ name, definition }: { name: string; definition: string }) {
+  const [id, setId] = useState("");
+  const [attributes, setAttributes] = useState("");
+  const run = async (signal: AbortSignal) => ask({ name, definition, context: contextOf(id.trim(), attributes) }, signal);
+  const { data, error } = useLoad(run, [definition, id, attributes], { live: false });
+  const last = useRef<Answer | undefined>(undefined);
+  last.current = error ? undefined : (data ?? last.current);
+  const { value, variant, reason, message, steps } = last.current?.trial ?? {};
+  return (
+    <Card title="Try a user">
+      <TextField mono label="Id" hint="The result includes your unsaved edits." value={id} onChange={setId} />
+      <Field label="Attributes" hint={'One on each line, such as country=DE, user.age=30 or app="2.10".'}>
+        <textarea class="mono" rows={2} spellcheck={false} value={attributes} onInput={(event) => setAttributes(event.currentTarget.value)} />
+      </Field>
+      <output class="flag-result" aria-label="Result">
+        {reason && <strong>{visible(value ? `${value} (variant ${variant})` : "The caller's default")}</strong>}
+        {reason && <code>{visible([`Reason: ${reason}`, message ?? [], steps ?? []].flat().join("\n"))}</code>}
+        <ErrorNotice error={error} />
+      </output>
+    </Card>
+  );
+}

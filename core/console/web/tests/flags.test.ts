@@ -1,0 +1,194 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { propose } from "./change-sets";
+import {
+  button,
+  card,
+  editor,
+  field,
+  fill,
+  gone,
+  link,
+  MARKUP,
+  perform,
+  row,
+  save,
+  sees,
+  storage,
+  write,
+} from "./controls";
+import { base64, go, hold, temporaryDirectory, test, until } from "./harness";
+
+const PLAIN = '{"state":"ENABLED","variants":{"on":true,"off":false},"defaultVariant":"on"}';
+const SLOW = { slow: true };
+
+const address = (prefix: string, name: string) => `/flags?${new URLSearchParams({ prefix, name })}`;
+const result = (page: Page) => field(page, "Result");
+
+async function isRefused(page: Page, cause: string | RegExp): Promise<void> {
+  await sees(page.getByRole("alert"), cause);
+  for (const name of ["Save", "Add to draft"]) assert.ok(await button(page, name).isDisabled());
+}
+
+test("a flag is created, tried before it is saved, and listed", async ({ world, prefix, open, inspect }) => {
+  const page = await open(`/flags?prefix=${prefix}`, { user: "author" });
+  await sees(page, "No flags here");
+  await perform(page, "New flag", { Name: "checkout" });
+  await sees(result(page), "DISABLED");
+  await field(page, "Turned on").check();
+  await fill(page, { Users: MARKUP, "Share in %": "ten" });
+  await isRefused(page, "a share is from 0% to 100%");
+  await button(page, "Add a condition").click();
+  await field(page, "Operator").selectOption("in");
+  // This user is in bucket 72.
+  await fill(page, { Attribute: "user.country", Operand: "DE,AT", "Share in %": "72", Id: "user-1" });
+  await fill(page, { Attributes: "user.country=AT" });
+  await sees(page, `for the user ${MARKUP}, and for 72% of those with user.country in DE,AT`);
+  await sees(result(page), "false (variant off)");
+  await fill(page, { "Share in %": "73" });
+  await sees(result(page), "true (variant on)");
+  await inspect(page, "flag");
+  await save(page);
+  assert.match(
+    await world.cfgctl("flag", "eval", `${prefix}flags/checkout`, "--for=user-1", "user.country=DE"),
+    /^true/,
+  );
+
+  await world.put(`${prefix}flags/${MARKUP}`, "{}");
+  await link(page, `${prefix}flags/`).click();
+  await sees(row(page, "checkout"), "73% of those");
+  await sees(row(page, "Invalid"), MARKUP);
+  await inspect(page, "flags");
+});
+
+test("a rule of its own stays as written, and an invalid one is refused", SLOW, async (task) => {
+  const { world, prefix, open, inspect } = task;
+  const key = `${prefix}flags/limit`;
+  const own = `{ "state": "ENABLED", "variants": {"a": 1.10, "b": 2.50}, "defaultVariant": "a",
+    "metadata": {"id": 12345678901234567890123}, "targeting": {"if": [ {"var": "vip"}, "b", null ]} }`;
+  await world.put(key, own);
+  const page = await open(address(prefix, "limit"));
+  await sees(page, "The form cannot show");
+  await fill(page, { Attributes: "vip" });
+  await sees(result(page), "is not NAME=VALUE");
+  await fill(page, { Attributes: "vip=true" });
+  await sees(result(page), "2.50 (variant b)");
+  await field(page, "Turned on").uncheck();
+  await sees(result(page), "DISABLED");
+  await save(page);
+  assert.equal(await world.get(key), own.replace("ENABLED", "DISABLED"));
+  await write(page, own.replace('"var"', '"map"'));
+  await isRefused(page, /targeting\.if\.0.*map/);
+  await inspect(page, "flag-invalid");
+  await write(page, own.replace('"b", null', '"c", null'));
+  await isRefused(page, /targeting\.if\.1/);
+  await write(
+    page,
+    PLAIN.replace('"on"}', '"off","targeting":{"if":[{"in":[{"var":"targetingKey"},["a\\nb"]]},"on","off"]}}'),
+  );
+  await sees(page, "for the user a");
+  await sees(page, "The form cannot show");
+
+  await save(page, "Discard");
+  const mistaken = own.replace('"b", null', '"c", null');
+  await world.put(key, mistaken);
+  await isRefused(page, /targeting\.if\.1/);
+  await field(page, "Turned on").uncheck();
+  await save(page);
+  assert.equal(await world.get(key), mistaken.replace("ENABLED", "DISABLED"));
+});
+
+test("the form follows the edit, and keeps another person's change", SLOW, async ({ world, prefix, open }) => {
+  const key = `${prefix}flags/beta`;
+  await world.put(key, PLAIN);
+  const page = await open(address(prefix, "beta"));
+  await button(page, "Add a condition").click();
+  await isRefused(page, "Not applied");
+  await save(page, "Discard");
+  await gone(field(page, "Attribute"));
+  await field(page, "Users").pressSequentially("ann\nbob");
+  await sees(page, "for 2 listed users");
+  await save(page);
+  await fill(page, { Users: "" });
+  await sees(page, "for nobody");
+  const send = await hold(page, "kv/txn", () => button(page, "Save").click());
+  await world.cfgctl("flag", "set", key, "--share=5%");
+  await send();
+  await sees(page, "changed while you were editing");
+  await save(page, "Discard");
+  await until(async () => (await field(page, "Share in %").inputValue()) === "5");
+  assert.equal(await field(page, "Users").inputValue(), "ann\nbob");
+});
+
+test("a flag can be read only, frozen or protected", { ...SLOW, only: "cluster" }, async (task) => {
+  const { world, prefix, open, defer } = task;
+  const key = `${prefix}flags/beta`;
+  await world.put(key, PLAIN);
+  const viewer = await open(address(prefix, "beta"), { user: "viewer" });
+  await sees(result(viewer), "true (variant on)");
+  assert.ok(await field(viewer, "Turned on").isDisabled());
+  assert.equal(await button(viewer, "Save").count(), 0);
+
+  const id = await propose(world, "Turn it off", { [key]: PLAIN.replace("ENABLED", "DISABLED") });
+  const page = await open(`/changes?id=${id}`, { user: "author" });
+  await perform(page, "Release in steps", { Steps: "users:10%, users:100%" });
+  await sees(page.locator("[aria-current=step]"), "10% of the users");
+  await sees(field(page, "Plan"), "All users");
+  assert.match(await card(page, "The judge").innerText(), / s\. The evidence is of this step only/);
+  await go(page, address(prefix, "beta"));
+  await link(page, `release ${id}`).waitFor();
+  await fill(page, { "Share in %": "0.5" });
+  await sees(page, "for 0.5% of all users");
+  assert.ok(await button(page, "Save").isDisabled());
+  await world.call("releases/withdraw", { id, reason: "Enough" });
+
+  await world.cfgctl("protect", "set", "--approvals=0", prefix);
+  defer(() => world.call("protection/remove", { prefix: base64(prefix) }));
+  await fill(page, { Description: "A few first" });
+  await button(page, "Propose").click();
+  await sees(page.locator("ins"), "fractional");
+  assert.equal(await world.get(key), PLAIN);
+});
+
+test("a sealed flag stays sealed", SLOW, async ({ world, prefix, open, defer }) => {
+  const [key, keyring] = [`${prefix}flags/beta`, `--keyring=${temporaryDirectory()}/keys.json`];
+  await world.cfgctl(keyring, "keys", "new", "--pattern", key);
+  await world.cfgctl(keyring, "put", key, PLAIN);
+  const without = await open(`/flags?prefix=${prefix}`);
+  await link(row(without, "Sealed"), "beta").click();
+  await sees(without, "This console has no keyring");
+  assert.equal(await editor(without).count(), 0);
+
+  const ui = world.ui([keyring]);
+  defer(() => ui.kill());
+  const page = await open(address(prefix, "beta"), { address: await ui.address() });
+  await button(page, "Reveal").click();
+  await fill(page, { Users: "hunter2" });
+  await sees(page, "for the user hunter2");
+  assert.doesNotMatch(await storage(page), /hunter/);
+  await save(page);
+  assert.match((await world.get(key)) ?? "", /^\{"\$sealed"/);
+  assert.match(await world.cfgctl(keyring, "get", key), /hunter2/);
+});
+
+test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedded", fresh: true }, async (task) => {
+  const { world, open, inspect } = task;
+  const name = (number: number) => `/shop/flags/f${String(number).padStart(4, "0")}`;
+  for (let first = 0; first < 10_000; first += 125) {
+    const puts = Array.from({ length: 125 }, (_, at) => ({ key: base64(name(first + at)), value: base64(PLAIN) }));
+    await world.call("kv/txn", { success: puts.map((request_put) => ({ request_put })) });
+  }
+  for (let at = 25; at < 49; at++) await world.put(name(at), PLAIN + " ".repeat(at === 25 ? 1_200_000 : 60_000));
+  await world.put("/wiki/flags/search", PLAIN);
+  await world.put("/wiki/redflags/other", PLAIN);
+  const page = await open("/flags");
+  await card(page, "2 folders of flags").waitFor();
+  await inspect(page, "flag-folders");
+  await link(page, "/shop/flags/").click();
+  await card(page, "10,000 flags").waitFor();
+  await link(page, "Next").click();
+  await sees(row(page, "f0025"), "a flag has at most 65536 bytes");
+  await sees(row(page, "f0048"), "for everybody");
+  await fill(page, { Filter: "F9999" });
+  await link(card(page, "1 flag"), "f9999").waitFor();
+});
