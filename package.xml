@@ -398,6 +398,13 @@
    <file name="core/console/web/src/screens/cluster/members.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/parts.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/pools.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/ask.ts" role="src"/>
+   <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/flags.css" role="src"/>
+   <file name="core/console/web/src/screens/flags/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/list.tsx" role="src"/>
+   <file name="core/console/web/src/screens/flags/trial.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/blame.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/change-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/edit-form.tsx" role="src"/>

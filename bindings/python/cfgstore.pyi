@@ -10,7 +10,8 @@ __all__ = [
     "Exhausted", "FlagDetails", "HistoryEntry", "Internal", "InvalidArgument", "Job", "LeaderLatch", "Lock",
     "LockBusyError", "LockLost", "MirrorStatus", "NotFound", "NotSynced", "Protected", "Reader", "SchemaViolation",
     "Sealed", "ServiceWatch", "Services", "Share", "Status", "Timeout", "Tls", "TooLarge", "Transaction",
-    "Unauthenticated", "Unavailable", "Unsupported", "View", "Watch", "WrongType", "__version__", "open", "trace_headers",
+    "Unauthenticated", "Unavailable", "Unsupported", "View", "Watch", "WrongType", "__version__", "open",
+    "trace_headers",
 ]
 __version__: str
 trace_headers: ContextVar[Optional[Mapping[str, str]]]

@@ -2,6 +2,7 @@
 flags take PHP's values as their context, follow changes, and never throw
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
 
 $client = client();
@@ -40,14 +41,14 @@ $view = $client->view();
 $put('size', ['a' => 4]);
 $value = $client->flag('plan', []);
 $value[] = 'changed';
-echo json_encode([$view->flag('size', 0), $client->flag('size', 0), $view->flag('size', 0), $client->flag('plan', [])]), "\n";
+$show = fn (mixed ...$values) => print(json_encode($values) . "\n");
+$show($view->flag('size', 0), $client->flag('size', 0), $view->flag('size', 0), $client->flag('plan', []));
 $client->delete('flags/size');
-echo json_encode([$client->flag('size', 0), $client->flag('size'), $client->flag(''), $client->get('flags/plan.state')]), "\n";
+$show($client->flag('size', 0), $client->flag('size'), $client->flag(''), $client->get('flags/plan.state'));
 
 ini_set('cfgstore.timeout', '0.05');
 $away = new Cfgstore\Client(endpoints: 'unix:///nonexistent/cfgstore.sock');
-echo json_encode([$away->flag('size', 7), $away->flagDetails('size')->error]), "\n";
-?>
+$show($away->flag('size', 7), $away->flagDetails('size')->error);
 --EXPECT--
 a list: ["paid"] TARGETING_MATCH
 a reference: ["paid"] TARGETING_MATCH

@@ -6,7 +6,8 @@ import harness
 import pytest
 
 KEY = "/shop/flags/checkout"
-OWN = '{"state": "ENABLED", "variants": {"on": true, "off": false}, "targeting": {"if": [{"<": [1.10, {"var": "n"}]}, "on"]}}'
+OWN = '{"state": "ENABLED", "variants": {"on": true, "off": false}, '
+OWN += '"targeting": {"if": [{"<": [1.10, {"var": "n"}]}, "on"]}}'
 
 
 @pytest.fixture
@@ -31,20 +32,27 @@ def test_a_flag_grows_from_one_user_to_everybody(host):
 
     assert who("init", KEY) == ("off; --on turns it on for everybody", "0000")
     assert who("set", KEY, "--add-user", "42", "--on") == ("on for the user 42", "1000")
-    assert who("set", KEY, "--when", "country in DE, AT") == ("on for the user 42, and for all with country in DE,AT", "1100")
+    assert who("set", KEY, "--when", "country in DE, AT") == (
+        "on for the user 42, and for all with country in DE,AT",
+        "1100",
+    )
     assert who("set", KEY, "--share", "72.5%")[1] == "1000"
     assert who("set", KEY, "--share", "72.51%")[1] == "1100"
     explained = host.ctl("flag", "eval", KEY, "--for", "user-1", "country=DE")
     assert explained.startswith("true (variant on): the rule chose it\n")
     assert 'the user is at 72.5083%, and "on" has 0% to 72.51%' in explained
-    assert who("set", KEY, "--remove-when", "country", "--remove-user", "42", "--share", "100%") == ("on for everybody", "1111")
+    assert who("set", KEY, "--remove-when", "country", "--remove-user", "42", "--share", "100%") == (
+        "on for everybody",
+        "1111",
+    )
     assert who("set", KEY, "--off")[1] == "0000"
     assert host.ctl("flag", "list", "/shop") == "checkout  off  when on, for everybody\n"
 
 
 def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
     assert "cfgctl flag init" in refusal(host, "set", KEY, "--off", code=1)
-    assert "PREFIX/flags/NAME" in refusal(host, "init", "checkout")
+    for key in "checkout", "/shop/myflags/a", "/flags/shop/flags/a":
+        assert "PREFIX/flags/NAME" in refusal(host, "init", key)
     host.ctl("flag", "init", KEY, "--share", "1%")
     before = host.ctl("--json", "get", KEY)
     assert "exists" in refusal(host, "init", KEY, code=4)
@@ -55,6 +63,7 @@ def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
         (("--when", "country=DE"), "with spaces between them"),
         (("--when", "app version> new"), "at targeting.if.0.and.0.sem_ver: expected two versions"),
         (("--remove-user", "bob"), "not in its list"),
+        (("--variant", "onn=true"), "no variant onn"),
         (("--variant", "on=blue"), "give all variants one type"),
         (("--add-user", ",".join(map(str, range(4000)))), "at most 16384 bytes"),
     ]:
@@ -65,10 +74,12 @@ def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
 
 
 def test_a_rule_of_its_own_is_never_rewritten(host):
-    host.ctl("put", KEY, OWN)
+    host.ctl("put", KEY, OWN, "--ttl", "3600")
     assert "change it with --file" in refusal(host, "set", KEY, "--share", "5%")
     host.ctl("flag", "set", KEY, "--off")
     assert host.ctl("get", KEY).strip() == OWN.replace("ENABLED", "DISABLED")
+    assert "[1.10," in host.ctl("flag", "export", "/shop/")
+    assert json.loads(host.ctl("--json", "get", KEY))["lease"]
 
 
 def test_each_write_can_be_proposed(host):
@@ -78,13 +89,23 @@ def test_each_write_can_be_proposed(host):
         refusal(host, *write, code=9, stdin=file)
         assert host.ctl("flag", *write, "--propose", "--comment", "why", stdin=file) == f"change set {number}\n"
         host.ctl("change", "publish", number)
-    assert host.ctl("flag", "list", "/shop/flags/") == "checkout  on  for everybody\nother     on  by a rule of its own\n"
+    assert (
+        host.ctl("flag", "list", "/shop/flags/") == "checkout  on  for everybody\nother     on  by a rule of its own\n"
+    )
 
 
 def test_a_file_of_flagd_is_imported_whole_or_not_at_all(host, world):
-    flag = {"state": "ENABLED", "variants": {"true": 1, "false": 0}, "description": "für uns", "targeting": {"$ref": "staff"}}
+    flag = {
+        "state": "ENABLED",
+        "variants": {"true": 1, "false": 0},
+        "description": "für uns",
+        "targeting": {"$ref": "staff"},
+    }
     evaluators = {"staff": {"or": [{"$ref": "mail"}]}, "mail": {"ends_with": [{"var": "user.mail"}, "@shop"]}}
-    content, file = {"flags": {"a": flag}, "$evaluators": evaluators, "metadata": {"team": "x"}}, world.dir / "flags.json"
+    content, file = (
+        {"flags": {"a": flag}, "$evaluators": evaluators, "metadata": {"team": "x"}},
+        world.dir / "flags.json",
+    )
     for shared, cause in [
         ({"staff": {"$ref": "staff"}}, "a cycle"),
         ({"staff": {"or": [{"$ref": "staff"}] * 9}}, "a cycle"),

@@ -65,7 +65,10 @@ def test_the_provider_serves_every_type(config):
     api.set_provider_and_wait(Provider(config))
     try:
         client = api.get_client()
-        new, old = (EvaluationContext("u", {"since": datetime.datetime(year, 1, 1, tzinfo=datetime.UTC)}) for year in (2030, 2020))
+        new, old = (
+            EvaluationContext("u", {"since": datetime.datetime(year, 1, 1, tzinfo=datetime.UTC)})
+            for year in (2030, 2020)
+        )
         assert client.get_boolean_value("bool", False, new) is True
         assert client.get_string_value("text", "", new) == "x"
         assert client.get_integer_value("int", 0, new) == 3

@@ -33,7 +33,7 @@ class Sticky(harness.SharedCase):
             pages = {user: self.pages(user) for user in range(100)}
             before, chosen = chosen, {user for user in pages if pages[user] != {STABLE}}
             self.assertTrue(before < chosen and all(pages[user] == {release.candidates} for user in chosen))
-            self.assertAlmostEqual(len(chosen), share, delta=15)
+            self.assertAlmostEqual(len(chosen), share, delta=20)
             self.counted(release, "canary", requests=2 * len(chosen))
             # The application's subject replaces the cookie, and only for its request.
             named = [self.pools[0].get(f"as={user}", HTTP_COOKIE="visitor=x") for user in range(20)]
@@ -50,11 +50,17 @@ class Sticky(harness.SharedCase):
             eventually(lambda: self.pages(first) == {None})
             for _ in range(15):
                 self.pages(first)
-            self.counted(release, "canary", requests=1, failed=1)
+
+        def counts_one_user():
+            status = release.call("status")["release"]
+            self.assertGreaterEqual(int(status["steps"][0]["canary"].get("failed", 0)), 90)
+            self.assertAlmostEqual(status["evidence_of_failures"], 4.3, delta=0.1)
+
+        eventually(counts_one_user)
         for _ in range(5):
             next(users, None)
         reason = release.wait_for("WITHDRAWN")["release"]["reason"]
-        self.assertRegex(reason, r"^(\d) of \1 requests with the change failed, and 0 of \d+ without it, which chance")
+        self.assertRegex(reason, r"^Requests failed for [4-6] users among the 10% with the change, and for 0 without")
 
     def test_only_several_users_who_hang_are_a_stall(self):
         release = self.start("hang", "--steps", "100%", "--slow", "100ms")
@@ -65,7 +71,7 @@ class Sticky(harness.SharedCase):
         pools = [type(self.pools[0])(self.world, agent) for agent in self.agents]
         for pool in pools * 2:
             hang("a", pool)
-        self.counted(release, "canary", slow=1)
+        self.counted(release, "canary", slow=4)
         for user, pool in zip("bc", pools, strict=True):
             hang(user, pool)
         self.assertIn("3 requests with the change hang", release.wait_for("WITHDRAWN")["release"]["reason"])

@@ -112,6 +112,10 @@ impl Context<'static> for Attribute<'_> {
         found.map(Attribute)
     }
 
+    fn is_foreign(&self) -> bool {
+        !self.0.is_instance_of::<PyString>() && matches!(self.shape(), Shape::Other)
+    }
+
     fn shape(&self) -> Shape<'static, impl Iterator<Item = Self>> {
         let value = &self.0;
         let shape = if let Ok(text) = value.cast::<PyString>() {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::context::TARGETING_KEY;
 use crate::outcome::Invalid;
 use crate::value::quoted;
 
@@ -28,8 +29,19 @@ impl Condition {
         let invalid = |cause| Invalid::at("", format!("{}: {cause}", quoted(&self.to_string())));
         let (attribute, operator, value) = (self.attribute.trim(), &*self.operator, self.value.trim());
         let (var, scalar) = (json!({ "var": attribute }), scalar(value));
+        // An id is a text, and JsonLogic would compare it as a float.
+        let is_id =
+            scalar.is_number() && (attribute == TARGETING_KEY || value.len() > 15 && !value.contains('.'));
+        let is_several = scalar == value && [",", " and ", " or "].iter().any(|joint| value.contains(joint));
         Ok(match operator {
             _ if attribute.is_empty() || value.is_empty() => return Err(invalid(EXPECTED)),
+            "=" | "==" | "!=" | "starts_with" | "ends_with" if is_several => {
+                return Err(invalid(
+                    "expected one value; use `in`, a further condition, or double quotes",
+                ));
+            }
+            "=" | "==" if is_id => json!({ "===": [{ "cat": [var] }, value] }),
+            "!=" if is_id => json!({ "!==": [{ "cat": [var] }, value] }),
             "=" | "==" => json!({ "==": [var, scalar] }),
             "!=" => json!({ "!=": [var, scalar] }),
             // JsonLogic would take a missing attribute for 0.
@@ -42,14 +54,23 @@ impl Condition {
                 ));
             }
             "in" => {
-                let items = Vec::from_iter(value.split(',').map(|item| text(item.trim())));
+                let items = Vec::from_iter(value.split(',').map(str::trim));
+                if value.contains('"')
+                    || items
+                        .iter()
+                        .any(|item| ["", "true", "false", "null"].contains(item))
+                {
+                    return Err(invalid(
+                        "expected texts or numbers with commas between them, and no quotes",
+                    ));
+                }
                 // `in` compares types, and programs hold an id as a number or as a text.
                 let has_number = items.iter().any(|item| item.parse::<i64>().is_ok());
                 json!({ "in": [if has_number { json!({ "cat": [var] }) } else { var }, items] })
             }
             "starts_with" | "ends_with" => json!({ operator: [var, text(value)] }),
             _ => match operator.strip_prefix("version") {
-                Some(comparison) => json!({ "sem_ver": [var, comparison, text(value)] }),
+                Some(comparison) => json!({ "sem_ver": [var, comparison, value] }),
                 None => return Err(invalid(EXPECTED)),
             },
         })
@@ -60,12 +81,14 @@ impl Condition {
         let (name, arguments) = rule.as_object()?.iter().next()?;
         let var = &arguments[0].pointer("/cat/0").unwrap_or(&arguments[0])["var"];
         let written = |value: &Json| match value.as_str() {
-            Some(text) if scalar(text) == *value && text == text.trim() && !text.is_empty() => {
+            Some(text) if scalar(text) == *value && text.chars().all(is_plain) && !text.is_empty() => {
                 text.to_owned()
             }
             _ => value.to_string(),
         };
         let (operator, value) = match (name.as_str(), &arguments[1]) {
+            ("===", Json::String(id)) => ("=".to_owned(), id.clone()),
+            ("!==", Json::String(id)) => ("!=".to_owned(), id.clone()),
             ("==", value) => ("=".to_owned(), written(value)),
             ("in", Json::Array(items)) => {
                 let items = items.iter().map(Json::as_str).collect::<Option<Vec<_>>>()?;
@@ -89,6 +112,10 @@ fn scalar(value: &str) -> Json {
     let is_scalar = !value.starts_with(['[', '{']) && value != "null";
     let parsed = is_scalar.then(|| serde_json::from_str(value).ok());
     parsed.flatten().unwrap_or_else(|| value.into())
+}
+
+fn is_plain(letter: char) -> bool {
+    !letter.is_whitespace() && letter != ','
 }
 
 fn text(value: &str) -> String {

@@ -24,6 +24,11 @@ pub trait Context<'a>: Sized {
 
     /// Returns the value itself.
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>>;
+
+    /// Returns whether JSON lacks the type of the value. The size of the value must not affect the cost.
+    fn is_foreign(&self) -> bool {
+        matches!(self.shape(), Shape::Other)
+    }
 }
 
 /// A value of a [`Context`].
@@ -81,14 +86,8 @@ impl Budget {
                         _ => Value::Null,
                     });
                 }
-                (None, parent) => {
-                    let is_foreign = matches!(parent.as_ref().unwrap_or(context).shape(), Shape::Other);
-                    return if is_foreign {
-                        Err(foreign())
-                    } else {
-                        Ok(Value::Null)
-                    };
-                }
+                (None, parent) if parent.as_ref().unwrap_or(context).is_foreign() => return Err(foreign()),
+                (None, _) => return Ok(Value::Null),
             }
         }
         found.map_or(Ok(Value::Null), |found| self.convert(&found, 0))

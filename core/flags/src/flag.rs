@@ -52,7 +52,7 @@ impl Kind {
             Some(b'"') => Kind::Text,
             Some(b'{' | b'[') => Kind::Structure,
             Some(b'n') | None => Kind::Null,
-            _ if json != "-0" && json.parse::<i64>().is_ok() => Kind::Int,
+            _ if json.parse::<i64>().is_ok() => Kind::Int,
             _ => Kind::Float,
         }
     }
@@ -85,6 +85,16 @@ pub struct Variant {
     pub json: String,
     /// The type of the value.
     pub kind: Kind,
+}
+
+impl Variant {
+    #[inline]
+    pub(crate) fn named<'a>(all: &'a [Variant], name: &[u8]) -> Option<&'a Variant> {
+        all.get(
+            all.binary_search_by(|variant| variant.name.as_bytes().cmp(name))
+                .ok()?,
+        )
+    }
 }
 
 /// A compiled flag.
@@ -299,15 +309,8 @@ impl Flag {
     }
 
     fn variant(&self, name: &Value, wanted: Kind) -> Result<&Variant, Fault> {
-        let index = name.word().and_then(|name| {
-            (self.variants)
-                .binary_search_by(|variant| variant.name.as_bytes().cmp(&name))
-                .ok()
-        });
-        match index
-            .map(|index| &self.variants[index])
-            .filter(|variant| variant.kind != Kind::Null)
-        {
+        let variant = name.word().and_then(|name| Variant::named(&self.variants, &name));
+        match variant.filter(|variant| variant.kind != Kind::Null) {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
             Some(Variant { name, kind, .. }) => {
                 let (name, kind, wanted) = (quoted(name), kind.name(), wanted.name());

@@ -40,7 +40,7 @@ impl Compiler<'_> {
     /// Notes a value that should name a variant, and does not.
     pub fn expect_variant(&mut self, place: &str, value: &Value) {
         let (name, all) = (value.word().unwrap_or_default(), self.variants);
-        if !matches!(value, Value::Null) && !all.iter().any(|variant| variant.name.as_bytes() == &*name) {
+        if self.mistake.is_none() && !matches!(value, Value::Null) && Variant::named(all, &name).is_none() {
             let names = Vec::from_iter(all.iter().take(8).map(|variant| quoted(&variant.name))).join(", ");
             self.note(
                 place,

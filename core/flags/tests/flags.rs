@@ -175,6 +175,8 @@ fn every_form_reads_back_and_keeps_the_rest_of_its_definition() {
         "targetingKey in a,b",
         r#"zip = "01234""#,
         r#"id != "7""#,
+        "targetingKey != 7",
+        r#"name = "a, b""#,
         "n < -1.5",
         "v version~ 2.1",
         "m ends_with @a b",
@@ -197,6 +199,11 @@ fn a_condition_means_what_it_says() {
     for (condition, matches, differs) in [
         ("a = 18", json!("18"), json!(19)),
         ("a = true", json!(true), json!(null)),
+        (
+            "a = 1234567890123456789",
+            json!("1234567890123456789"),
+            json!(1234567890123456788_i64),
+        ),
         ("a != DE", json!("AT"), json!("DE")),
         ("a < 18", json!(17), json!(null)),
         ("a >= -1", json!(0), json!(null)),
@@ -209,7 +216,17 @@ fn a_condition_means_what_it_says() {
         let results = [matches, differs].map(|value| evaluate(&definition, &json!({ "a": value })));
         assert_eq!(results, [Ok(true), Ok(false)], "{condition}");
     }
-    for wrong in ["", "a=1", "a =", "a like b", "a > 2.1.0"] {
+    for wrong in [
+        "",
+        "a=1",
+        "a =",
+        "a like b",
+        "a > 2.1.0",
+        "a = b,c",
+        "a = b and c = d",
+        "a in true",
+        r#"a in "b,c""#,
+    ] {
         assert!(
             wrong.parse::<Condition>().unwrap_err().cause.contains("expected"),
             "{wrong}"

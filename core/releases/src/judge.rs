@@ -112,9 +112,11 @@ pub struct Facts {
     pub is_held: bool,
     /// The steps so far. The last one is running.
     pub steps: Vec<(Target, Tally)>,
-    /// The [listed subjects](crate::subjects) of the running step, if it follows users.
+    /// If the running step follows users, its [subjects](crate::subjects) who have had failed or slow requests.
+    pub subjects: Tally,
+    /// Those of `subjects` whom a host lists.
     pub listed: Tally,
-    /// The requests of the running step in the last [`CEILING_PERIOD`].
+    /// The part of [`Facts::counted`] from the last [`CEILING_PERIOD`].
     pub recent: Tally,
     /// The age of the running step.
     pub elapsed: Duration,
@@ -129,6 +131,24 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Returns the requests of the running step, without the further failures of each subject.
+    pub fn counted(&self) -> Tally {
+        let successes = |all: Counts| Counts {
+            requests: all.requests.saturating_sub(all.failed),
+            ..Counts::default()
+        };
+        match self.steps.last() {
+            Some((Target::Users(_), all)) => {
+                self.subjects
+                    + Tally {
+                        stable: successes(all.stable),
+                        canary: successes(all.canary),
+                    }
+            }
+            last => last.map(|(_, all)| *all).unwrap_or_default(),
+        }
+    }
+
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
     /// independent, and each is tested alone.
     pub fn tested(&self) -> Vec<(Target, Tally)> {
@@ -234,8 +254,9 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
     }
     // With little traffic, the ceiling never has its failures within one minute.
     if canary.failed as f64 > canary.requests as f64 * limits.max_errors.fraction() {
+        // The failures of a few users hold a step that follows users, but do not withdraw it.
         let most = limits.max_errors;
-        return match canary.failed >= CEILING_FAILURES {
+        return match is_above(facts.counted().canary, most) {
             true => (
                 Verdict::Failed,
                 format!("In this step, {so_far}; the limit is {most}."),
@@ -261,25 +282,32 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
 
 fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
     let tested = facts.tested();
-    let is_tested =
-        |target: &Target| target.lot().is_some() && tested.iter().any(|(other, _)| other == target);
-    let with_lot = facts.steps.iter().filter(|(target, _)| is_tested(target));
+    let with_lot = tested.iter().filter(|(target, _)| target.lot().is_some());
     let sum = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
     let test = |bad: fn(&Counts) -> u64, what: &str| {
-        let is_enough = evidence(&tested, bad) >= ENOUGH_EVIDENCE;
-        is_enough.then(|| format!("{}, which chance hardly explains.", compared(sum, bad, what)))
+        (evidence(&tested, bad) >= ENOUGH_EVIDENCE).then_some(())?;
+        let (canary, stable) = (bad(&sum.canary), bad(&sum.stable));
+        let counts = match tested[..] {
+            [(Target::Users(share), _)] => format!(
+                "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
+            ),
+            _ => compared(sum, bad, what),
+        };
+        Some(format!("{counts}, which chance hardly explains."))
     };
     let slow = format!("took longer than {:?}", limits.slow);
     test(|counts| counts.failed, "failed").or_else(|| test(|counts| counts.slow, &slow))
 }
 
+fn is_above(counts: Counts, max_errors: Share) -> bool {
+    counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
+}
+
 fn by_ceiling(recent: Tally, max_errors: Share) -> Option<String> {
-    let is_above = |(counts, _): &(Counts, &str)| {
-        counts.failed >= CEILING_FAILURES
-            && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
-    };
     let groups = [(recent.canary, "with"), (recent.stable, "without")];
-    let (Counts { requests, failed, .. }, group) = groups.into_iter().find(is_above)?;
+    let (Counts { requests, failed, .. }, group) = groups
+        .into_iter()
+        .find(|(counts, _)| is_above(*counts, max_errors))?;
     Some(format!(
         "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
     ))

@@ -1,6 +1,6 @@
 //! Counts each user once in a step that follows users, because one who reloads a broken page is no new evidence.
 //!
-//! Workers report a [`Mark`] instead of a count. A host counts each mark once, and lists its lowest ones. The judge's test
+//! Workers report a [`Mark`] beside each count of a failed or slow request. A host counts each mark once, and lists its lowest ones. The judge's test
 //! sees only the union of these lists, which has no duplicates and is a fair sample.
 
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ impl Subject {
 /// What has happened to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// It has failed. It is then not among the counted requests either.
+    /// It has failed.
     Failed = 0,
     /// It has taken too long.
     Slow = 1,

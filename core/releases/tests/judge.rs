@@ -111,20 +111,14 @@ fn sticky_release(seed: u64, canary_rate: f64, counts_once: bool) -> bool {
                 Group::Stable => (&mut plain.stable, 0.005),
             };
             let has_failed = is_unlucky || random.random_bool(rate);
-            if !has_failed || !counts_once {
-                counts.requests += 1;
-                counts.failed += u64::from(has_failed);
-            }
+            counts.requests += 1;
+            counts.failed += u64::from(has_failed);
             let host = &mut hosts[request % 10];
             if has_failed && (host.add((subject, Trouble::Failed)) || !counts_once) {
                 listed.add_listed(host.listed().each_ref().map(Vec::as_slice));
-                facts.listed = if counts_once {
-                    listed.tally()
-                } else {
-                    Tally::default()
-                };
-                facts.recent = plain + facts.listed;
-                facts.steps.last_mut().unwrap().1 = facts.recent;
+                (facts.listed, facts.subjects) = (listed.tally(), listed.tally());
+                facts.steps.last_mut().unwrap().1 = plain;
+                facts.recent = facts.counted();
                 if judge(&facts, &LIMITS).0 == Verdict::Failed {
                     return true;
                 }
@@ -147,6 +141,23 @@ fn of_a_thousand_harmless_sticky_releases_at_most_two_are_withdrawn_although_som
     assert!(harmless <= 2);
     // Counting each request would withdraw them all, and counting each user once still finds a harmful change.
     assert_eq!([withdrawn(20, 0.005, false), withdrawn(20, 0.2, true)], [20, 20]);
+}
+
+#[test]
+fn the_failures_of_few_users_hold_a_step_that_follows_users_and_those_of_many_withdraw_it() {
+    for (users, verdict) in [
+        (1, Verdict::WaitingForTraffic),
+        (19, Verdict::WaitingForTraffic),
+        (40, Verdict::Failed),
+    ] {
+        let facts = Facts {
+            steps: vec![(Target::Users(Share::ALL), tally([[1_140, 570, 0], [0; 3]]))],
+            subjects: tally([[users, users, 0], [0; 3]]),
+            elapsed: LIMITS.wait,
+            ..Facts::default()
+        };
+        assert_eq!(judge(&facts, &LIMITS).0, verdict);
+    }
 }
 
 fn tally([canary, stable]: [[u64; 3]; 2]) -> Tally {

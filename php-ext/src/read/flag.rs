@@ -1,6 +1,6 @@
 //! A compiled flag with its variants as PHP values, and PHP's values as its context.
 
-use cfgstore_local::flags::{Context, Fault, Flag, Kind, Outcome, Shape};
+use cfgstore_local::flags::{Context, Fault, Flag, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
 use ext_php_rs::ffi;
 use ext_php_rs::types::Zval;
 
@@ -96,6 +96,10 @@ impl<'a> Context<'a> for Attribute<'a> {
         ))
     }
 
+    fn is_foreign(&self) -> bool {
+        zval::type_of(self.0) > ffi::IS_ARRAY
+    }
+
     #[inline]
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>> {
         let value = self.0;
@@ -103,7 +107,8 @@ impl<'a> Context<'a> for Attribute<'a> {
             return Shape::Text(zval::bytes(text).into());
         }
         match zval::as_array(value) {
-            Some(array) if sys::cfg_is_list(array) => {
+            // The test for a list may visit every item, and so many exceed the limit anyway.
+            Some(array) if array.len() > MAX_CONTEXT_BYTES / 16 || sys::cfg_is_list(array) => {
                 Shape::List(zval::entries(array).map(|(_, item)| Attribute(item)))
             }
             Some(_) => Shape::Object,

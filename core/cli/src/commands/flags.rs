@@ -65,14 +65,15 @@ fn folder(prefix: &str) -> String {
 
 /// Returns the name by which an application asks for the flag in a key.
 fn name_of(key: &str) -> Result<&str, Failure> {
-    let name = key
-        .rsplit_once(FOLDER)
-        .map(|(_, name)| name)
-        .filter(|name| !name.is_empty());
+    let is_folder = |prefix: &str| prefix.is_empty() || prefix.ends_with('/');
+    let mut starts = key.match_indices(FOLDER).filter(|(at, _)| is_folder(&key[..*at]));
+    let name = starts.next().map(|(at, _)| &key[at + FOLDER.len()..]);
+    // The name decides the users of a share, so it must not be ambiguous.
+    let name = name.filter(|name| !name.is_empty() && starts.next().is_none());
     name.ok_or_else(|| {
         let key = printable(key);
         Failure::invalid(format!(
-            "{key} is not the key of a flag; write PREFIX/flags/NAME, such as /shop/flags/checkout"
+            "{key} is not the key of a flag; write PREFIX/flags/NAME with one flags/, such as /shop/flags/checkout"
         ))
     })
 }

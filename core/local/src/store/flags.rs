@@ -60,6 +60,9 @@ impl Flags {
 impl Store {
     /// Returns the flag from the first layer that has it. A merge would combine two rules into one that is invalid.
     pub fn flag(&self, guard: &ReadGuard, name: &[u8]) -> Compiled {
+        if name.is_empty() {
+            return Err(Fault::new(Code::General, "the name of the flag is empty"));
+        }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
             Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
             Ok(None) => Err(Fault::not_found(name)),

@@ -49,7 +49,7 @@ impl Seen {
     /// Returns the counts of the row, with what is already known about its open request.
     fn tally(&self) -> Tally {
         let [stable, canary] = self.row.ended;
-        let of_open = |group| match self.row.state == State::Open(group) && self.row.subject.is_none() {
+        let of_open = |group| match self.row.state == State::Open(group) {
             true => Counts {
                 requests: self.is_dead.into(),
                 failed: self.is_dead.into(),

@@ -152,14 +152,13 @@ fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: boo
         return false;
     };
     let counts = &mut row.ended[group as usize];
+    counts.requests = counts.requests.wrapping_add(1);
+    counts.failed = counts.failed.wrapping_add(has_failed.into());
+    counts.slow = counts.slow.wrapping_add(is_slow.into());
     row.state = State::Idle;
     let Some(subject) = row.subject.take() else {
-        counts.requests = counts.requests.wrapping_add(1);
-        counts.failed = counts.failed.wrapping_add(has_failed.into());
-        counts.slow = counts.slow.wrapping_add(is_slow.into());
         return true;
     };
-    counts.requests = counts.requests.wrapping_add((!has_failed).into());
     for (trouble, applies) in [(Trouble::Failed, has_failed), (Trouble::Slow, is_slow)] {
         let mark = (row.series, (subject, trouble));
         if applies && !marks.contains(&mark) {

@@ -110,7 +110,7 @@ fn a_death_counts_once_whoever_notices_it_first() {
 }
 
 #[test]
-fn the_trouble_of_a_subject_is_a_mark_and_no_count() {
+fn the_trouble_of_a_subject_is_also_a_mark() {
     let (dir, mut page) = page();
     let mut worker = Tally::claim(dir.path()).unwrap();
     let mut scan = |now_boot_ms| {
@@ -130,12 +130,12 @@ fn the_trouble_of_a_subject_is_a_mark_and_no_count() {
     }
     assert_eq!(
         [scan(0), scan(0)],
-        [([1, 0, 0], vec![(1, Trouble::Failed)]), ([0; 3], vec![])]
+        [([4, 3, 0], vec![(1, Trouble::Failed)]), ([0; 3], vec![])]
     );
     worker.follow(&step(1, 1), Subject(u32::MAX), 0);
-    assert_eq!(scan(SLOW_MS + 1), ([0; 3], vec![(u32::MAX, Trouble::Slow)]));
+    assert_eq!(scan(SLOW_MS + 1), ([0, 0, 1], vec![(u32::MAX, Trouble::Slow)]));
     drop(worker);
-    assert_eq!(scan(SLOW_MS + 1), ([0; 3], vec![(u32::MAX, Trouble::Failed)]));
+    assert_eq!(scan(SLOW_MS + 1), ([1, 1, 0], vec![(u32::MAX, Trouble::Failed)]));
     // The slot keeps the latest marks, also beside the most rows.
     let mut worker = Tally::claim(dir.path()).unwrap();
     for subject in 100..200 {

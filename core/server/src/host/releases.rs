@@ -163,13 +163,15 @@ impl Totals {
 
     fn to_wire(&self, shown: &Shown) -> Vec<ReleaseCounts> {
         let of_step = |(id, _): &(StepId, bool)| {
-            let (total, marks) = self.steps.get(id)?;
-            let (tally, [failed_subjects, slow_subjects]) = (*total + marks.tally(), marks.listed());
+            let (tally, marks) = self.steps.get(id)?;
+            let [failed_subjects, slow_subjects] = marks.listed();
             Some(ReleaseCounts {
                 id: id.release,
                 step: id.step,
                 stable: Some(counts_to_wire(tally.stable)),
                 canary: Some(counts_to_wire(tally.canary)),
+                stable_subjects: Some(counts_to_wire(marks.tally().stable)),
+                canary_subjects: Some(counts_to_wire(marks.tally().canary)),
                 failed_subjects,
                 slow_subjects,
                 ..ReleaseCounts::default()

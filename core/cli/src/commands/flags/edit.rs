@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::paths::edit;
+use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, Txn};
 use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, summary, switch};
@@ -13,6 +13,7 @@ use crate::arguments::FlagEdit;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
+use crate::stderr;
 use crate::views::proposal;
 
 pub async fn run(
@@ -22,33 +23,27 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let (key, name) = (&edit.key, name_of(&edit.key)?);
-    let (txn, mut definition) = match is_new {
-        true => (Txn::new().if_absent(key), Form::NEW.to_vec()),
-        false => {
-            let stored = existing(client, key).await?;
-            (
-                Txn::new().if_revision(key, stored.mod_revision),
-                stored.value.to_vec(),
-            )
+    let (revision, lease, mut definition) = match is_new {
+        true => (0, 0, Form::NEW.to_vec()),
+        false if !(edit.on || edit.off || changes_more(&edit)) => {
+            return Err(Failure::invalid(
+                "name a change, such as --on, --off or --share 10%".to_owned(),
+            ));
         }
+        false => (existing(client, key).await).map(|kv| (kv.mod_revision, kv.lease, kv.value.to_vec()))?,
     };
-    if !(is_new
-        || edit.on
-        || edit.off
-        || edit.file.is_some()
-        || !edit.variant.is_empty()
-        || changes_form(&edit))
-    {
-        return Err(Failure::invalid(
-            "name a change, such as --on, --off or --share 10%".to_owned(),
-        ));
-    }
     if let Some(file) = &edit.file {
         definition = Input::of_file(file)?.any_document()?.into_bytes();
     }
     for variant in &edit.variant {
         let (name, value) = assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
+        if json::find(&definition, path.as_bytes()).is_none() {
+            return Err(Failure::invalid(format!(
+                "the flag has no variant {}; add one with --file",
+                printable(name)
+            )));
+        }
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
         definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
     }
@@ -57,7 +52,12 @@ pub async fn run(
         (true, audience) => format!("on {audience}"),
         (false, audience) => format!("off; --on turns it on {audience}"),
     };
-    let txn = txn.put(key, definition);
+    if Form::read(&definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
+        stderr::hint("the share is 0%, so its conditions give the flag to nobody; set one with --share");
+    }
+    let txn = Txn::new()
+        .if_revision(key, revision)
+        .put_with_lease(key, definition, lease);
     if edit.intent.proposes {
         return proposal::propose(client, &txn, &edit.intent.comment, output).await;
     }
@@ -68,6 +68,11 @@ pub async fn run(
         json!({ "revision": revision, "name": name, "state": state }),
     )?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns whether the edit is more than a switch.
+fn changes_more(edit: &FlagEdit) -> bool {
+    changes_form(edit) || edit.file.is_some() || !edit.variant.is_empty()
 }
 
 fn changes_form(edit: &FlagEdit) -> bool {
@@ -84,7 +89,7 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
     }
     let flag = Flag::compile(name.as_bytes(), &definition)?;
     // A mistake that another client has written must not stand in the way of turning the flag off.
-    if !edit.off || edit.file.is_some() || !edit.variant.is_empty() || changes_form(edit) {
+    if !edit.off || changes_more(edit) {
         flag.check()?;
     }
     Ok(definition)

@@ -1,19 +1,20 @@
 //! `cfgctl flag import` and `cfgctl flag export`, which use the files of flagd.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::process::ExitCode;
 
 use cfgstore_client::{Apply, Client, Txn};
 use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{Stored, refusal};
 use crate::arguments::Intent;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
+use crate::value;
 use crate::views::proposal;
 
 /// Deeper references are a cycle, or exceed the depth of a flag.
@@ -127,21 +128,17 @@ fn expand(
 }
 
 pub fn export(stored: &[Stored], output: &mut Output) -> Result<(), Failure> {
-    let mut flags = Map::new();
-    for Stored {
-        name,
-        definition,
-        problem,
-    } in stored
+    if let Some((name, problem)) = stored
+        .iter()
+        .find_map(|flag| Some((&flag.name, flag.problem.as_ref()?)))
     {
-        if let Some(problem) = problem {
-            let text = format!("the flag {name} cannot be exported: {problem}");
-            return Err(Failure::invalid(printable(&text).into_owned()));
-        }
-        flags.insert(
-            name.clone(),
-            serde_json::from_slice(definition).unwrap_or_default(),
-        );
+        let text = format!("the flag {name} cannot be exported: {problem}");
+        return Err(Failure::invalid(printable(&text).into_owned()));
     }
-    Ok(output.json(&json!({ "flags": flags }))?)
+    let flags = BTreeMap::from_iter(
+        stored
+            .iter()
+            .map(|flag| (&flag.name, value::to_json(&flag.definition).0)),
+    );
+    Ok(output.json(&BTreeMap::from([("flags", flags)]))?)
 }

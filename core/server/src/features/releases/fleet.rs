@@ -97,47 +97,55 @@ impl Fleet {
         target.share().map_or(0, |share| cutoff(id, share, identities))
     }
 
-    /// Writes the counts of the running step into `release`, and returns what the judge needs.
-    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
-        let (step, mut by_host, mut overdue) = (release.steps.len(), HashMap::<u64, Tally>::new(), [0; 2]);
-        let (mut listed, mut overdue_subjects) = (Marks::default(), HashSet::new());
-        // Several hosts may have counted one subject, so those that they list are counted here instead.
-        let mut unlisted = |counts: &pb::ReleaseCounts| {
-            let (mut own, lists) = (
-                Marks::default(),
-                [&counts.failed_subjects[..], &counts.slow_subjects],
-            );
-            own.add_listed(lists);
-            listed.add_listed(lists);
-            tally(counts.stable, counts.canary).since(own.tally())
-        };
-        release.hosts = 0;
+    /// Adds up a part of the hosts' counts of a step. Also returns the number of those hosts.
+    fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> (Tally, u32) {
+        let (mut by_host, mut hosts) = (HashMap::<u64, Tally>::new(), 0);
         for entry in &self.entries {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
             let of_host = by_host.entry(entry.report.identity).or_default();
-            *of_host = *of_host + unlisted(counts);
-            release.hosts += 1;
-            if self.is_alive(entry, ALIVE) {
-                overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
-                overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
-                for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
-                    overdue[Subject(*subject).group() as usize] +=
-                        u64::from(overdue_subjects.insert(*subject));
-                }
-            }
+            *of_host = *of_host + part(counts);
+            hosts += 1;
         }
         // After a restart, a host reports its earlier requests again, unless its machine has restarted too.
         for entry in &self.replaced {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
-            release.hosts += u32::from(!by_host.contains_key(&entry.report.identity));
+            hosts += u32::from(!by_host.contains_key(&entry.report.identity));
             let of_host = by_host.entry(entry.report.identity).or_default();
-            *of_host = of_host.highest(unlisted(counts));
+            *of_host = of_host.highest(part(counts));
         }
-        let sum = by_host.values().fold(listed.tally(), |sum, tally| sum + *tally);
+        (
+            by_host.values().fold(Tally::default(), |sum, tally| sum + *tally),
+            hosts,
+        )
+    }
+
+    /// Writes the counts of the running step into `release`, and returns what the judge needs.
+    pub fn observe(&self, id: i64, release: &mut pb::ReleaseProgress, plan: &ReleasePlan) -> Facts {
+        let (step, mut overdue, mut overdue_subjects) = (release.steps.len(), [0; 2], HashSet::new());
+        for counts in self.alive(ALIVE).filter_map(|entry| counts_of(entry, id, step)) {
+            overdue[Group::Stable as usize] += u64::from(counts.overdue_stable);
+            overdue[Group::Canary as usize] += u64::from(counts.overdue_canary);
+            for subject in counts.overdue_subjects.iter().take(MAX_LISTED) {
+                overdue[Subject(*subject).group() as usize] += u64::from(overdue_subjects.insert(*subject));
+            }
+        }
+        let (sum, hosts) = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
+        release.hosts = hosts;
+        // Several hosts may have counted one subject, so those that they list are counted here instead.
+        let mut listed = Marks::default();
+        let (unlisted, _) = self.sum(id, step, |counts| {
+            let (mut own, lists) = (
+                Marks::default(),
+                [&counts.failed_subjects[..], &counts.slow_subjects],
+            );
+            own.add_listed(lists);
+            listed.add_listed(lists);
+            tally(counts.stable_subjects, counts.canary_subjects).since(own.tally())
+        });
         let mut elapsed = Duration::ZERO;
         if let Some(running) = release.steps.last_mut() {
             (running.stable, running.canary) =
@@ -151,6 +159,7 @@ impl Fleet {
             steps: plan.steps.iter().cloned().zip(tallies).collect(),
             elapsed,
             overdue,
+            subjects: unlisted + listed.tally(),
             listed: listed.tally(),
             ..Facts::default()
         };

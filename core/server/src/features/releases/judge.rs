@@ -151,7 +151,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
     }
     let mut facts = fleet.observe(id, &mut release, &plan);
     let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
-    facts.recent = window.add(facts.steps.len(), sum, fleet.now);
+    facts.recent = window.add(facts.steps.len(), facts.counted(), fleet.now);
     facts.stalled = window.stalled(
         facts.overdue[Group::Canary as usize] > 0,
         sum.canary.requests,
