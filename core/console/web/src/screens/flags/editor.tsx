@@ -19,7 +19,9 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   const editing = useEdit(source);
   const { text, format, baseRevision, key } = editing.edit;
   const definition = format === "compact" ? compact(text) : text;
-  const check = useLoad(async (signal) => ({ ...(await ask({ name, definition }, signal)), text }), [text, format], { live: false });
+  const check = useLoad(async (signal) => ({ ...(await ask({ name, definition }, signal)), text }), [text, format], {
+    live: false,
+  });
   // The last answer stays until the next one, so that the form does not jump at each key.
   const last = useRef<Answer & { text?: string }>({});
   last.current = check.data ?? last.current;
@@ -29,7 +31,11 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   const [typed, setTyped] = useState<{ input: Input; text?: string; baseRevision: bigint }>();
   const input = typed?.text === text && typed.baseRevision === baseRevision ? typed.input : undefined;
   const enter = (part: Input) =>
-    setTyped({ input: { definition: shown.definition, ...input, ...part }, text: input ? text : shown.text, baseRevision });
+    setTyped({
+      input: { definition: shown.definition, ...input, ...part },
+      text: input ? text : shown.text,
+      baseRevision,
+    });
   const apply = async (signal: AbortSignal) => {
     const { fields, ...rest } = input ?? {};
     return input && ask({ name, ...rest, form: fields && formOf(fields) }, signal);
@@ -50,7 +56,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   }
   const unapplied = !!input && !result;
   // As in cfgctl, a mistake that another client has written must not stand in the way of turning the flag off.
-  const onlyTurnsOff = input?.enabled === false && !input.fields && source.start && input.definition === toText(source.start);
+  const onlyTurnsOff =
+    input?.enabled === false && !input.fields && source.start && input.definition === toText(source.start);
   const refused = unapplied || !check.data || (!!check.data.problem && !onlyTurnsOff);
   const problem = text && shown.problem && `This flag is invalid: ${visible(shown.problem)}`;
   const overrides = { discard, unsaved: editing.unsaved || unapplied, error: editing.error || check.error || problem };
@@ -61,14 +68,28 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
         <Card title="Who gets it">
           {shown.definition ? (
             <fieldset class="stack" disabled={!mayWrite(key) || editing.finish.busy}>
-              <Checkbox label="Turned on" checked={input?.enabled ?? !!shown.enabled} onChange={(enabled) => enter({ enabled })} />
-              {fields ? <Audience fields={fields} onChange={(fields) => enter({ fields })} /> : <p class="muted">The form cannot show this flag's rule or variants. Change them as JSON.</p>}
-              <p role="status"><State {...shown} /> <strong>{audienceOf(shown)}</strong></p>
+              <Checkbox
+                label="Turned on"
+                checked={input?.enabled ?? !!shown.enabled}
+                onChange={(enabled) => enter({ enabled })}
+              />
+              {fields ? (
+                <Audience fields={fields} onChange={(fields) => enter({ fields })} />
+              ) : (
+                <p class="muted">The form cannot show this flag's rule or variants. Change them as JSON.</p>
+              )}
+              <p role="status">
+                <State {...shown} /> <strong>{audienceOf(shown)}</strong>
+              </p>
             </fieldset>
           ) : (
             <p class="muted">The form needs a valid definition.</p>
           )}
-          <ErrorNotice error={applied.error || (unapplied && applied.data?.problem && `Not applied: ${visible(applied.data.problem)}`)} />
+          <ErrorNotice
+            error={
+              applied.error || (unapplied && applied.data?.problem && `Not applied: ${visible(applied.data.problem)}`)
+            }
+          />
         </Card>
         <Trial name={name} definition={definition} />
       </div>

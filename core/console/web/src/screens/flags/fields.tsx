@@ -2,7 +2,13 @@ import { Button, Field, Select, TextField } from "../../ui";
 import type { Condition, FlagForm } from "./ask";
 
 const COMPARISONS = ["=", "!=", "<", "<=", ">", ">="];
-const OPERATORS = [...COMPARISONS, "in", "starts_with", "ends_with", ...[...COMPARISONS, "^", "~"].map((sign) => `version${sign}`)];
+const OPERATORS = [
+  ...COMPARISONS,
+  "in",
+  "starts_with",
+  "ends_with",
+  ...[...COMPARISONS, "^", "~"].map((sign) => `version${sign}`),
+];
 
 export type Fields = { users: string; share: string; conditions: Condition[] };
 
@@ -27,23 +33,50 @@ export function Audience({ fields, onChange }: { fields: Fields; onChange: (fiel
   return (
     <>
       <Field label="Users" hint="One id on each line. They get the feature whatever the conditions and the share say.">
-        <textarea class="mono" rows={3} spellcheck={false} value={users} onInput={(event) => onChange({ ...fields, users: event.currentTarget.value })} />
+        <textarea
+          class="mono"
+          rows={3}
+          spellcheck={false}
+          value={users}
+          onInput={(event) => onChange({ ...fields, users: event.currentTarget.value })}
+        />
       </Field>
       {conditions.map((condition, at) => {
-        const field = (part: keyof Condition) => ({ value: condition[part], onChange: (text: string) => replace(at, { ...condition, [part]: text }) });
+        const field = (part: keyof Condition) => ({
+          value: condition[part],
+          onChange: (text: string) => replace(at, { ...condition, [part]: text }),
+        });
         return (
           <fieldset key={at} class="toolbar" aria-label={`Condition ${at + 1}`}>
             <TextField mono label="Attribute" placeholder="country" {...field("attribute")} />
             <Select label="Operator" options={OPERATORS.map((name) => [name, name])} {...field("operator")} />
-            <TextField mono label="Operand" placeholder={condition.operator === "in" ? "DE,AT" : "DE"} {...field("value")} />
-            <Button kind="quiet" onClick={() => replace(at)}>Remove</Button>
+            <TextField
+              mono
+              label="Operand"
+              placeholder={condition.operator === "in" ? "DE,AT" : "DE"}
+              {...field("value")}
+            />
+            <Button kind="quiet" onClick={() => replace(at)}>
+              Remove
+            </Button>
           </fieldset>
         );
       })}
       <div>
-        <Button small icon="plus" onClick={() => replace(conditions.length, { attribute: "", operator: "=", value: "" })}>Add a condition</Button>
+        <Button
+          small
+          icon="plus"
+          onClick={() => replace(conditions.length, { attribute: "", operator: "=", value: "" })}
+        >
+          Add a condition
+        </Button>
       </div>
-      <TextField label="Share in %" hint="Of the users who meet all conditions. A larger share keeps those who have the feature." value={share} onChange={(share) => onChange({ ...fields, share })} />
+      <TextField
+        label="Share in %"
+        hint="Of the users who meet all conditions. A larger share keeps those who have the feature."
+        value={share}
+        onChange={(share) => onChange({ ...fields, share })}
+      />
     </>
   );
 }

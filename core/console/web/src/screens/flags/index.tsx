@@ -18,8 +18,16 @@ export default function Flags() {
 
 function Flag({ flagKey, name, folder }: { flagKey: Bytes; name: Bytes; folder: string }) {
   const load = useSubject(flagKey);
-  const back = <div><a href={href("flags", { prefix: folder })}>{folder}</a></div>;
-  const history = <a class="button" href={keyHref(flagKey, { tab: "history" })}>Key and history</a>;
+  const back = (
+    <div>
+      <a href={href("flags", { prefix: folder })}>{folder}</a>
+    </div>
+  );
+  const history = (
+    <a class="button" href={keyHref(flagKey, { tab: "history" })}>
+      Key and history
+    </a>
+  );
   return (
     <>
       <PageHeader title={showKey(name)} above={back} actions={history}>

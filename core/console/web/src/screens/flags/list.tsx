@@ -19,19 +19,38 @@ const MAX_SENT_LENGTH = 100_000;
 const FOLDER = /^(.*\/)?flags\//s;
 
 /** As for cfgctl, the prefix may lack its last slash, or name the folder itself. */
-export const folderOf = (prefix: string): string => prefix.replace(/[^/]$/, "$&/").replace(/((^|\/)flags\/)?$/, "$2flags/");
+export const folderOf = (prefix: string): string =>
+  prefix.replace(/[^/]$/, "$&/").replace(/((^|\/)flags\/)?$/, "$2flags/");
 
 export function List() {
   const { prefix = "", q = "" } = route.value.query;
   const settled = useSettled(prefix, 150);
   const [creating, setCreating] = useState(false);
-  const create = <Button kind="primary" icon="plus" onClick={() => setCreating(true)}>New flag</Button>;
+  const create = (
+    <Button kind="primary" icon="plus" onClick={() => setCreating(true)}>
+      New flag
+    </Button>
+  );
   return (
     <>
-      <PageHeader title="Flags" actions={identity.value.writable.length > 0 && create}>Choose which users get a feature.</PageHeader>
+      <PageHeader title="Flags" actions={identity.value.writable.length > 0 && create}>
+        Choose which users get a feature.
+      </PageHeader>
       <div class="toolbar">
-        <TextField mono label="Application's prefix" placeholder="/shop/" value={prefix} onChange={(prefix) => setQuery({ prefix, page: "" })} />
-        <TextField type="search" label="Filter" placeholder="Part of a name" value={q} onChange={(q) => setQuery({ q, page: "" })} />
+        <TextField
+          mono
+          label="Application's prefix"
+          placeholder="/shop/"
+          value={prefix}
+          onChange={(prefix) => setQuery({ prefix, page: "" })}
+        />
+        <TextField
+          type="search"
+          label="Filter"
+          placeholder="Part of a name"
+          value={q}
+          onChange={(q) => setQuery({ q, page: "" })}
+        />
       </div>
       <Found folder={settled && folderOf(settled)} text={q.toLowerCase()} />
       {creating && <NewFlag start={prefix} onClose={() => setCreating(false)} />}
@@ -57,9 +76,15 @@ function Found({ folder, text }: { folder: string; text: string }) {
   return (
     <Loaded load={load}>
       {() => (
-        <Card flush title={cursor ? `${total} among the first ${count(MAX_FLAGS, "key")}` : total} actions={<Pager total={names.length} />}>
+        <Card
+          flush
+          title={cursor ? `${total} among the first ${count(MAX_FLAGS, "key")}` : total}
+          actions={<Pager total={names.length} />}
+        >
           {!names.length ? (
-            <Empty icon="flag" title="No flags here">A flag is a key such as /shop/flags/checkout. You see only those that you may read.</Empty>
+            <Empty icon="flag" title="No flags here">
+              A flag is a key such as /shop/flags/checkout. You see only those that you may read.
+            </Empty>
           ) : folder ? (
             <Rows folder={folder} names={pageOf(names)} />
           ) : (
@@ -75,17 +100,31 @@ type Row = Answer & { name: string; sealed: boolean };
 
 export function State({ definition, enabled, sealed }: Answer & { sealed?: boolean }) {
   if (sealed) return <Badge tone="info">Sealed</Badge>;
-  return <Badge tone={!definition ? "bad" : enabled ? "good" : "neutral"}>{!definition ? "Invalid" : enabled ? "On" : "Off"}</Badge>;
+  return (
+    <Badge tone={!definition ? "bad" : enabled ? "good" : "neutral"}>
+      {!definition ? "Invalid" : enabled ? "On" : "Off"}
+    </Badge>
+  );
 }
 
-export const audienceOf = ({ enabled, audience }: Answer): string => (audience ? visible(`${enabled ? "" : "when on, "}${audience}`) : "");
+export const audienceOf = ({ enabled, audience }: Answer): string =>
+  audience ? visible(`${enabled ? "" : "when on, "}${audience}`) : "";
 
 function Rows({ folder, names }: { folder: string; names: string[] }) {
   const keys = names.map((name) => parseKey(folder + name));
   async function read(signal: AbortSignal): Promise<Row[]> {
-    const { responses } = await call("kv/txn", { success: keys.map((key) => ({ request_range: { key } })) }, { signal });
-    const found = names.flatMap((name, at) => responses[at]?.response_range?.kvs.map(({ value }) => ({ name, value })) ?? []);
-    const questions = found.map(({ name, value }) => ({ name, definition: toText(value.slice(0, MAX_SENT_LENGTH) as Bytes) ?? "\ufffd" }));
+    const { responses } = await call(
+      "kv/txn",
+      { success: keys.map((key) => ({ request_range: { key } })) },
+      { signal },
+    );
+    const found = names.flatMap(
+      (name, at) => responses[at]?.response_range?.kvs.map(({ value }) => ({ name, value })) ?? [],
+    );
+    const questions = found.map(({ name, value }) => ({
+      name,
+      definition: toText(value.slice(0, MAX_SENT_LENGTH) as Bytes) ?? "\ufffd",
+    }));
     const answers = await askAll(questions, signal);
     return found.map(({ name, value }, at) => ({ ...answers[at], name, sealed: isSealed(value) }));
   }
@@ -93,9 +132,16 @@ function Rows({ folder, names }: { folder: string; names: string[] }) {
   const columns: Column<Row>[] = [
     { title: "Flag", cell: ({ name }) => <a href={href("flags", { prefix: folder, name })}>{name}</a> },
     { title: "State", cell: (row) => <State {...row} /> },
-    { title: "Audience", cell: (row) => !row.sealed && [audienceOf(row), visible(row.problem ?? "")].filter(Boolean).join("; ") },
+    {
+      title: "Audience",
+      cell: (row) => !row.sealed && [audienceOf(row), visible(row.problem ?? "")].filter(Boolean).join("; "),
+    },
   ];
-  return <Loaded load={load}>{(rows) => <Table label="Flags" rows={rows} rowKey={({ name }) => name} columns={columns} />}</Loaded>;
+  return (
+    <Loaded load={load}>
+      {(rows) => <Table label="Flags" rows={rows} rowKey={({ name }) => name} columns={columns} />}
+    </Loaded>
+  );
 }
 
 function NewFlag({ start, onClose }: { start: string; onClose: () => void }) {
@@ -104,15 +150,29 @@ function NewFlag({ start, onClose }: { start: string; onClose: () => void }) {
   async function edit() {
     const key = parseKey(folderOf(prefix) + name);
     if (!mayWrite(key)) throw new Error("Your roles may not write this flag. Choose another prefix or name.");
-    if ((await call("kv/range", { key, count_only: true })).count) throw new Error("This flag exists. Choose another name.");
+    if ((await call("kv/range", { key, count_only: true })).count)
+      throw new Error("This flag exists. Choose another name.");
     const { definition } = await ask({ name });
     if (!editOf(key)) keepEdit({ ...textOf(definition as Bytes), key, baseRevision: 0n, secret: false });
     navigate(href("flags", { prefix, name }));
   }
   return (
     <Dialog title="New flag" action="Continue" onSubmit={edit} onClose={onClose}>
-      <TextField required mono label="Name" hint="Programs ask for the flag by this name." value={name} onChange={setName} />
-      <TextField mono label="Prefix" hint={`The key is ${folderOf(prefix)}${name}`} value={prefix} onChange={setPrefix} />
+      <TextField
+        required
+        mono
+        label="Name"
+        hint="Programs ask for the flag by this name."
+        value={name}
+        onChange={setName}
+      />
+      <TextField
+        mono
+        label="Prefix"
+        hint={`The key is ${folderOf(prefix)}${name}`}
+        value={prefix}
+        onChange={setPrefix}
+      />
     </Dialog>
   );
 }

@@ -30,7 +30,8 @@ function contextOf(id: string, attributes: string): string {
 export function Trial({ name, definition }: { name: string; definition: string }) {
   const [id, setId] = useState("");
   const [attributes, setAttributes] = useState("");
-  const run = async (signal: AbortSignal) => ask({ name, definition, context: contextOf(id.trim(), attributes) }, signal);
+  const run = async (signal: AbortSignal) =>
+    ask({ name, definition, context: contextOf(id.trim(), attributes) }, signal);
   const { data, error } = useLoad(run, [definition, id, attributes], { live: false });
   const last = useRef<Answer | undefined>(undefined);
   last.current = error ? undefined : (data ?? last.current);
@@ -39,7 +40,13 @@ export function Trial({ name, definition }: { name: string; definition: string }
     <Card title="Try a user">
       <TextField mono label="Id" hint="The result includes your unsaved edits." value={id} onChange={setId} />
       <Field label="Attributes" hint={'One on each line, such as country=DE, user.age=30 or app="2.10".'}>
-        <textarea class="mono" rows={2} spellcheck={false} value={attributes} onInput={(event) => setAttributes(event.currentTarget.value)} />
+        <textarea
+          class="mono"
+          rows={2}
+          spellcheck={false}
+          value={attributes}
+          onInput={(event) => setAttributes(event.currentTarget.value)}
+        />
       </Field>
       <output class="flag-result" aria-label="Result">
         {reason && <strong>{visible(value ? `${value} (variant ${variant})` : "The caller's default")}</strong>}
