@@ -17,7 +17,7 @@ use crate::store::{cfgstore_t, key_argument, value_argument};
 /// the flag is missing, off, invalid or of another type, and on every failure; cfgstore_flag_details() tells which.
 ///
 /// `context` is JSON of at most 64 KiB: an object of attributes, such as {"targetingKey":"u1","country":"DE"}, or only
-/// the user's id. Its length may be 0.
+/// the user's id, as a JSON string or number. Its length may be 0.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_flag(
     store: *const cfgstore_t,

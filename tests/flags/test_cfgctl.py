@@ -62,6 +62,8 @@ def test_a_mistake_is_refused_with_its_place_and_writes_nothing(host):
         (("--share", "101%"), "from 0% to 100%"),
         (("--when", "country=DE"), "with spaces between them"),
         (("--when", "app version> new"), "at targeting.if.0.and.0.sem_ver: expected two versions"),
+        (("--when", "zip = 1", "--when", "zip in 2,3"), "both would have to hold"),
+        (("--when", "app.version >= 2.10"), "write version>="),
         (("--remove-user", "bob"), "not in its list"),
         (("--variant", "onn=true"), "no variant onn"),
         (("--variant", "on=blue"), "give all variants one type"),

@@ -54,6 +54,7 @@ class Sticky(harness.SharedCase):
         def counts_one_user():
             status = release.call("status")["release"]
             self.assertGreaterEqual(int(status["steps"][0]["canary"].get("failed", 0)), 90)
+            self.assertIn("The number of users with failures is 1,", status["reason"])
             self.assertAlmostEqual(status["evidence_of_failures"], 4.3, delta=0.1)
 
         eventually(counts_one_user)

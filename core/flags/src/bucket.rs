@@ -70,7 +70,9 @@ fn head(out: &mut Cbor, major_type: u8, argument: u64) {
         _ => (27, 8),
     };
     out.push(major_type << 5 | code);
-    out.extend_from_slice(&argument.to_be_bytes()[8 - size..]);
+    for byte in &argument.to_be_bytes()[8 - size..] {
+        out.push(*byte);
+    }
 }
 
 /// Uses the shortest of the three widths that keeps the number.

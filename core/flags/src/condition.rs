@@ -45,7 +45,9 @@ impl Condition {
             "=" | "==" => json!({ "==": [var, scalar] }),
             "!=" => json!({ "!=": [var, scalar] }),
             // JsonLogic would take a missing attribute for 0.
-            "<" | "<=" | ">" | ">=" if scalar.is_number() => {
+            "<" | "<=" | ">" | ">="
+                if scalar.is_number() && !(attribute.contains("version") && scalar.is_f64()) =>
+            {
                 json!({ operator: [{ "var": [attribute, "none"] }, scalar] })
             }
             "<" | "<=" | ">" | ">=" => {

@@ -74,7 +74,7 @@ impl Budget {
 
     fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
         let mut found: Option<C> = None;
-        for name in path.split('.') {
+        for name in path.split(['.']) {
             match (found.as_ref().unwrap_or(context).member(name), &found) {
                 (Some(member), _) => found = Some(member),
                 (None, Some(parent)) if name == "length" => {
@@ -111,6 +111,7 @@ impl Budget {
         })
     }
 
+    #[inline]
     fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
         self.0 = self.0.checked_sub(bytes).ok_or_else(too_large)?;
         Ok(())

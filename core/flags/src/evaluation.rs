@@ -1,16 +1,13 @@
 //! Runs a rule for one context.
 
-use smallvec::SmallVec;
-
 use crate::bucket;
 use crate::context::{Budget, Context, TARGETING_KEY};
+use crate::operators::Operator;
 use crate::outcome::{Code, Fault};
 use crate::rule::{MAX_WEIGHT, Rule, fraction};
 use crate::value::Value;
 
 const MAX_NOTES: usize = 100;
-
-type Values<'a> = SmallVec<[Value<'a>; 3]>;
 
 pub(crate) struct Evaluation<'a, C> {
     /// The name of the flag.
@@ -26,7 +23,7 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
     pub fn run(&mut self, rule: &'a Rule) -> Result<Value<'a>, Fault> {
         match rule {
             Rule::Constant(value) => Ok(value.lend()),
-            Rule::List(rules) => Ok(Value::List(self.each(rules)?.into_iter().collect())),
+            Rule::List(rules) => Ok(Value::List(self.each(rules)?.into())),
             Rule::Var(path, default) => {
                 let default = default.first().map(|rule| self.run(rule)).transpose()?;
                 Ok(match (self.attribute(path)?, default) {
@@ -54,38 +51,42 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
                 }
                 Ok(last)
             }
-            Rule::Fractional(rules) => {
-                let arguments = self.each(rules)?;
-                self.fractional(&arguments)
+            Rule::Fractional(arguments) => match &**arguments {
+                Rule::Constant(Value::List(constants)) => self.fractional(constants),
+                Rule::List(rules) => self.each(rules).and_then(|values| self.fractional(&values)),
+                _ => Ok(Value::Null),
+            },
+            // The usual case needs no allocation.
+            Rule::Call(operator, rules) if rules.len() == 2 => {
+                let arguments = [self.run(&rules[0])?, self.run(&rules[1])?];
+                self.call(operator, &arguments)
             }
-            Rule::Call(operator, rules) => {
-                let (name, arguments) = (operator.name, self.each(rules)?);
-                let result = (operator.apply)(&arguments).ok_or_else(|| {
-                    Fault::new(
-                        Code::General,
-                        format!("\"{name}\" got a zero or an infinity that it cannot use"),
-                    )
-                })?;
-                self.note(|| {
-                    let shown = Vec::from_iter(arguments.iter().map(Value::shown));
-                    let call = match &shown[..] {
-                        [left, right] => format!("{left} {name} {right}"),
-                        _ => format!("{name}({})", shown.join(", ")),
-                    };
-                    format!("{call} gives {}", result.shown())
-                });
-                Ok(result)
-            }
+            Rule::Call(operator, rules) => self.each(rules).and_then(|values| self.call(operator, &values)),
         }
     }
 
     #[inline]
-    fn each(&mut self, rules: &'a [Rule]) -> Result<Values<'a>, Fault> {
-        let mut values = Values::new();
-        for rule in rules {
-            values.push(self.run(rule)?);
-        }
-        Ok(values)
+    fn call(
+        &mut self,
+        Operator { name, apply, .. }: &Operator,
+        arguments: &[Value<'a>],
+    ) -> Result<Value<'a>, Fault> {
+        let fault = || {
+            Fault::new(
+                Code::General,
+                format!("\"{name}\" got a zero or an infinity that it cannot use"),
+            )
+        };
+        let result = apply(arguments).ok_or_else(fault)?;
+        self.note(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
+            [left, right] => format!("{left} {name} {right} gives {}", result.shown()),
+            shown => format!("{name}({}) gives {}", shown.join(", "), result.shown()),
+        });
+        Ok(result)
+    }
+
+    fn each(&mut self, rules: &'a [Rule]) -> Result<Vec<Value<'a>>, Fault> {
+        rules.iter().map(|rule| self.run(rule)).collect()
     }
 
     #[inline]

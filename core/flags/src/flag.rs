@@ -122,8 +122,14 @@ pub(crate) fn parse(definition: &[u8]) -> Result<Map<String, Json>, Invalid> {
         ));
     }
     match serde_json::from_slice(definition) {
+        Ok(Json::Object(members)) if members.contains_key("flags") && !members.contains_key("state") => {
+            whole("this is a whole file of flagd; use `cfgctl flag import`".to_owned())
+        }
         Ok(Json::Object(members)) => Ok(members),
-        Ok(_) => whole("expected an object with \"state\" and \"variants\"".to_owned()),
+        Ok(_) => whole(
+            "expected an object with \"state\" and \"variants\"; replace it with `cfgctl flag set --file`"
+                .to_owned(),
+        ),
         Err(error) => whole(format!("it is not JSON: {error}")),
     }
 }
@@ -314,8 +320,9 @@ impl Flag {
             Some(variant) if wanted.accepts(variant.kind) => Ok(variant),
             Some(Variant { name, kind, .. }) => {
                 let (name, kind, wanted) = (quoted(name), kind.name(), wanted.name());
-                let message =
-                    format!("the variant {name} is {kind}, but the default is {wanted}; pass {kind}");
+                let message = format!(
+                    "the variant {name} is {kind}, but the default is {wanted}; pass {kind}, and then the user"
+                );
                 Err(Fault::new(Code::TypeMismatch, message))
             }
             None => {

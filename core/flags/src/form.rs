@@ -2,6 +2,8 @@
 //!
 //! An edit replaces single fields of the definition, so its variants and metadata stay as they were written.
 
+use std::collections::HashSet;
+
 use cfgstore_paths::edit;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -109,6 +111,16 @@ impl Form {
     pub fn write(&self, definition: &[u8]) -> Result<Vec<u8>, Invalid> {
         let cause = "this flag has a rule or variants of its own; change it as JSON";
         let before = Form::read(definition).ok_or_else(|| Invalid::at("", cause))?;
+        let mut chosen = HashSet::new();
+        let mut choices = self
+            .conditions
+            .iter()
+            .filter(|it| ["=", "in"].contains(&&*it.operator));
+        if let Some(Condition { attribute, .. }) = choices.find(|it| !chosen.insert(&it.attribute)) {
+            let cause =
+                format!("{attribute} has two conditions, and both would have to hold; remove the old one");
+            return Err(Invalid::at("", cause));
+        }
         // Removing the last user or condition must not turn a flag on for everybody.
         let is_emptied = *self == Form::default() && before.share.is_none() && before != *self;
         let (default, rule) = if is_emptied { ("off", None) } else { self.fields()? };

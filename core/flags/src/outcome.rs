@@ -70,10 +70,11 @@ impl Fault {
         Fault { code, message }
     }
 
-    /// Returns the fault for a flag whose key does not exist.
-    pub fn not_found(name: &[u8]) -> Fault {
-        let (folder, name) = (crate::FOLDER, String::from_utf8_lossy(name));
-        let message = format!("the key \"{folder}{name}\" does not exist; create it with `cfgctl flag init`");
+    /// Returns the fault for a flag whose full key does not exist.
+    pub fn not_found(key: &[u8]) -> Fault {
+        let key = String::from_utf8_lossy(key);
+        let message =
+            format!("the key \"{key}\" does not exist; check the prefix, or run `cfgctl flag init`");
         Fault::new(Code::FlagNotFound, message)
     }
 }

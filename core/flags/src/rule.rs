@@ -22,7 +22,8 @@ pub(crate) enum Rule {
     If(Vec<Rule>),
     /// `and` ends at the first false argument, and `or` at the first true one.
     Until(bool, Vec<Rule>),
-    Fractional(Vec<Rule>),
+    /// The list of its arguments.
+    Fractional(Box<Rule>),
     Call(&'static Operator, Vec<Rule>),
 }
 
@@ -121,11 +122,12 @@ impl Compiler<'_> {
                 let is_branch = |index: usize| is_result && (index % 2 == 1 || index + 1 == all.len());
                 Rule::If(self.each(all, place, is_branch)?)
             }
+            ("and" | "or", [only]) => self.compile(only, &format!("{place}.0"), false)?,
             ("and" | "or", _) => Rule::Until(name == "or", self.each(all, place, |_| false)?),
             ("fractional", _) => {
                 let rules = self.each(all, place, |_| false)?;
                 self.check_fractions(&rules, place, is_result);
-                Rule::Fractional(rules)
+                Rule::Fractional(list(rules).into())
             }
             _ => {
                 let operator = OPERATORS.iter().find(|operator| operator.name == name);

@@ -234,10 +234,19 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
     }
     let tally = facts.steps.last().map(|(_, tally)| *tally).unwrap_or_default();
     let (canary, so_far) = (tally.canary, compared(tally, |counts| counts.failed, "failed"));
+    let is_sticky = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
+    let about_users = match facts.subjects.canary.failed {
+        _ if !is_sticky => String::new(),
+        _ if tally == Tally::default() => {
+            " A request needs a subject: set cfgstore.subject_cookie, or call setSubject().".into()
+        }
+        0 => String::new(),
+        users => format!(" The number of users with failures is {users}, too few for the judge to withdraw."),
+    };
     if canary.requests < limits.min_requests {
         let (requests, needed) = (canary.requests, limits.min_requests);
         let reason = format!(
-            "Waiting for traffic: {requests} of the {needed} requests that this step needs have used the change."
+            "Waiting for traffic: {requests} of the {needed} requests that this step needs have used the change.{about_users}"
         );
         return (Verdict::WaitingForTraffic, reason);
     }
@@ -263,7 +272,9 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
             ),
             false => (
                 Verdict::WaitingForTraffic,
-                format!("Waiting for more traffic: {so_far}; a step passes with at most {most}."),
+                format!(
+                    "Waiting for more traffic: {so_far}; a step passes with at most {most}.{about_users}"
+                ),
             ),
         };
     }

@@ -156,7 +156,7 @@ fn details(origin: &impl Origin, name: &ZendStr, default: &Zval, context: &Zval)
     let Some(flag) = reader.flag(name)? else {
         return Ok(FlagDetails::new(
             Shared::copy_of(default),
-            &Fault::not_found(name).into(),
+            &Fault::not_found(&reader.scope.prefixed(name)).into(),
         ));
     };
     let (outcome, mut value) = (flag.evaluate(default, context), Zval::new());

@@ -76,13 +76,13 @@ pub struct FlagEdit {
     /// Add a condition, such as 'country in DE,AT', 'age >= 18' or 'app version>= 2.1'
     #[arg(long, value_name = "CONDITION")]
     pub when: Vec<Condition>,
-    /// Remove the conditions on an attribute, before --when adds any
+    /// Remove the conditions on an attribute, before --when adds any; use both to replace one
     #[arg(long, value_name = "ATTRIBUTE")]
     pub remove_when: Vec<String>,
     /// Set the value of a variant, such as on=blue; the default is on=true and off=false
     #[arg(long, value_name = "NAME=VALUE")]
     pub variant: Vec<String>,
-    /// Take the definition from a file in flagd's format; - reads it from standard input
+    /// Take the definition of one flag from a file; - reads it from standard input
     #[arg(long)]
     pub file: Option<PathBuf>,
     #[command(flatten)]

@@ -90,7 +90,11 @@ fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Fail
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())
         .ok_or_else(wrong)?;
-    Ok((name, serde_json::from_str(value).unwrap_or_else(|_| value.into())))
+    // As a number, the version 2.10 would be 2.1.
+    let parsed = serde_json::from_str(value)
+        .ok()
+        .filter(|json: &Value| !json.is_f64() || !value.ends_with('0') || value.ends_with(".0"));
+    Ok((name, parsed.unwrap_or_else(|| value.into())))
 }
 
 fn refusal(key: &str, invalid: &Invalid) -> Failure {

@@ -65,7 +65,9 @@ impl Store {
         }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
             Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
-            Ok(None) => Err(Fault::not_found(name)),
+            Ok(None) => Err(Fault::not_found(
+                &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),
+            )),
             Err(error) => Err(Fault::new(Code::General, error.message)),
         }
     }

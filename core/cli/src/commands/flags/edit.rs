@@ -40,7 +40,7 @@ pub async fn run(
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
         if json::find(&definition, path.as_bytes()).is_none() {
             return Err(Failure::invalid(format!(
-                "the flag has no variant {}; add one with --file",
+                "the flag has no variant {}; `init` makes on and off, and other names need --file",
                 printable(name)
             )));
         }
@@ -59,6 +59,7 @@ pub async fn run(
         .if_revision(key, revision)
         .put_with_lease(key, definition, lease);
     if edit.intent.proposes {
+        stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
         return proposal::propose(client, &txn, &edit.intent.comment, output).await;
     }
     let revision = client.txn(txn.comment(&edit.intent.comment)).await?.revision;

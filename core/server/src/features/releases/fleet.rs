@@ -198,10 +198,6 @@ impl Fleet {
         };
         match target {
             Target::Label(label) if is_unused() => Some(format!(" No host has the label {label}.")),
-            Target::Users(_) if verdict == Verdict::WaitingForTraffic => Some(
-                " Only requests with a subject count: set cfgstore.subject_cookie, or call setSubject()."
-                    .to_owned(),
-            ),
             Target::Hosts(_) if is_unused() => {
                 Some(" No live host is in this step's share; advance the release, or withdraw it.".to_owned())
             }

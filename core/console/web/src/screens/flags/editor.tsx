@@ -80,6 +80,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
               )}
               <p role="status">
                 <State {...shown} /> <strong>{audienceOf(shown)}</strong>
+                {overrides.unsaved && " Not in effect until you save it."}
               </p>
             </fieldset>
           ) : (

@@ -13,17 +13,18 @@ const OPERATORS = [
 export type Fields = { users: string; share: string; conditions: Condition[] };
 
 export const linesOf = (text: string): string[] => text.split(/[\r\n]/).flatMap((line) => line.trim() || []);
+const idsOf = (text: string): string[] => linesOf(text.replaceAll(",", "\n"));
 
-/** Returns undefined also if an id would not survive as a line. */
+/** Returns undefined also if an id would not survive the field. */
 export function fieldsOf(form: FlagForm | null | undefined): Fields | undefined {
-  if (!form?.users.every((user) => linesOf(user)[0] === user)) return undefined;
+  if (!form?.users.every((user) => idsOf(user)[0] === user)) return undefined;
   return { users: form.users.join("\n"), share: String(form.share ?? ""), conditions: form.conditions };
 }
 
 export function formOf({ users, share, conditions }: Fields): FlagForm {
   // NaN would be sent as null, which means everybody. The server refuses -1, and says what a share is.
   const number = Number(/^\s*(\d{1,3}\.?\d*|\.\d+)\s*%?\s*$/.exec(share)?.[1] ?? -1);
-  return { users: linesOf(users), conditions, share: share.trim() ? number : null };
+  return { users: idsOf(users), conditions, share: share.trim() ? number : null };
 }
 
 export function Audience({ fields, onChange }: { fields: Fields; onChange: (fields: Fields) => void }) {
@@ -32,7 +33,7 @@ export function Audience({ fields, onChange }: { fields: Fields; onChange: (fiel
     onChange({ ...fields, conditions: [...conditions.slice(0, at), ...others, ...conditions.slice(at + 1)] });
   return (
     <>
-      <Field label="Users" hint="One id on each line. They get the feature whatever the conditions and the share say.">
+      <Field label="Users" hint="Ids, on lines or with commas. They get it whatever the conditions and the share say.">
         <textarea
           class="mono"
           rows={3}
