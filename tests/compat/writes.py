@@ -217,7 +217,7 @@ class Writes:
         self.expected[key] = "2"
 
     def releases(self, step="10%"):
-        key = self.prefix + "released"
+        key = f"{self.prefix}released-{step}"
         entries = [{"key": b64(key), "value": b64("2")}]
         number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
         self.v3("releases/start", id=number, plan={"steps": [step], "manual": True})
