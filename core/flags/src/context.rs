@@ -9,7 +9,7 @@ use crate::MAX_DEPTH;
 use crate::outcome::{Code, Fault};
 use crate::value::Value;
 
-/// Limit for what one evaluation reads from its context. Each use of a value counts [`VALUE_BYTES`] and its text.
+/// Limit for what one evaluation reads from its context. Each use of a value counts 16 bytes and its text.
 pub const MAX_CONTEXT_BYTES: usize = 64 << 10;
 const VALUE_BYTES: usize = 16;
 

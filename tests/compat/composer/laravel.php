@@ -7,6 +7,7 @@ use Illuminate\Support\ServiceProvider;
 
 require __DIR__ . '/classes.php';
 require 'Illuminate/autoload.php';
+require PACKAGE . '/tests/Foreign/pennant.php';
 
 describe_classes('/^Cfgstore\\\\Laravel/');
 
