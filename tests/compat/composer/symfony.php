@@ -8,6 +8,8 @@ foreach (['Console', 'Lock', 'Messenger', 'Semaphore'] as $name) {
     require_once "Symfony/Component/$name/autoload.php";
 }
 
+require_once 'Twig/autoload.php';
+
 describe_classes('/^Cfgstore\\\\Symfony/');
 
 $container = new Symfony\Component\DependencyInjection\ContainerBuilder();
