@@ -1,7 +1,7 @@
 //! Counts each user once in a step that follows users, because one who reloads a broken page is no new evidence.
 //!
-//! Workers report a [`Mark`] beside each count of a failed or slow request. A host counts each mark once, and lists its lowest ones. The judge's test
-//! sees only the union of these lists, which has no duplicates and is a fair sample.
+//! Workers report a [`Mark`] beside each count of a failed or slow request. A host counts each mark once, and lists its
+//! lowest ones. The judge's test sees only the union of these lists, which has no duplicates and is a fair sample.
 
 use std::collections::BTreeSet;
 

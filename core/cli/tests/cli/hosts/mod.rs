@@ -112,6 +112,10 @@ fn hosts_that_may_read_are_awaited_even_after_a_restart_of_their_member() {
     );
     let agent = Server::spawn_with(&words(&flags));
     wait_for_state(&server, " --user root:r", &agent, "current");
+    // An agent that is not saved has only 10 s to log in again, which a busy machine can exceed.
+    wait_until("the host is saved", || {
+        server.dir.path().join("store/hosts").exists()
+    });
 
     server.ok(&words("auth disable --user root:r"));
     let began = Instant::now();
