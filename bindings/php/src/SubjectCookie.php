@@ -13,7 +13,7 @@ use Symfony\Component\HttpFoundation\Request;
  */
 final class SubjectCookie
 {
-    private const MAX_BYTES = 4096;
+    public const MAX_BYTES = 4096;
 
     public static function pass(?Request $request, ?ClientInterface $client): void
     {

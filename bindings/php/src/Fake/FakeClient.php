@@ -15,6 +15,7 @@ use Cfgstore\Fake\Internal\Path;
 use Cfgstore\Fake\Internal\Reads;
 use Cfgstore\Fake\Internal\Recipes;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\SubjectCookie;
 
 /** A client in plain PHP, for tests and development. Cfgstore\Client documents the methods. */
 final class FakeClient implements ClientInterface
@@ -203,7 +204,7 @@ final class FakeClient implements ClientInterface
     /** The fake has no releases, so the subject has no effect. */
     public function setSubject(string $subject): void
     {
-        Check::size('the subject', strlen($subject), 4096);
+        Check::size('the subject', strlen($subject), SubjectCookie::MAX_BYTES);
     }
 
     public function endRequest(bool $failed = false): void
