@@ -1417,6 +1417,9 @@ namespace Cfgstore {
         case Paused = 'paused';
         case Resumed = 'resumed';
         case Withdrawn = 'withdrawn';
+        case Scheduled = 'scheduled';
+        case Unscheduled = 'unscheduled';
+        case Missed = 'missed';
     }
 
     /**

@@ -201,8 +201,9 @@ def create(workspace, target):
     levels += [4] * workspace.knows("\n  protect ", "cfgctl")
     levels += [5] * workspace.knows("\n  release ", "cfgctl")
     levels += [6] * workspace.knows("--sticky", "cfgctl", "release", "start")
+    levels += [7] * workspace.knows("\n  schedule ", "cfgctl", "change")
     for level in levels:
-        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-", "sticky-"][level]
+        label = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-", "sticky-", "set-time-"][level]
         # A level has the content of all lower ones, so those between need only a snapshot of each new version.
         is_top, is_new = level == levels[-1], not any(FIXTURES.glob(f"*/{label}stopped.json"))
         for ending in ["killed"] * (is_top or level == 0) + ["stopped"] * (is_top or is_new):
@@ -223,6 +224,8 @@ def create(workspace, target):
                 add_change_sets(server)
             if level >= 5:
                 add_releases(server, "12.5%" if level == 5 else "users:12.5%")
+            if level >= 7:
+                add_set_time(server)
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

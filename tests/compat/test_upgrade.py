@@ -25,7 +25,7 @@ from harness import FOREIGN, ROOT, eventually, fetch, run
 OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or "194d852a"
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
-LACKS = {"194d852a": {"sticky"}}
+LACKS = {"194d852a": {"sticky", "set_times"}}
 LACKS["df00768"] = LACKS["194d852a"] | {"expiring", "services", "drafts", "change_sets", "releases"}
 LACKS["e4e3073"] = LACKS["df00768"] | {"recipes", "users", "logins", "queues", "zookeeper"}
 # The text of the FailedPrecondition that a member of the new build responds with.

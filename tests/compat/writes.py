@@ -3,6 +3,7 @@
 import itertools
 import json
 import sys
+import time
 
 from compat.workspace import Receiver, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -24,6 +25,7 @@ class Writes:
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
+        "set_times",
     )
 
     def __init__(self, member, clients, members, expected):
@@ -227,6 +229,14 @@ class Writes:
 
     def sticky(self):
         self.releases("users:10%")
+
+    def set_times(self):
+        key = f"{self.prefix}timed"
+        entries = [{"key": b64(key), "value": b64("2")}]
+        number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
+        self.v3("changesets/schedule", id=number, schedule={"at_unix_ms": int(time.time() + 10) * 1000})
+        eventually(lambda: self.v3("changesets/get", id=number)["change_set"].get("state") == "PUBLISHED", "the set time")
+        self.expected[key] = "2"
 
 
 def wait_for_instances(members, service, count):

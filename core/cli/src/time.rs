@@ -35,6 +35,15 @@ pub fn time(text: &str) -> Result<Time, String> {
     .ok_or_else(|| "expected 2026-01-31, 2026-01-31T12:00:00Z, or an age such as 90m, 12h, 7d".to_owned())
 }
 
+/// Parses a timestamp whose seconds may be missing. The zone must not, because the members may be in another one.
+pub fn with_zone(text: &str) -> Result<Time, &'static str> {
+    let time = DateTime::parse_from_rfc3339(text)
+        .or_else(|_| DateTime::parse_from_str(&text.replacen(' ', "T", 1), "%Y-%m-%dT%H:%M%#z"));
+    time.map(|time| Time(time.timestamp_millis())).map_err(|_| {
+        "expected a time with its zone, such as 2027-03-01T02:00+01:00; `date -Iminutes -d 'tomorrow 2:00'` prints one"
+    })
+}
+
 /// Returns the milliseconds since 1970.
 pub fn now() -> i64 {
     Utc::now().timestamp_millis()
@@ -160,6 +169,32 @@ mod tests {
             "2026-01-01Té",
         ] {
             assert_eq!(rfc3339(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_set_time_needs_its_zone() {
+        for text in [
+            "2027-03-01T02:00:00+01:00",
+            "2027-03-01T02:00+01:00",
+            "2027-03-01 02:00+0100",
+            "2027-03-01T01:00Z",
+            "2027-02-28T20:00-05",
+        ] {
+            assert_eq!(
+                with_zone(text).map(|time| utc(time.0)).as_deref(),
+                Ok("2027-03-01T01:00:00Z"),
+                "{text}"
+            );
+        }
+        for bad in [
+            "2027-03-01",
+            "2027-03-01T02:00",
+            "2027-03-01T02:00:00",
+            "2027-02-29T02:00Z",
+            "2h",
+        ] {
+            assert!(with_zone(bad).is_err(), "{bad}");
         }
     }
 

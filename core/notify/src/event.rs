@@ -46,9 +46,20 @@ pub enum EventKind {
     Resumed,
     /// A release was taken back.
     Withdrawn,
+    /// A change set got a set time.
+    Scheduled,
+    /// A user removed that time.
+    Unscheduled,
+    /// A change set could not go ahead at its time.
+    Missed,
 }
 
 impl EventKind {
+    /// Returns whether only a version with set times can read a rule that names this kind.
+    pub fn is_of_schedule(self) -> bool {
+        matches!(self, Self::Scheduled | Self::Unscheduled | Self::Missed)
+    }
+
     /// Returns whether only a version with releases can read a rule that names this kind.
     pub fn is_of_release(self) -> bool {
         matches!(
@@ -74,6 +85,9 @@ impl Event {
             EventKind::Paused => "paused",
             EventKind::Resumed => "resumed",
             EventKind::Withdrawn => "withdrawn",
+            EventKind::Scheduled => "scheduled",
+            EventKind::Unscheduled => "unscheduled",
+            EventKind::Missed => "missed its time",
         };
         let subject = if self.kind.is_of_release() {
             "release"

@@ -42,5 +42,6 @@ pub use schedule::{DeadLetter, Found, LOST, Policy, Progress, Schedule, Step};
 pub use secret::{ENV_PREFIX, SecretRef, Secrets};
 pub use send::{SEND_TIMEOUT, Sender};
 pub use text::one_line;
+pub use time::rfc3339;
 pub use validate::{InvalidRule, MAX_NAME_BYTES, MAX_RECIPIENTS, MAX_RULE_BYTES};
 pub use webhook::{DELIVERY_HEADER, MAX_BODY_BYTES, SIGNATURE_HEADER, signature};

@@ -84,8 +84,8 @@ impl Author {
     pub(crate) fn name(&self) -> String {
         match (self.user.as_str(), self.client.as_str(), self.address.as_str()) {
             ("", "", "") => "an unknown client".to_owned(),
-            // A client can choose this name too, but it has an address.
-            ("", "judge", "") => "the judge".to_owned(),
+            // A client can choose these names too, but it has an address.
+            ("", name @ ("judge" | "scheduler"), "") => format!("the {name}"),
             ("", "", address) => address.to_owned(),
             ("", client, _) => format!("{client} (not verified)"),
             (user, _, _) => user.to_owned(),

@@ -117,9 +117,13 @@ impl Rule {
         within && (self.kinds.is_empty() && self.events.is_empty() || self.kinds.contains(&kind))
     }
 
-    /// Returns whether the rule selects this kind of event. Every rule reports the two ways around an approval.
+    /// Returns whether the rule selects this kind of event. Every rule reports the two ways around an approval,
+    /// and a change that people expect in vain.
     pub fn reports(&self, kind: EventKind) -> bool {
-        matches!(kind, EventKind::Emergency | EventKind::Protection) || self.events.contains(&kind)
+        matches!(
+            kind,
+            EventKind::Emergency | EventKind::Protection | EventKind::Missed
+        ) || self.events.contains(&kind)
     }
 
     /// Encodes the rule as JSON for storage. [`Rule::check`] limits its size.

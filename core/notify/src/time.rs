@@ -5,7 +5,7 @@ use chrono::{DateTime, SecondsFormat};
 /// Formats milliseconds since 1970 as RFC 3339 in UTC, such as `2026-11-26T13:00:00.123Z`.
 ///
 /// A time outside the calendar's range (about 262,000 years) is printed as a number.
-pub(crate) fn rfc3339(unix_ms: i64) -> String {
+pub fn rfc3339(unix_ms: i64) -> String {
     match DateTime::from_timestamp_millis(unix_ms) {
         Some(time) => time.to_rfc3339_opts(SecondsFormat::Millis, true),
         None => unix_ms.to_string(),

@@ -111,6 +111,8 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.ChangeSets/List", Keys).retryable(),
     rpc("/cfgstore.v1.ChangeSets/Review", Keys),
     rpc("/cfgstore.v1.ChangeSets/Publish", Keys).waits_for_mirror(),
+    rpc("/cfgstore.v1.ChangeSets/Schedule", Keys),
+    rpc("/cfgstore.v1.ChangeSets/Unschedule", Keys),
     rpc("/cfgstore.v1.ChangeSets/Discard", Keys),
     rpc("/cfgstore.v1.ChangeSets/Erase", Root),
     rpc("/cfgstore.v1.History/Changes", Keys).retryable().long_running(),

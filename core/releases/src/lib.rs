@@ -6,10 +6,12 @@
 
 pub mod judge;
 mod records;
+mod set_time;
 mod steps;
 pub mod subjects;
 
 pub use records::{Candidate, Group, Host, OnHost, Running, canary_key, cutoff, release_key};
+pub use set_time::{Moment, SetTime};
 pub use steps::{DEFAULT_STEPS, MAX_STEPS, Share, StepError, Target, parse_label, parse_steps};
 
 /// Maximum number of releases that run at the same time.

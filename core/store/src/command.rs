@@ -58,7 +58,7 @@ pub enum Command {
 }
 
 /// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Publication {
     /// The changes, with the comparisons that tie them to what was approved.
     pub txn: Txn,
@@ -66,6 +66,8 @@ pub struct Publication {
     pub consent: Box<Consent>,
     /// Whether it starts a release that needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky).
     pub is_sticky: bool,
+    /// Whether it stores something that needs [`FeatureLevel::Schedules`](crate::FeatureLevel::Schedules).
+    pub sets_time: bool,
 }
 
 /// The users behind a publication. The store decides which approvals count, with the roles and rules that it has when

@@ -34,11 +34,13 @@ pub enum FeatureLevel {
     Releases = 5,
     /// Steps of a release that follow users.
     Sticky = 6,
+    /// Change sets with a set time, which an older leader would let pass.
+    Schedules = 7,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 7] = [
+    pub(crate) const ALL: [FeatureLevel; 8] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -46,6 +48,7 @@ impl FeatureLevel {
         FeatureLevel::ServerKeys,
         FeatureLevel::Releases,
         FeatureLevel::Sticky,
+        FeatureLevel::Schedules,
     ];
 
     /// The highest level that this program supports.
@@ -121,6 +124,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
+        Command::Publish(publication) | Command::Release(publication) if publication.sets_time => {
+            FeatureLevel::Schedules
+        }
         Command::Publish(publication) | Command::Release(publication) if publication.is_sticky => {
             FeatureLevel::Sticky
         }

@@ -43,6 +43,12 @@ pub enum EventType {
     Resumed,
     #[php(value = "withdrawn")]
     Withdrawn,
+    #[php(value = "scheduled")]
+    Scheduled,
+    #[php(value = "unscheduled")]
+    Unscheduled,
+    #[php(value = "missed")]
+    Missed,
 }
 
 impl ToPhp for NotificationKind {
@@ -65,6 +71,9 @@ impl ToPhp for NotificationKind {
             Self::Paused => plain(EventType::Paused),
             Self::Resumed => plain(EventType::Resumed),
             Self::Withdrawn => plain(EventType::Withdrawn),
+            Self::Scheduled => plain(EventType::Scheduled),
+            Self::Unscheduled => plain(EventType::Unscheduled),
+            Self::Missed => plain(EventType::Missed),
         }
     }
 }

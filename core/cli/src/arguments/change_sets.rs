@@ -2,6 +2,9 @@
 
 use clap::{Args, Subcommand};
 
+use super::releases::Plan;
+use crate::time::{Time, duration_ms, with_zone};
+
 #[derive(Debug, Args)]
 pub struct Intent {
     /// Reason for the change, recorded in the history
@@ -50,6 +53,28 @@ pub enum ChangeSetCommand {
         #[command(flatten)]
         wait: super::Wait,
     },
+    /// Publish a change set, or start its release, at a set time
+    ///
+    /// The command makes the checks of that step now, and the leader makes them again then, with your permissions. If one
+    /// fails then, no key changes, and every notification rule for the keys reports the reason.
+    #[command(mut_group("Plan", |plan| plan.requires("release")))]
+    Schedule {
+        /// The change set
+        id: i64,
+        /// The time with its zone, such as 2027-03-01T02:00+01:00; a further command replaces it
+        #[arg(long, value_parser = with_zone, value_name = "TIME")]
+        at: Time,
+        /// Give up if the step cannot be taken for this long, as during an outage; from 1s to 24h
+        #[arg(long, default_value = "15m", value_parser = duration_ms, value_name = "DURATION")]
+        grace: u64,
+        /// Start a release instead, with the following options
+        #[arg(long)]
+        release: bool,
+        #[command(flatten)]
+        plan: Plan,
+    },
+    /// Remove the set time of a change set, which stays open
+    Unschedule(Step),
     /// As root, remove a closed change set and its values, such as a secret that was proposed by mistake
     Erase {
         /// The change set

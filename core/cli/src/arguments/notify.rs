@@ -68,9 +68,9 @@ pub struct SetNotify {
     pub prefix: String,
     /// Kinds of change to report, of put and delete [default: all]
     ///
-    /// The steps of change sets are reported only if they are named: proposed, approved, rejected, published and
-    /// discarded, and of a release: released, advanced, paused, resumed and withdrawn. The kinds emergency and
-    /// protection are always reported.
+    /// The steps of change sets are reported only if they are named: proposed, approved, rejected, scheduled,
+    /// unscheduled, published and discarded, and of a release: released, advanced, paused, resumed and withdrawn. The
+    /// kinds emergency, protection and missed are always reported.
     #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "KIND,…")]
     pub kinds: Vec<NotificationKind>,
     /// Include the old and new values, except sealed ones

@@ -1,6 +1,6 @@
 //! `cfgctl change`.
 
-use cfgstore_client::{ChangeSet, Client, Range};
+use cfgstore_client::{ChangeSet, Client, Range, Schedule};
 
 use crate::arguments::{ChangeSetCommand, Connection, Wait};
 use crate::clients::{connect, connect_with_keyring};
@@ -32,6 +32,25 @@ pub async fn run(
             let text = format!("change set {id} erased; its values leave the store with the next compaction");
             return output.print(text, serde_json::json!({ "id": id, "erased": true }));
         }
+        ChangeSetCommand::Schedule {
+            id,
+            at,
+            grace,
+            release,
+            plan,
+        } => {
+            let schedule = Schedule {
+                at_unix_ms: at.0,
+                // The server would take 0 for its default.
+                grace_ms: grace.max(1),
+                release: release.then(|| plan.into()),
+            };
+            match client.schedule(id, schedule).await {
+                Ok(set) => set,
+                Err(error) => return Err(explain_refusal(client, id, error, output).await),
+            }
+        }
+        ChangeSetCommand::Unschedule(step) => client.unschedule(step.id, &step.comment).await?,
         ChangeSetCommand::Approve(step) => client.approve(step.id, &step.comment).await?,
         ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
         ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,

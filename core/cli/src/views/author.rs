@@ -7,8 +7,10 @@ use serde::Serialize;
 pub fn author_text(author: &Author) -> String {
     match author.name() {
         "" => "unknown".to_owned(),
-        // A client can choose this name too, but it has an address.
-        "judge" if author.user.is_empty() && author.address.is_empty() => "the judge".to_owned(),
+        // A client can choose these names too, but it has an address.
+        name @ ("judge" | "scheduler") if author.user.is_empty() && author.address.is_empty() => {
+            format!("the {name}")
+        }
         name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
         name => name.escape_debug().to_string(),
     }

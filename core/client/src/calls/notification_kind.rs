@@ -34,6 +34,12 @@ kinds! {
         Resumed = 12 as "resumed",
         /// A release was taken back.
         Withdrawn = 13 as "withdrawn",
+        /// A change set got a set time.
+        Scheduled = 14 as "scheduled",
+        /// A user removed that time.
+        Unscheduled = 15 as "unscheduled",
+        /// A change set could not go ahead at its time. Every rule for one of its keys reports this.
+        Missed = 16 as "missed",
     }
 }
 

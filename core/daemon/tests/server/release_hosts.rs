@@ -253,8 +253,7 @@ async fn the_steps_of_a_restored_store_are_void() {
             success: writes.into(),
             ..Default::default()
         },
-        consent: Box::default(),
-        is_sticky: false,
+        ..Publication::default()
     });
     let mut backup = Store::new();
     backup.apply(0, &Caller::internal(), &command).unwrap();

@@ -97,7 +97,7 @@ fn a_restored_store_has_the_frozen_keys_and_the_implied_rights_of_its_level() {
             Command::Release(Publication {
                 txn,
                 consent,
-                is_sticky: false,
+                ..Publication::default()
             }),
             true,
         ),

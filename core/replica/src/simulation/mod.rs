@@ -22,6 +22,7 @@ mod releases;
 mod runs;
 mod scenarios;
 mod sessions;
+mod set_times;
 mod syscalls;
 mod workload;
 mod world;

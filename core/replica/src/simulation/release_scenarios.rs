@@ -12,10 +12,14 @@ use super::world::{FIRST, World, random};
 /// The time within which the clients must reach a move, or end a release.
 const PATIENCE_MS: u64 = 600_000;
 /// The length of a fault. It exceeds the election timeout.
-const LASTS_MS: u64 = 3_000;
+pub(super) const LASTS_MS: u64 = 3_000;
 
 /// Runs until `is_reached`. Returns `false` after a violation.
-fn run_until(world: &mut World, what: &str, mut is_reached: impl FnMut(&mut World) -> bool) -> bool {
+pub(super) fn run_until(
+    world: &mut World,
+    what: &str,
+    mut is_reached: impl FnMut(&mut World) -> bool,
+) -> bool {
     let deadline = world.now_ms + PATIENCE_MS;
     while checks::violation().is_none() && !is_reached(world) {
         if world.now_ms > deadline {
@@ -78,7 +82,7 @@ fn strike_at_every_move(world: &mut World, strike: impl Fn(&mut World, usize)) -
     checks::counts()
 }
 
-fn isolate(world: &mut World, host: usize) {
+pub(super) fn isolate(world: &mut World, host: usize) {
     faults::links(world, LASTS_MS, faults::cut, |from, to| {
         from == host || to == host
     });

@@ -101,7 +101,7 @@ pub(super) fn write_candidate(release: i64, key: &[u8], value: Option<&[u8]>) ->
     write(canary_key(key), Some(Candidate { release, value }.encode()))
 }
 
-fn unchanged(state: &State, key: &[u8]) -> Compare {
+pub(super) fn unchanged(state: &State, key: &[u8]) -> Compare {
     Compare {
         key: key.to_vec().into(),
         range_end: Bytes::new(),
@@ -121,7 +121,7 @@ fn command(id: i64, proposed: Move, compare: Vec<Compare>, success: Vec<TxnOp>) 
     Command::Release(Publication {
         txn,
         consent,
-        is_sticky: false,
+        ..Publication::default()
     })
 }
 
@@ -193,6 +193,6 @@ fn intrude(state: &State, id: i64) -> Command {
     Command::Publish(Publication {
         txn,
         consent,
-        is_sticky: false,
+        ..Publication::default()
     })
 }

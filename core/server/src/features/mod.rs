@@ -12,6 +12,7 @@ mod monitoring;
 mod notifications;
 mod protection;
 mod releases;
+mod schedules;
 mod schemas;
 
 use std::sync::Arc;
@@ -29,14 +30,17 @@ pub(crate) struct Features {
     pub notifications: Arc<notifications::Notifier>,
     pub protection: protection::ProtectionService,
     pub releases: Arc<releases::Releases>,
+    pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
 }
 
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
     monitoring::start(ctx, tasks);
     let (change_sets, hosts) = (change_sets::start(ctx, mirror), hosts::start(ctx, mirror, tasks));
+    let releases = releases::start(ctx, mirror, (&change_sets, &hosts), tasks);
     Arc::new(Features {
-        releases: releases::start(ctx, mirror, (&change_sets, &hosts), tasks),
+        schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
+        releases,
         change_sets,
         history: history::start(ctx, mirror),
         hosts,

@@ -189,6 +189,8 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/List" => method!(features.change_sets.list, single => single),
         "/cfgstore.v1.ChangeSets/Review" => method!(features.releases.review, single => single),
         "/cfgstore.v1.ChangeSets/Publish" => method!(features.change_sets.publish, single => single),
+        "/cfgstore.v1.ChangeSets/Schedule" => method!(features.schedules.schedule, single => single),
+        "/cfgstore.v1.ChangeSets/Unschedule" => method!(features.schedules.unschedule, single => single),
         "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
         "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),
         "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),

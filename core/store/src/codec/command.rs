@@ -78,6 +78,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 txn,
                 consent,
                 is_sticky,
+                sets_time,
             } = publication;
             let is_release = matches!(command, Command::Release(_));
             encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
@@ -86,7 +87,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             for approver in &consent.approvers {
                 put_bytes(out, approver.as_bytes());
             }
-            out.push(flags([consent.emergency, *is_sticky]));
+            out.push(flags([consent.emergency, *is_sticky, *sets_time]));
         }
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
@@ -308,7 +309,7 @@ impl Decoder<'_> {
     fn publication(&mut self) -> Result<Publication, DecodeError> {
         let (txn, author) = (self.txn(1)?, self.input.string()?);
         let approvers = self.list(|decoder| decoder.input.string())?;
-        let [emergency, is_sticky] = self.input.flags()?;
+        let [emergency, is_sticky, sets_time] = self.input.flags()?;
         let consent = Box::new(Consent {
             author,
             approvers,
@@ -318,6 +319,7 @@ impl Decoder<'_> {
             txn,
             consent,
             is_sticky,
+            sets_time,
         })
     }
 

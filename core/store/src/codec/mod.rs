@@ -38,7 +38,8 @@
 //! operations, failure operations.
 //!
 //! Publish and Release: a transaction, `string` author, `strings` approvers, `u8` flags (bit 0 emergency; bit 1 sticky,
-//! which needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky)).
+//! which needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky); bit 2 set time, which needs
+//! [`FeatureLevel::Schedules`](crate::FeatureLevel::Schedules)).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

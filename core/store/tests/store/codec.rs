@@ -164,7 +164,7 @@ fn publication(txn: Txn) -> Publication {
     Publication {
         txn,
         consent,
-        is_sticky: false,
+        ..Publication::default()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Change sets as JSON.
 
-use cfgstore_client::{ChangeSet, ProposedChange, Requirement, Review, Violation};
+use cfgstore_client::{ChangeSet, ProposedChange, Requirement, Review, Schedule, Violation};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -26,6 +26,7 @@ pub struct Summary<'a> {
     reviews: Vec<Value>,
     requirements: Vec<Value>,
     release: Option<Value>,
+    schedule: Option<Value>,
 }
 
 #[derive(Serialize)]
@@ -63,6 +64,14 @@ impl Summary<'_> {
             json["approved_by"] = json!(requirement.approved_by);
             json
         };
+        let schedule = |schedule: &Schedule| {
+            json!({
+                "time": utc(schedule.at_unix_ms),
+                "time_unix_ms": schedule.at_unix_ms,
+                "grace_ms": schedule.grace_ms,
+                "release": schedule.release.as_ref().map(super::release_json::plan),
+            })
+        };
         Summary {
             id: set.id,
             state: super::state_name(set),
@@ -77,6 +86,7 @@ impl Summary<'_> {
             reviews: set.reviews.iter().map(review).collect(),
             requirements: set.requirements.iter().map(requirement).collect(),
             release: set.release.as_ref().map(super::release_json::of),
+            schedule: set.schedule.as_ref().map(schedule),
         }
     }
 }

@@ -1,9 +1,20 @@
 //! A release as JSON.
 
-use cfgstore_client::{ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
+use cfgstore_client::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
 use serde_json::{Value, json};
 
 use crate::time::utc;
+
+pub fn plan(plan: &ReleasePlan) -> Value {
+    json!({
+        "steps": plan.steps,
+        "every_ms": plan.wait_ms,
+        "manual": plan.manual,
+        "min_requests": plan.min_requests,
+        "slow_ms": plan.slow_ms,
+        "max_errors": plan.max_errors,
+    })
+}
 
 pub fn of(release: &ReleaseProgress) -> Value {
     let counts = |counts: Option<RequestCounts>| {
@@ -23,17 +34,9 @@ pub fn of(release: &ReleaseProgress) -> Value {
             "stable": counts(step.stable),
         })
     };
-    let plan = release.plan.clone().unwrap_or_default();
     let verdict = Some(release.verdict()).filter(|verdict| *verdict != ReleaseVerdict::None);
     json!({
-        "plan": {
-            "steps": plan.steps,
-            "every_ms": plan.wait_ms,
-            "manual": plan.manual,
-            "min_requests": plan.min_requests,
-            "slow_ms": plan.slow_ms,
-            "max_errors": plan.max_errors,
-        },
+        "plan": plan(&release.plan.clone().unwrap_or_default()),
         "step": release.steps.len(),
         "steps": Value::from_iter(release.steps.iter().map(step)),
         "paused": release.paused,

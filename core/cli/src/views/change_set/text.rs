@@ -37,7 +37,13 @@ fn status(set: &ChangeSet) -> String {
         () if set.requirements.iter().any(|it| it.rule.approvals > 0) => ", approved",
         () => "",
     };
-    super::state_name(set) + obstacle
+    let time = match (&set.schedule, set.reviews.last()) {
+        (Some(it), _) if it.release.is_some() => format!(", to be released at {}", utc(it.at_unix_ms)),
+        (Some(it), _) => format!(", to be published at {}", utc(it.at_unix_ms)),
+        (None, Some(last)) if last.kind == NotificationKind::Missed => ", missed its time".to_owned(),
+        (None, _) => String::new(),
+    };
+    super::state_name(set) + obstacle + &time
 }
 
 pub fn heading(set: &ChangeSet) -> String {

@@ -15,7 +15,7 @@ use crate::data::txn::Txn;
 use crate::error::{Error, Result};
 use crate::transport::call::{Call, send};
 pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
-pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review};
+pub use types::{ChangeSet, ChangeSetState, ProposedChange, Requirement, Review, Schedule};
 
 impl Client {
     /// Proposes the writes of a transaction, with values sealed as for a put. Its conditions are checked now. The
@@ -133,6 +133,25 @@ impl Client {
         let request = pb::PublishChangeSetRequest { id, emergency_reason };
         let call = Call::write("publication", b"");
         self.change_set_of(send!(self, call, ChangeSetsClient, publish, request).await)
+    }
+
+    /// Lets the leader publish a change set, or start its release, at a set time and as this caller.
+    ///
+    /// Fails now for every reason for which that step would. If the step fails later, the change set stays open, and its
+    /// last review is [`Missed`](crate::NotificationKind::Missed).
+    pub async fn schedule(&self, id: i64, schedule: Schedule) -> Result<ChangeSet> {
+        let schedule = Some(schedule);
+        let request = pb::ScheduleChangeSetRequest { id, schedule };
+        let call = Call::write("scheduling the change set", b"");
+        self.change_set_of(send!(self, call, ChangeSetsClient, schedule, request).await)
+    }
+
+    /// Removes the set time of an open change set, if it has one.
+    pub async fn unschedule(&self, id: i64, comment: &str) -> Result<ChangeSet> {
+        let comment = checked_comment(comment.as_bytes())?.to_owned();
+        let request = pb::UnscheduleChangeSetRequest { id, comment };
+        let call = Call::write("unscheduling the change set", b"");
+        self.change_set_of(send!(self, call, ChangeSetsClient, unschedule, request).await)
     }
 
     /// Deletes the values of a closed change set, which the other calls then no longer find. Only root may do so.

@@ -12,6 +12,7 @@ use crate::data::keyspace::Keyspace;
 use crate::error::{Error, ErrorKind, Result};
 use crate::violations::Violations;
 
+pub use cfgstore_proto::cfgstore::v1::Schedule;
 pub use cfgstore_proto::cfgstore::v1::change_set::State as ChangeSetState;
 
 /// A proposal and its reviews, at the moment of a call.
@@ -45,6 +46,8 @@ pub struct ChangeSet {
     pub requirements: Vec<Requirement>,
     /// Set from the start of a release on. Only the calls for releases have the counts and the verdict of a running step.
     pub release: Option<ReleaseProgress>,
+    /// Set while an open change set waits for its time.
+    pub schedule: Option<Schedule>,
     /// Whether the caller may start a release, or control the running one.
     pub may_release: bool,
 }
@@ -122,6 +125,7 @@ impl ChangeSet {
             conflicts: wire.conflicts,
             requirements: wire.requirements.into_iter().map(requirement).collect(),
             release: wire.release,
+            schedule: wire.schedule,
             may_release: wire.may_release,
         })
     }

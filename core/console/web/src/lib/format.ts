@@ -19,7 +19,8 @@ export function formatSize(bytes: number | bigint): string {
 }
 
 export function authorName(author: Author | undefined): string {
-  // Every client has a user or an address, so none can pass for the leader's judge of releases.
-  if (author?.client === "judge" && !author.user && !author.address) return "the judge";
+  // Every client has a user or an address, so none can pass for a task of the leader.
+  const isTask = author?.client === "judge" || author?.client === "scheduler";
+  if (isTask && !author.user && !author.address) return `the ${author.client}`;
   return author?.user || (author?.client && `${author.client} (unverified)`) || author?.address || "unknown";
 }

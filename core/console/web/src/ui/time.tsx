@@ -7,6 +7,19 @@ setInterval(() => {
 
 const dates = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
 
+const zoned = new Intl.DateTimeFormat("en-GB", {
+  weekday: "short",
+  day: "numeric",
+  month: "short",
+  year: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  timeZoneName: "short",
+});
+
+/** Names the weekday and the reader's time zone, for a time on which somebody plans. */
+export const showWithZone = (unixMs: bigint | number): string => zoned.format(Number(unixMs));
+
 function ago(unixMs: number): string | undefined {
   const minutes = Math.floor((now.value - unixMs) / 60_000);
   if (minutes < -2 || minutes >= 24 * 60) return undefined;

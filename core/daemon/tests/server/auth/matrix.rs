@@ -118,6 +118,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Releases/Advance", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("Releases/Pause", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("Releases/Withdraw", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
+    ("ChangeSets/Schedule", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
+    ("ChangeSets/Unschedule", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),

@@ -47,20 +47,23 @@ async fn nothing_changes_while_an_older_member_remains() {
 async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
-    for (is_sticky, older, level) in [
-        (false, FeatureLevel::ServerKeys, FeatureLevel::Releases),
-        (true, FeatureLevel::Releases, FeatureLevel::Sticky),
+    for (older, level) in [
+        (FeatureLevel::ServerKeys, FeatureLevel::Releases),
+        (FeatureLevel::Releases, FeatureLevel::Sticky),
+        (FeatureLevel::Sticky, FeatureLevel::Schedules),
     ] {
         let member_id = add_older_member(member, older).await;
-        let (txn, consent) = Default::default();
         let release = Command::Release(Publication {
-            txn,
-            consent,
-            is_sticky,
+            is_sticky: level == FeatureLevel::Sticky,
+            sets_time: level == FeatureLevel::Schedules,
+            ..Publication::default()
         });
         let refused = member.propose(Caller::internal(), release.clone()).await;
         assert_eq!(refused.unwrap_err(), ProposeError::MemberTooOld { member_id });
-        assert_eq!(member.state().auth().has_releases(), is_sticky);
+        assert_eq!(
+            member.state().auth().has_releases(),
+            older >= FeatureLevel::Releases
+        );
 
         member.remove_member(member_id).await.unwrap();
         member.propose(Caller::internal(), release).await.unwrap();

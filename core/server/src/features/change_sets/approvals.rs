@@ -1,7 +1,7 @@
 //! Keeps a new user from inheriting the approvals of a deleted one with the same name.
 
 use cfgstore_proto::cfgstore::v1::change_set_step::Kind;
-use cfgstore_store::{AuthCommand, Caller, Command, State, Txn};
+use cfgstore_store::{AuthCommand, Caller, Command, State};
 use tonic::Status;
 
 use super::{records, steps};
@@ -39,12 +39,7 @@ fn plan(state: &State, name: &str) -> Vec<Command> {
         let mut approvals = set.steps.iter_mut().filter(|step| step.kind() == Kind::Approved);
         if let Some(approval) = approvals.find(|step| step.user == name) {
             approval.user.clear();
-            let txn = Txn {
-                compare: vec![records::unchanged(records::state_key(set.id), set.revision)],
-                success: vec![records::put_state(set)],
-                failure: Vec::new(),
-            };
-            commands.push(steps::even_if_full(state, txn));
+            commands.push(steps::even_if_full(state, records::rewrite(set)));
         }
     }
     commands

@@ -8,12 +8,13 @@ mod proposal;
 pub(super) mod records;
 mod room;
 pub(super) mod steps;
-mod turn;
+pub(super) mod turn;
 pub(super) mod view;
 
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, Command, State, Txn};
 use pb::change_set_step::Kind;
 use pb::review_change_set_request::Verdict;
@@ -56,6 +57,44 @@ pub(super) struct Plan {
     pub cost_bytes: usize,
     /// Replaces the caller's comment in the history.
     pub comment: Option<String>,
+}
+
+impl Plan {
+    /// Returns the plan for a step that has been taken already.
+    pub fn unchanged(set: pb::ChangeSet) -> Plan {
+        Plan {
+            set,
+            command: None,
+            cost_bytes: 0,
+            comment: None,
+        }
+    }
+
+    /// Fails if the store has no room for the step.
+    pub async fn check_quota(&self, ctx: &Context) -> Result<(), Status> {
+        match self.cost_bytes > 0 && self.command.as_ref().is_some_and(Command::grows) {
+            true => ctx.check_quota(self.cost_bytes).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Proposes a decision of the leader in the term of `mandate`. Returns the step, unless another one came first.
+    pub async fn enact(
+        mut self,
+        ctx: &Context,
+        mandate: Mandate,
+        caller: Caller,
+    ) -> Result<Option<pb::ChangeSetStep>, Status> {
+        let Some(command) = self.command else {
+            return Ok(None);
+        };
+        let caller = Caller {
+            comment: self.comment,
+            ..caller
+        };
+        let was_applied = edit::was_applied(&ctx.propose_as_leader(mandate, caller, command).await?)?;
+        Ok(self.set.steps.pop().filter(|_| was_applied))
+    }
 }
 
 /// The gRPC methods.
@@ -184,10 +223,7 @@ impl ChangeSets {
             let Some(command) = &plan.command else {
                 return Ok(plan.set);
             };
-            // A withdrawal must work in a full store.
-            if command.grows() && plan.cost_bytes > 0 {
-                self.ctx.check_quota(plan.cost_bytes).await?;
-            }
+            plan.check_quota(&self.ctx).await?;
             // The store asks for the permission to write the keys, which a reviewer who withdraws a release may lack.
             let is_withdrawal = plan.set.state() == pb::change_set::State::Withdrawn;
             let caller = Caller {
@@ -220,7 +256,10 @@ impl ChangeSets {
         described.unwrap_or_else(|_| {
             Response::new(pb::ChangeSetResponse {
                 header: Some(self.ctx.current_header()),
-                change_set: Some(stored),
+                change_set: Some(pb::ChangeSet {
+                    scheduler: None,
+                    ..stored
+                }),
             })
         })
     }

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Compare, CompareTarget, DeleteRange, KeyRange, Put, Record, State, TxnOp};
+use cfgstore_store::{Compare, CompareTarget, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp};
 use prost::Message;
 
 use crate::context::PUT_COST_BYTES;
@@ -54,13 +54,26 @@ pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {
     decode(state, state.get(&state_key(id))?)
 }
 
-pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
+fn all(state: &State) -> Vec<&Record> {
     let mut records = Vec::new();
     state.each_key(KeyRange::new(PREFIX.as_bytes(), END.as_bytes()), |record| {
         records.push(record);
         ControlFlow::Continue(())
     });
     records
+}
+
+/// Returns the revision of the newest step of any change set.
+pub fn last_revision(state: &State) -> i64 {
+    all(state)
+        .into_iter()
+        .map(Record::mod_revision)
+        .max()
+        .unwrap_or(0)
+}
+
+pub fn newest_first(state: &State) -> impl Iterator<Item = pb::ChangeSet> {
+    all(state)
         .into_iter()
         .rev()
         .filter_map(|record| decode(state, record))
@@ -91,6 +104,15 @@ pub fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
 pub fn put_state(set: pb::ChangeSet) -> TxnOp {
     let stored = pb::ChangeSet { revision: 0, ..set };
     write(state_key(stored.id), Some(stored.encode_to_vec().into()))
+}
+
+/// Stores a change set again, unless another step has come since its `revision`.
+pub fn rewrite(set: pb::ChangeSet) -> Txn {
+    Txn {
+        compare: vec![unchanged(state_key(set.id), set.revision)],
+        success: vec![put_state(set)],
+        failure: Vec::new(),
+    }
 }
 
 /// Requires a key's revision, where 0 means that the key does not exist.

@@ -59,6 +59,20 @@ pub fn violations(ctx: &Context, state: &Store, differences: &[pb::Difference]) 
     ctx.validator.violations(state, &Command::Txn(txn))
 }
 
+/// Fails if publishing would violate a schema. The caller must be on a worker.
+pub fn check_schemas(ctx: &Context, view: &View<'_>) -> Result<(), Status> {
+    match violations(ctx, view.state, &view.differences) {
+        found if found.count > 0 => Err(crate::violations::refusal(found)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the sentence with which the leader explains a step of its own.
+pub fn because(effect: &str, cause: &Status) -> String {
+    let cause = cause.message().trim_start_matches("cfgstore: ");
+    format!("{effect}: {}.", one_line(cause, 200))
+}
+
 pub fn cost_of_values(view: &View<'_>) -> usize {
     let cost = |difference: &pb::Difference| PUT_COST_BYTES + difference.encoded_len();
     view.differences.iter().map(cost).sum()
@@ -129,18 +143,17 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
         return Ok(plan);
     }
     check_open(set)?;
-    if kind == Kind::Approved && set.steps.len() > MAX_APPROVERS {
+    if kind == Kind::Approved && view.consent().approvers.len() >= MAX_APPROVERS {
         return Err(Status::resource_exhausted(format!(
             "cfgstore: a change set takes at most {MAX_APPROVERS} approvals; publish it, or propose a new one"
         )));
     }
     plan.set.set_state(next);
+    if next != State::Open {
+        (plan.set.schedule, plan.set.scheduler) = (None, None);
+    }
     plan.set.steps.push(step(kind, view.caller, comment));
-    let txn = Txn {
-        compare: vec![records::unchanged(records::state_key(id), set.revision)],
-        success: vec![records::put_state(plan.set.clone())],
-        failure: Vec::new(),
-    };
+    let txn = records::rewrite(plan.set.clone());
     plan.command = Some(if next == State::Published {
         plan.cost_bytes += cost_of_values(view);
         plan.comment = Some(match kind {
@@ -167,8 +180,7 @@ pub fn even_if_full(state: &Store, mut txn: Txn) -> Command {
     txn.success.push(records::write(release_key(0).into(), None));
     Command::Release(Publication {
         txn,
-        consent: Box::default(),
-        is_sticky: false,
+        ..Publication::default()
     })
 }
 
@@ -204,6 +216,6 @@ fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),
-        is_sticky: false,
+        ..Publication::default()
     }))
 }

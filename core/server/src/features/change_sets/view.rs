@@ -166,6 +166,7 @@ impl<'a> View<'a> {
     /// Returns the message for the caller, without the violations.
     pub fn into_message(mut self) -> pb::ChangeSet {
         let mut set = self.set.clone();
+        set.scheduler = None;
         set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
         set.may_reject = !records::is_closed(&set) && self.check_rejecter().is_ok();
         if set.state() == pb::change_set::State::Open {

@@ -9,7 +9,7 @@ use cfgstore_store::{KeyRange, LoggedChange, PROTECT_PREFIX, Record, State, pref
 use crate::features::change_sets::records;
 
 /// The kinds with their numbers in `Notification.kinds`.
-pub(super) const KINDS: [(EventKind, i32); 12] = [
+pub(super) const KINDS: [(EventKind, i32); 15] = [
     (EventKind::Proposed, Step::Proposed as i32),
     (EventKind::Approved, Step::Approved as i32),
     (EventKind::Rejected, Step::Rejected as i32),
@@ -22,6 +22,9 @@ pub(super) const KINDS: [(EventKind, i32); 12] = [
     (EventKind::Paused, Step::Paused as i32),
     (EventKind::Resumed, Step::Resumed as i32),
     (EventKind::Withdrawn, Step::Withdrawn as i32),
+    (EventKind::Scheduled, Step::Scheduled as i32),
+    (EventKind::Unscheduled, Step::Unscheduled as i32),
+    (EventKind::Missed, Step::Missed as i32),
 ];
 
 pub(super) fn kind_of(number: i32) -> Option<EventKind> {

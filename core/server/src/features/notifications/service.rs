@@ -44,11 +44,11 @@ impl Notifier {
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         if !rule.events.is_empty() {
             // An older leader would misread the rule, so this raises the feature level first.
-            let raise = match rule.events.iter().any(|kind| kind.is_of_release()) {
+            let sets_time = rule.events.iter().any(|kind| kind.is_of_schedule());
+            let raise = match sets_time || rule.events.iter().any(|kind| kind.is_of_release()) {
                 true => Command::Release(Publication {
-                    txn: Txn::default(),
-                    consent: Box::default(),
-                    is_sticky: false,
+                    sets_time,
+                    ..Publication::default()
                 }),
                 false => Command::ServerTxn(Txn::default()),
             };

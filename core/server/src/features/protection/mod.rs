@@ -164,8 +164,7 @@ impl ProtectionService {
         let command = match needs_releases {
             true => Command::Release(Publication {
                 txn,
-                consent: Box::default(),
-                is_sticky: false,
+                ..Publication::default()
             }),
             false => Command::ServerTxn(txn),
         };

@@ -14,9 +14,9 @@ use super::Releases;
 use super::fleet::Fleet;
 use super::plan::ReleasePlan;
 use super::steps::{Steps, running};
+use crate::features::change_sets::steps::{because, check_schemas};
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, confidential};
-use crate::features::history::edit;
 use crate::workers::Workers;
 
 /// The time between two looks while a release runs. It adds to the time until a withdrawal.
@@ -116,21 +116,15 @@ pub(super) async fn run(releases: Arc<Releases>) {
     }
 }
 
-fn because(effect: &str, cause: &Status) -> String {
-    let cause = cause.message().trim_start_matches("cfgstore: ");
-    format!("{effect}: {}.", cfgstore_notify::one_line(cause, 200))
-}
-
-fn caller(comment: Option<String>) -> Caller {
+fn caller() -> Caller {
     Caller {
         client: Some("judge".to_owned()),
-        comment,
         ..Caller::internal()
     }
 }
 
 fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> Result<Option<Plan>, Status> {
-    let caller = caller(None);
+    let caller = caller();
     let view = View::find(state, &caller, id)?;
     let fleet = Fleet::of(&releases.hosts, &view, releases.ctx.cluster_id());
     let steps = Steps {
@@ -176,7 +170,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
         Verdict::Passed if !facts.is_held => {
             let is_last = facts.steps.len() == plan.steps.len();
             let checked = if is_last {
-                releases.check_schemas(&view)
+                check_schemas(&releases.ctx, &view)
             } else {
                 Ok(())
             };
@@ -195,31 +189,14 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
 }
 
 async fn enact(releases: &Releases, mandate: Mandate, decision: Option<Plan>) -> Result<(), Status> {
-    let Some(Plan {
-        set,
-        command: Some(command),
-        cost_bytes,
-        comment,
-    }) = decision
-    else {
+    let Some(plan) = decision else {
         return Ok(());
     };
-    if command.grows() {
-        releases.ctx.check_quota(cost_bytes).await?;
-    }
-    let outcome = releases
-        .ctx
-        .propose_as_leader(mandate, caller(comment), command)
-        .await?;
-    if edit::was_applied(&outcome)? {
-        let step = set.steps.last().cloned().unwrap_or_default();
+    plan.check_quota(&releases.ctx).await?;
+    let release = plan.set.id;
+    if let Some(step) = plan.enact(&releases.ctx, mandate, caller()).await? {
         let decision = step.kind().as_str_name().to_lowercase();
-        tracing::info!(
-            release = set.id,
-            decision,
-            reason = step.comment,
-            "the judge has decided"
-        );
+        tracing::info!(release, decision, reason = step.comment, "the judge has decided");
         releases.count_decision(step.kind());
     }
     Ok(())

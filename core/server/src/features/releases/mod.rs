@@ -27,7 +27,6 @@ use crate::grpc::Request;
 use crate::host::mirror::Mirror;
 use crate::metrics::{Collector, Samples, catalog};
 use crate::tasks::Tasks;
-use crate::violations;
 use fleet::Fleet;
 use plan::ReleasePlan;
 use steps::Steps;
@@ -74,19 +73,10 @@ pub(super) fn start(
 /// The gRPC methods.
 impl Releases {
     pub async fn start(self: &Arc<Self>, request: Request<pb::StartReleaseRequest>) -> Reply {
-        let (plan, own) = (ReleasePlan::read(&request.get_ref().plan)?, self.clone());
-        let start = move |steps: &Steps<'_>| {
-            steps.view.check_writer()?;
-            let planned = steps.start(&plan)?;
-            own.check_size(steps.view)?;
-            own.check_schemas(steps.view).map(|()| planned)
-        };
+        let plan = self.starter(request.get_ref().id, &request.get_ref().plan)?;
         let (id, caller) = (request.get_ref().id, request.caller());
         request.describe(|_| format!("release {id}, start"));
-        let stored = self
-            .change_sets
-            .run_in_turn(&caller, self.planner(id, start))
-            .await?;
+        let stored = self.change_sets.run_in_turn(&caller, plan).await?;
         self.confirm(&request, stored).await
     }
 
@@ -154,6 +144,22 @@ impl Releases {
 }
 
 impl Releases {
+    /// Returns the function that plans the start of a release, with all its checks. It must run on a worker.
+    pub(super) fn starter(
+        self: &Arc<Self>,
+        id: i64,
+        plan: &Option<pb::ReleasePlan>,
+    ) -> Result<impl Fn(&State, &Caller) -> Result<Plan, Status> + use<>, Status> {
+        let (plan, own) = (ReleasePlan::read(plan)?, self.clone());
+        Ok(self.planner(id, move |steps| {
+            steps.view.check_writer()?;
+            let planned = steps.start(&plan)?;
+            own.check_size(steps.view)?;
+            // Candidates lie outside every schema, so this checks them under their real keys.
+            change_sets::steps::check_schemas(&own.ctx, steps.view).map(|()| planned)
+        }))
+    }
+
     async fn step<T>(
         self: &Arc<Self>,
         request: &Request<T>,
@@ -227,14 +233,6 @@ impl Releases {
             header: Some(self.ctx.header(state.revision())),
             change_set: Some(set),
         }))
-    }
-
-    /// Candidates lie outside every schema, so this checks them under their real keys. The caller must be on a worker.
-    fn check_schemas(&self, view: &View<'_>) -> Result<(), Status> {
-        match change_sets::steps::violations(&self.ctx, view.state, &view.differences) {
-            found if found.count > 0 => Err(violations::refusal(found)),
-            _ => Ok(()),
-        }
     }
 
     /// The publication names each key three times, so it is larger than the start. It must fit into the log too.

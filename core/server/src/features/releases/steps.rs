@@ -248,12 +248,7 @@ impl Steps<'_> {
     }
 
     fn unchanged(&self) -> Plan {
-        Plan {
-            set: self.view.set.clone(),
-            command: None,
-            cost_bytes: 0,
-            comment: None,
-        }
+        Plan::unchanged(self.view.set.clone())
     }
 
     fn command(
@@ -266,7 +261,7 @@ impl Steps<'_> {
     ) -> Plan {
         let mut set = self.view.set.clone();
         compare.push(records::unchanged(records::state_key(set.id), set.revision));
-        set.release = Some(release);
+        (set.release, set.schedule, set.scheduler) = (Some(release), None, None);
         set.steps.push(steps::step(kind, self.view.caller, comment));
         set.set_state(match kind {
             Kind::Published => State::Published,
@@ -286,7 +281,7 @@ impl Steps<'_> {
             command: Some(Command::Release(Publication {
                 txn,
                 consent: Box::new(consent),
-                is_sticky: false,
+                ..Publication::default()
             })),
             comment: None,
         }

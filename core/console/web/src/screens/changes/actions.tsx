@@ -9,12 +9,14 @@ import { Button, Dialog } from "../../ui";
 import { NEW_PLAN, type PlanForm } from "../release/plan";
 import { StartDialog } from "../release/start-dialog";
 import { description } from "./draft";
+import { ScheduleDialog, type ScheduleForm } from "./schedule-dialog";
 import { StepDialog, type StepForm } from "./step-dialog";
 import { demandsRelease, isMet } from "./summary";
 
 export function Actions({ set }: { set: ChangeSet }) {
   const [form, open] = storedForm<StepForm>(`step:${set.id}`);
   const [plan, openPlan] = storedForm<PlanForm>(`plan:${set.id}`);
+  const [time, openTime] = storedForm<ScheduleForm>(`time:${set.id}`);
   const ask = (step: StepForm["step"]) => () => open({ step, comment: "" });
   const sound = !set.conflicts && !set.violations?.count;
   const approved = set.requirements.every(isMet);
@@ -45,6 +47,12 @@ export function Actions({ set }: { set: ChangeSet }) {
           Approve
         </Button>
       )}
+      {set.schedule && (set.may_publish || set.may_reject) && <Button onClick={ask("unschedule")}>Unschedule</Button>}
+      {!set.schedule && set.may_publish && (
+        <Button disabled={!ready} onClick={() => openTime({ ...NEW_PLAN, at: "", release: needsRelease })}>
+          Schedule
+        </Button>
+      )}
       {set.may_release && set.state === "OPEN" && (
         <Button
           kind={ready && needsRelease ? "primary" : undefined}
@@ -65,6 +73,7 @@ export function Actions({ set }: { set: ChangeSet }) {
         </Button>
       )}
       {form && <StepDialog set={set} form={form} />}
+      {time && <ScheduleDialog set={set} form={time} />}
       {plan && <StartDialog set={set} form={plan} />}
     </>
   );

@@ -7,7 +7,7 @@ import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
 import { DifferenceCard } from "./difference";
 import { Checks, Steps } from "./progress";
-import { Byline, POLLED, StateBadge, titleOf } from "./summary";
+import { Byline, dueText, POLLED, StateBadge, titleOf } from "./summary";
 
 export function ChangeSetPage({ id }: { id: bigint }) {
   const load = useLoad(async (signal) => (await call("changesets/get", { id }, { signal })).change_set, [id], POLLED);
@@ -45,6 +45,7 @@ function Content({ set }: { set: ChangeSet }) {
   return (
     <>
       {isReleased(set) && <ReleaseNotice link set={set} />}
+      {set.schedule && <Notice>{dueText(set.schedule)} The checks below must still pass then.</Notice>}
       {set.state === "PUBLISHED" && (
         <Notice tone="good">
           These changes took effect in{" "}

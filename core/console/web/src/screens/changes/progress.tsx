@@ -18,6 +18,9 @@ const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
   PAUSED: ["paused the release", "warn", "pause"],
   RESUMED: ["resumed the release", "info", "play"],
   WITHDRAWN: ["withdrew the release", "bad", "undo"],
+  SCHEDULED: ["set a time", "info", "activity"],
+  UNSCHEDULED: ["removed the time", "neutral", "undo"],
+  MISSED: ["could not go ahead at the set time", "bad", "alert"],
 };
 
 interface ItemProps {

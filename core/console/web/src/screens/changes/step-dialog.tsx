@@ -5,7 +5,7 @@ import { href, navigate } from "../../state/router";
 import { Dialog, TextField, toast } from "../../ui";
 
 export interface StepForm {
-  step: "approve" | "reject" | "discard" | "publish" | "emergency" | "erase";
+  step: "approve" | "reject" | "discard" | "publish" | "unschedule" | "emergency" | "erase";
   comment: string;
 }
 
@@ -44,6 +44,12 @@ const STEPS: Record<StepForm["step"], Step> = {
     done: "published",
     effect: "All changes take effect in one revision. Applications see them at their next request.",
     send: (id) => call("changesets/publish", { id }),
+  },
+  unschedule: {
+    action: "Unschedule",
+    done: "unscheduled",
+    effect: "Nothing happens at its set time, and it stays open.",
+    send: (id, comment) => call("changesets/unschedule", { id, comment }),
   },
   emergency: {
     action: "Publish",

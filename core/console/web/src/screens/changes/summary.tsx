@@ -1,8 +1,8 @@
-import type { ChangeSet, Requirement } from "../../api";
+import type { ChangeSet, Requirement, Schedule } from "../../api";
 import { showKey } from "../../lib/bytes";
 import { authorName, count } from "../../lib/format";
 import { href } from "../../state/router";
-import { Badge, Time } from "../../ui";
+import { Badge, showWithZone, Time } from "../../ui";
 
 /** Change sets have no watch. */
 export const POLLED = { live: false, pollMs: 2000 } as const;
@@ -11,6 +11,9 @@ const TITLE_LENGTH = 100;
 export const isMet = ({ rule, approved_by }: Requirement): boolean => approved_by.length >= (rule?.approvals ?? 0);
 
 export const demandsRelease = (set: ChangeSet): boolean => set.requirements.some(({ rule }) => rule?.require_release);
+
+export const dueText = ({ at_unix_ms, release }: Schedule): string =>
+  `${release ? "Its release starts" : "It is published"} on ${showWithZone(at_unix_ms)}.`;
 
 export function titleOf({ description }: ChangeSet): string {
   const line = [...description.trim().replace(/\n.*/s, "")];
@@ -27,6 +30,8 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.state === "RELEASING") return <Badge tone="info">Releasing</Badge>;
   if (set.conflicts) return <Badge tone="bad">In conflict</Badge>;
   if (!set.requirements.every(isMet)) return <Badge tone="warn">Needs approval</Badge>;
+  if (set.schedule) return <Badge tone="info">Scheduled</Badge>;
+  if (set.steps.at(-1)?.kind === "MISSED") return <Badge tone="bad">Missed its time</Badge>;
   return <Badge tone="info">{set.steps.some(({ kind }) => kind === "APPROVED") ? "Approved" : "Open"}</Badge>;
 }
 
@@ -62,6 +67,7 @@ export function ChangeSetRows({ sets }: { sets: ChangeSet[] }) {
             <small>
               <Byline set={set} />
             </small>
+            {set.schedule && <small>{dueText(set.schedule)}</small>}
           </div>
           <StateBadge set={set} />
         </li>

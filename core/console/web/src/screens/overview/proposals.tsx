@@ -21,35 +21,43 @@ function awaitsReview({ may_approve, conflicts, requirements, steps }: ChangeSet
   return may_approve && !conflicts && (needsMyRole || !steps.some(({ kind }) => kind === "APPROVED"));
 }
 
+function due(open: ChangeSet[]): ChangeSet[] {
+  const timeOf = ({ schedule }: ChangeSet) => Number(schedule?.at_unix_ms ?? 0);
+  return open.filter(timeOf).sort((a, b) => timeOf(a) - timeOf(b));
+}
+
 export function Proposals() {
   const { user, auth_enabled, writable } = identity.value;
   return (
     <Loaded load={useLoad(readOpen, [], POLLED)}>
-      {(open) =>
-        auth_enabled && user ? (
-          <>
-            <Group title="Awaiting your review" sets={open.filter(awaitsReview)} none="Nothing awaits your review." />
-            {writable.length > 0 && (
-              <Group
-                title="Your open proposals"
-                sets={open.filter(({ steps }) => steps[0]?.user === user)}
-                none="You have no open proposal."
-              />
-            )}
-          </>
-        ) : (
-          <Group
-            title="Open change sets"
-            sets={open}
-            none="None is open. To propose one, edit keys and add them to your draft."
-          />
-        )
-      }
+      {(open) => (
+        <>
+          {open.some(({ schedule }) => schedule) && <Group title="Due" sets={due(open)} />}
+          {auth_enabled && user ? (
+            <>
+              <Group title="Awaiting your review" sets={open.filter(awaitsReview)} none="Nothing awaits your review." />
+              {writable.length > 0 && (
+                <Group
+                  title="Your open proposals"
+                  sets={open.filter(({ steps }) => steps[0]?.user === user)}
+                  none="You have no open proposal."
+                />
+              )}
+            </>
+          ) : (
+            <Group
+              title="Open change sets"
+              sets={open}
+              none="None is open. To propose one, edit keys and add them to your draft."
+            />
+          )}
+        </>
+      )}
     </Loaded>
   );
 }
 
-function Group({ title, sets, none }: { title: string; sets: ChangeSet[]; none: string }) {
+function Group({ title, sets, none }: { title: string; sets: ChangeSet[]; none?: string }) {
   return (
     <Card flush title={title} actions={<a href={href("changes")}>All change sets</a>}>
       {sets.length ? (

@@ -8,9 +8,8 @@ import { releaseHref } from "./status";
 
 /** Starting the same plan again does nothing, so the user can submit again after an outage. */
 export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form: OpenForm<PlanForm> }) {
-  const { values, field } = form;
   async function start() {
-    await call("releases/start", { id, plan: planOf(values) });
+    await call("releases/start", { id, plan: planOf(form.values) });
     navigate(releaseHref(id));
   }
   return (
@@ -19,6 +18,14 @@ export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form:
         A growing part of the requests gets the change, which is withdrawn if they fail or slow down. After the last
         step, it is published. Until then, nobody can write its <strong>{count(keys, "key")}</strong>.
       </p>
+      <PlanFields form={form} />
+    </Dialog>
+  );
+}
+
+export function PlanFields({ form: { values, field } }: { form: Pick<OpenForm<PlanForm>, "values" | "field"> }) {
+  return (
+    <>
       <TextField
         mono
         required
@@ -44,6 +51,6 @@ export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form:
           />
         </div>
       </details>
-    </Dialog>
+    </>
   );
 }

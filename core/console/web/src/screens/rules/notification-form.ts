@@ -17,6 +17,9 @@ export const KINDS = [
   "paused",
   "resumed",
   "withdrawn",
+  "scheduled",
+  "unscheduled",
+  "missed",
 ];
 const DEFAULT_KINDS = [0, 1];
 

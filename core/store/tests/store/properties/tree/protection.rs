@@ -38,7 +38,7 @@ pub fn publish(write: Command, approvers: &[&str], emergency: bool) -> Command {
     Command::Publish(Publication {
         txn,
         consent,
-        is_sticky: false,
+        ..Publication::default()
     })
 }
 

@@ -35,7 +35,7 @@ fn publication(writes: impl IntoIterator<Item = Command>) -> Publication {
     Publication {
         txn,
         consent,
-        is_sticky: false,
+        ..Publication::default()
     }
 }
 

@@ -1,0 +1,37 @@
+//! When a change set with a set time goes ahead. The leader and the simulation share this rule.
+
+/// The time of a publication, or of the start of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SetTime {
+    /// Milliseconds since 1970, by the leader's clock.
+    pub at_unix_ms: i64,
+    /// How much later it may still happen.
+    pub grace_ms: u64,
+    /// The store in which the time was set.
+    pub cluster_id: u64,
+}
+
+/// What the leader does about a [`SetTime`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// It waits.
+    Early,
+    /// It goes ahead.
+    Due,
+    /// It gives up, because nobody expects the change any more.
+    Late,
+    /// It gives up, because the change may have been published, or called off, after the backup.
+    Restored,
+}
+
+impl SetTime {
+    /// Returns what the leader of the store `cluster_id` does now.
+    pub fn moment(&self, cluster_id: u64, now_unix_ms: i64) -> Moment {
+        match () {
+            () if cluster_id != self.cluster_id => Moment::Restored,
+            () if now_unix_ms < self.at_unix_ms => Moment::Early,
+            () if now_unix_ms.abs_diff(self.at_unix_ms) <= self.grace_ms => Moment::Due,
+            () => Moment::Late,
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The leader's task, which takes the step that is due, or records why it cannot.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_os::now_unix_ms;
+use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
+use cfgstore_releases::{Moment, SetTime};
+use cfgstore_replica::Mandate;
+use cfgstore_store::{Caller, FeatureLevel, State};
+use tonic::Status;
+
+use super::{Schedules, from_wire, remove_time};
+use crate::features::change_sets::view::View;
+use crate::features::change_sets::{Plan, records, steps, turn};
+use crate::workers::Workers;
+
+/// It adds to the set time.
+const INTERVAL: Duration = Duration::from_millis(500);
+const LATE: &str = "The cluster could not take the step within the grace, as during an outage.";
+const RESTORED: &str = "The store was restored from a backup.";
+const NO_CALLER: &str =
+    "Whoever set the time has lost the user, the password or the permission to read the keys.";
+
+pub(super) async fn run(schedules: Arc<Schedules>) {
+    // Clients must not be able to delay a change by keeping the usual workers busy.
+    let (ctx, worker) = (&schedules.ctx, Workers::new(1));
+    let (mut listed_revision, mut waiting) = (0, Vec::new());
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let Some(mandate) = ctx.member.mandate() else {
+            continue;
+        };
+        let state = ctx.member.state();
+        if state.feature_level() < FeatureLevel::Schedules {
+            continue;
+        }
+        let revision = records::last_revision(&state);
+        if revision == listed_revision {
+            drop(state);
+        } else if let Ok(listed) = worker.run_when_free(move || list(&state)).await {
+            (listed_revision, waiting) = (revision, listed);
+        }
+        for &(id, time) in &waiting {
+            if time.moment(ctx.cluster_id(), now_unix_ms() as i64) != Moment::Early
+                && let Err(status) = act(&schedules, &worker, mandate, id).await
+            {
+                let reason = status.message();
+                tracing::warn!(
+                    change_set = id,
+                    reason,
+                    "a step at a set time did not take effect; retrying"
+                );
+            }
+        }
+    }
+}
+
+fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
+    let (schedule, scheduler) = set.schedule.as_ref().zip(set.scheduler.as_ref())?;
+    Some(SetTime {
+        at_unix_ms: schedule.at_unix_ms,
+        grace_ms: schedule.grace_ms,
+        cluster_id: scheduler.cluster_id,
+    })
+}
+
+/// Returns the ids with their times, in the order in which they are due.
+fn list(state: &State) -> Vec<(i64, SetTime)> {
+    let waiting = records::newest_first(state).filter_map(|set| Some((set.id, time_of(&set)?)));
+    let mut waiting = Vec::from_iter(waiting);
+    waiting.sort_by_key(|(id, time)| (time.at_unix_ms, *id));
+    waiting
+}
+
+/// An error leaves the time in place, because the step may have been taken, and may succeed in the next attempt.
+async fn act(schedules: &Arc<Schedules>, worker: &Workers, mandate: Mandate, id: i64) -> Result<(), Status> {
+    let ctx = &schedules.ctx;
+    // A leader without a majority must not append a step that would take effect after the outage.
+    ctx.linearizable().await?;
+    let step = async {
+        let (own, state) = (schedules.clone(), ctx.member.state());
+        let Some(set) = records::get(&state, id) else {
+            return Ok(None);
+        };
+        let caller = from_wire(set.scheduler.clone().unwrap_or_default());
+        let planner = caller.clone();
+        let planned = match time_of(&set).map(|time| time.moment(ctx.cluster_id(), now_unix_ms() as i64)) {
+            None | Some(Moment::Early) => return Ok(None),
+            Some(Moment::Late) => Err(LATE.to_owned()),
+            Some(Moment::Restored) => Err(RESTORED.to_owned()),
+            Some(Moment::Due) => {
+                worker
+                    .run_when_free(move || plan(&own, &state, &planner, id))
+                    .await?
+            }
+        };
+        let reason = match planned {
+            Err(reason) => reason,
+            Ok(plan) => match check_room(schedules, &plan).await {
+                Ok(()) => return plan.enact(ctx, mandate, caller).await,
+                Err(reason) => reason,
+            },
+        };
+        let leader = Caller {
+            client: Some("scheduler".to_owned()),
+            ..Caller::internal()
+        };
+        let missed = remove_time(
+            &ctx.member.state(),
+            set,
+            steps::step(Kind::Missed, &leader, &reason),
+        );
+        missed.enact(ctx, mandate, leader).await
+    };
+    // The start of a release must not overlap with a change of a role.
+    if let Some(step) = turn::take(ctx, Box::pin(step)).await? {
+        let kind = step.kind().as_str_name().to_lowercase();
+        tracing::info!(
+            change_set = id,
+            step = kind,
+            comment = step.comment,
+            "a set time has come"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the step, or the reason against it.
+fn plan(schedules: &Schedules, state: &State, caller: &Caller, id: i64) -> Result<Plan, String> {
+    let view = View::find(state, caller, id).map_err(|_| NO_CALLER)?;
+    let planned = schedules.go_ahead(&view, &view.set.schedule.clone().unwrap_or_default());
+    planned.map_err(|status| steps::because("It cannot go ahead", &status))
+}
+
+async fn check_room(schedules: &Schedules, plan: &Plan) -> Result<(), String> {
+    let ctx = &schedules.ctx;
+    match plan.check_quota(ctx).await.is_ok() && ctx.member.state().alarms().is_empty() {
+        true => Ok(()),
+        false => Err("The store is full, or has another alarm.".to_owned()),
+    }
+}
