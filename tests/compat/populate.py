@@ -2,6 +2,7 @@
 
 import json
 import tarfile
+import time
 from pathlib import Path
 
 from compat.discovery import Discovery
@@ -143,6 +144,15 @@ def add_releases(server, share):
     server.v3("releases/advance", id=6, step=1)
     server.v3("releases/withdraw", id=7, reason="wrong prices")
     server.v3("releases/advance", id=8, step=1)
+
+
+def add_set_time(server):
+    """The time of change set 9 remains only in an old revision, because it would otherwise come one day."""
+    server.cfgctl("notify", "set", "times", "--prefix", "/quiet/", "--kinds", "scheduled,missed", "--dogstatsd")
+    entries = [{"key": b64("/shop/night"), "value": b64("9")}]
+    server.v3("changesets/propose", description="für 9", apply={"entries": entries})
+    server.v3("changesets/schedule", id=9, schedule={"at_unix_ms": int(time.time() + 3600) * 1000, "release": {}})
+    server.v3("changesets/unschedule", id=9, comment="not tonight")
 
 
 def add_services(host):

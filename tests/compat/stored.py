@@ -107,6 +107,8 @@ def read_store(server, keyring, level, zookeeper=None, is_restored=False):
         content["protection"] = server.v3("protection/list")
         put = json.dumps({"key": b64("/shop/prod/1")})
         content["protection applies"] = b"protected" in server.http("/v3/kv/put", put)[1]
+    if level >= 7:
+        content["set time"] = server.v3("changesets/get", id=9)["change_set"]
     return shorten(content)
 
 

@@ -48,7 +48,7 @@ test("one user proposes, and another approves while the leader is killed", { onl
   await inspect(author, "draft");
   await button(author, "Propose 1 change").click();
   await sees(author, "0 of 1 approval by the role leads");
-  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Release in steps", "Publish"]);
+  assert.deepEqual(await actions(author), ["Copy to a new draft", "Discard", "Schedule", "Release in steps", "Publish"]);
   assert.ok(await button(author, "Publish").isDisabled());
 
   await link(card(lead, "Awaiting your review"), title).waitFor();

@@ -140,3 +140,36 @@ async fn check_room(schedules: &Schedules, plan: &Plan) -> Result<(), String> {
         false => Err("The store is full, or has another alarm.".to_owned()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+
+    /// The fixtures of `tests/compat` cannot hold a time that is still to come.
+    #[test]
+    fn a_stored_time_keeps_its_meaning() {
+        let schedule = b"\x92\x01\x06\x08\x07\x10\x09\x1a\x00";
+        let scheduler = b"\x9a\x01\x15\x0a\x01u\x12\x01l\x1a\x01c\x22\x01a\x2a\x01r\x30\x01\x38\x05\x40\x03";
+        let set = pb::ChangeSet::decode(&[&schedule[..], scheduler].concat()[..]).unwrap();
+        let time = SetTime {
+            at_unix_ms: 7,
+            grace_ms: 9,
+            cluster_id: 3,
+        };
+        assert_eq!(time_of(&set), Some(time));
+        assert!(set.schedule.unwrap().release.is_some());
+        let caller = Caller {
+            user: Some("u".into()),
+            local_user: Some("l".into()),
+            client: Some("c".into()),
+            address: Some("a".into()),
+            roles: Some(vec!["r".into()]),
+            internal: true,
+            auth_revision: 5,
+            comment: None,
+        };
+        assert_eq!(from_wire(set.scheduler.unwrap()), caller);
+    }
+}
