@@ -384,6 +384,7 @@
    <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/schedule-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/step-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/summary.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/alarms.tsx" role="src"/>
@@ -776,6 +777,8 @@
    <file name="core/notify/src/time.rs" role="src"/>
    <file name="core/notify/src/validate.rs" role="src"/>
    <file name="core/notify/src/webhook.rs" role="src"/>
+   <file name="core/oidc/Cargo.toml" role="src"/>
+   <file name="core/oidc/src/lib.rs" role="src"/>
    <file name="core/os/Cargo.toml" role="src"/>
    <file name="core/os/src/accounts.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
@@ -821,6 +824,7 @@
    <file name="core/releases/src/judge.rs" role="src"/>
    <file name="core/releases/src/lib.rs" role="src"/>
    <file name="core/releases/src/records.rs" role="src"/>
+   <file name="core/releases/src/set_time.rs" role="src"/>
    <file name="core/releases/src/steps.rs" role="src"/>
    <file name="core/releases/src/subjects.rs" role="src"/>
    <file name="core/replica/Cargo.toml" role="src"/>
@@ -923,6 +927,7 @@
    <file name="core/replica/src/simulation/runs.rs" role="src"/>
    <file name="core/replica/src/simulation/scenarios.rs" role="src"/>
    <file name="core/replica/src/simulation/sessions.rs" role="src"/>
+   <file name="core/replica/src/simulation/set_times.rs" role="src"/>
    <file name="core/replica/src/simulation/syscalls.rs" role="src"/>
    <file name="core/replica/src/simulation/workload.rs" role="src"/>
    <file name="core/replica/src/simulation/world.rs" role="src"/>
@@ -1080,6 +1085,8 @@
    <file name="core/server/src/features/releases/mod.rs" role="src"/>
    <file name="core/server/src/features/releases/plan.rs" role="src"/>
    <file name="core/server/src/features/releases/steps.rs" role="src"/>
+   <file name="core/server/src/features/schedules/mod.rs" role="src"/>
+   <file name="core/server/src/features/schedules/task.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>

@@ -327,6 +327,9 @@ namespace Cfgstore {
         case Paused = 'paused';
         case Resumed = 'resumed';
         case Withdrawn = 'withdrawn';
+        case Scheduled = 'scheduled';
+        case Unscheduled = 'unscheduled';
+        case Missed = 'missed';
     }
 
     /**
