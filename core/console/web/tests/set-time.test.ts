@@ -16,7 +16,7 @@ test("each reader sees a set time in their own zone", { only: "cluster" }, async
   await button(author, "Schedule").click();
   await fill(author, { Time: `${day}T07:45` });
   await field(author, "Start a release in steps instead").check();
-  await fill(author, { Steps: "5%, 100%" });
+  await fill(author.getByRole("dialog"), { Steps: "5%, 100%" });
   await inspect(author, "schedule-dialog");
   await answer(author);
   await sees(author, /Its release starts on .* 07:45 GMT\+5:45\./);
