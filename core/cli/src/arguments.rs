@@ -13,6 +13,7 @@ mod keys;
 mod notify;
 mod operate;
 mod paths;
+mod promote;
 mod releases;
 mod schema;
 mod security;
@@ -41,6 +42,7 @@ pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
 pub use operate::{AlarmCommand, EndpointCommand, LeaseCommand, MemberCommand, OperateCommand};
 pub use paths::{InLayers, PathWrite};
+pub use promote::{Environments, Promote, PromoteCommand};
 pub use releases::{Follow, ReleaseCommand};
 pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
@@ -91,7 +93,7 @@ Exit codes:
   3  server unavailable, or timeout        7  the lock was not acquired, or was lost
   10 any other error                       8  --wait: the change is stored, but not confirmed everywhere
   11 --follow: the release was withdrawn   9  the key is protected or frozen, or approvals are missing
-`diff`, `apply --dry-run` and `rollback --dry-run` exit with 1 if there are differences.
+`diff`, `compare`, and `apply`, `rollback` and `promote` with --dry-run exit with 1 if there are differences.
 `zookeeper import` exits with 8 if it has copied the tree, but the source still changes.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
 `exec` exits with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
@@ -162,6 +164,8 @@ pub enum Command {
     Documents(DocumentsCommand),
     #[command(flatten)]
     History(HistoryCommand),
+    #[command(flatten)]
+    Promote(PromoteCommand),
     /// Create, change and try feature flags
     #[command(subcommand)]
     Flag(FlagCommand),

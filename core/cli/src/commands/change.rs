@@ -29,13 +29,3 @@ pub async fn run(
         ChangeCommand::Exec(arguments) => exec::run(&client()?, &arguments, output).await,
     }
 }
-
-/// Ends a prefix after its last word, so that `/shop/prod` does not include `/shop/production`.
-fn closed(prefix: &str) -> String {
-    let slash = if crate::prefixes::is_open_ended(prefix) {
-        "/"
-    } else {
-        ""
-    };
-    format!("{prefix}{slash}")
-}

@@ -14,6 +14,7 @@ mod migrate;
 mod mirror;
 mod notify;
 mod operate;
+mod promote;
 mod protect;
 mod releases;
 mod schema;
@@ -87,6 +88,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Flag(command) => {
             return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
+        Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,
         Command::Change(command) => return change::run(connection, command, output).await,
         Command::Doctor(command) => return doctor::run(connection, command, output).await,

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, Transfer, TransferredKey};
 use serde_json::json;
 
-use super::closed;
 use crate::arguments::SourceAndTarget;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::closed;
 use crate::value::to_line;
 use crate::views::{hints, paths, proposal};
 

@@ -13,11 +13,11 @@ use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
 use cfgstore_common::printable;
 use serde_json::json;
 
-use super::closed;
 use super::variables::{DOTENV_KEY, Variable, Variables};
 use crate::arguments::Exec;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::{closed, is_promotion_list};
 use crate::value::to_line;
 use crate::views::hints;
 
@@ -89,6 +89,9 @@ async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Failure> 
         }
         for kv in read.kvs {
             let name = &kv.key[prefix.len()..];
+            if is_promotion_list(name, &kv.value) && !is_envelope(&kv.value) {
+                continue;
+            }
             let found = keys.entry(name.to_vec()).or_default();
             // As with several .env files, one hides only the variables that it sets.
             if found.is_empty() || layers.merges() || name == DOTENV_KEY {

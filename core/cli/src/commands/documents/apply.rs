@@ -108,7 +108,7 @@ fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Opt
         ));
     }
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
-    (!arguments.yes && deleted + plan.kept.len() == unleased).then(|| {
+    (!arguments.yes && deleted + plan.kept.len() + plan.lists == unleased).then(|| {
         format!(
             "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file for any of them; \
              add --yes to confirm",

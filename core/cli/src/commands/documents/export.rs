@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, Range};
+use cfgstore_client::{Client, KeyValue, Range};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
 
@@ -13,6 +13,7 @@ use super::names::Names;
 use crate::arguments::Export;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::is_promotion_list;
 use crate::progress::Progress;
 use crate::sys::create_new;
 use crate::value::{quoted, to_line};
@@ -28,6 +29,11 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     // Applied again, such a key would never expire.
     leased::warn("keys with a lease are not exported", &found.kvs, output);
     found.kvs.retain(|kv| kv.lease == 0);
+    let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key[arguments.prefix.len()..], &kv.value);
+    for list in found.kvs.extract_if(.., is_list) {
+        let key = to_line(&list.key);
+        output.warn(&format!("skipped {key}, the list of what is not promoted"));
+    }
     let progress = Progress::items(output, "Converting", Some(found.kvs.len() as u64));
     let format = arguments.format;
     let mut names = Names::default();

@@ -10,6 +10,7 @@ use super::source::{Document, Source, shown};
 use crate::arguments::Apply;
 use crate::failure::Failure;
 use crate::output::human_bytes;
+use crate::prefixes::is_promotion_list;
 
 /// What an entry adds to a request besides its key and value, at most.
 const ENTRY_BYTES: usize = 24;
@@ -28,6 +29,8 @@ pub struct Plan<'a> {
     pub changes: Vec<Change<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept: Vec<&'a KeyValue>,
+    /// The number of lists of what is not promoted. No file can hold one, so they are not pruned.
+    pub lists: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
     pub expiring: Vec<&'a KeyValue>,
     /// The values of all keys that remain.
@@ -79,7 +82,10 @@ impl<'a> Plan<'a> {
             .filter(|kv| kv.lease == 0 && left.contains_key(&kv.key[..]))
         {
             let mut folders = (0..kv.key.len()).filter(|&at| kv.key[at] == b'/');
-            if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {
+            if is_promotion_list(&kv.key[arguments.prefix.len()..], &kv.value) {
+                plan.wanted.insert(kv.key.clone(), kv.value.clone());
+                plan.lists += 1;
+            } else if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {
                 plan.wanted.insert(kv.key.clone(), kv.value.clone());
                 plan.kept.push(kv);
             } else {

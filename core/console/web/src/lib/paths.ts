@@ -15,6 +15,10 @@ function split(path: string): string[] {
   return segments;
 }
 
+/** Returns the segments without their escapes. */
+export const segmentsOf = (path: Bytes): string[] =>
+  split(toText(path) ?? path).map((segment) => segment.replace(/\\([.\\])/g, "$1"));
+
 /** Returns the keys in which a name may be a path, the longest first. */
 export function documentsOf(name: Bytes): Bytes[] {
   const segments = split(name);
@@ -25,8 +29,7 @@ export function documentsOf(name: Bytes): Bytes[] {
 /** `document` is the result of `JSON.parse`. */
 export function hasPath(document: unknown, path: Bytes): boolean {
   let value = document;
-  for (const segment of split(toText(path) ?? path)) {
-    const name = segment.replace(/\\([.\\])/g, "$1");
+  for (const name of segmentsOf(path)) {
     if (typeof value !== "object" || !value || !Object.prototype.propertyIsEnumerable.call(value, name)) return false;
     value = (value as Record<string, unknown>)[name];
   }

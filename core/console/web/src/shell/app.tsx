@@ -4,6 +4,7 @@ import Access from "../screens/access";
 import Activity from "../screens/activity";
 import Changes from "../screens/changes";
 import Cluster from "../screens/cluster";
+import Compare from "../screens/compare";
 import Flags from "../screens/flags";
 import Key from "../screens/key";
 import Keys from "../screens/keys";
@@ -24,6 +25,7 @@ const SCREENS = new Map<string, ComponentType>([
   ["keys", Keys],
   ["key", Key],
   ["flags", Flags],
+  ["compare", Compare],
   ["changes", Changes],
   ["release", Release],
   ["activity", Activity],

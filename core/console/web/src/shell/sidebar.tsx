@@ -12,6 +12,7 @@ const LINKS: [screen: string, label: string, icon: IconName][] = [
   ["overview", "Overview", "overview"],
   ["keys", "Keys", "folder"],
   ["flags", "Flags", "flag"],
+  ["compare", "Compare", "compare"],
   ["changes", "Change sets", "changes"],
   ["activity", "Activity", "activity"],
   ["services", "Services", "services"],

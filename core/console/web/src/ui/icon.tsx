@@ -3,6 +3,7 @@ const PATHS = {
   folder: "M3 5h6l2 3h10v11H3z",
   key: "M6 3h8l5 5v13H6zM14 3v5h5M10 13h5M10 17h5",
   flag: "M5 21V4h14l-3 5 3 5H5",
+  compare: "M4 5h6v14H4zM14 5h6v14h-6z",
   changes: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
   activity: "M12 3a9 9 0 1 0 .01 0M12 7v5l3 3",
   cluster: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",

@@ -1,0 +1,124 @@
+//! `cfgctl compare` and `cfgctl promote`.
+
+mod names;
+mod plan;
+mod report;
+mod rows;
+mod sides;
+
+use std::process::ExitCode;
+
+use cfgstore_client::{ChangeSet, Client, Error, ErrorKind, Options, Range};
+use cfgstore_common::namespace::CANARY_PREFIX;
+
+use crate::arguments::{Connection, Promote, PromoteCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::value::to_line;
+use crate::views::proposal;
+use plan::Plan;
+use sides::{Side, Sides};
+
+pub async fn run(
+    connection: &Connection,
+    command: PromoteCommand,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let environments = match &command {
+        PromoteCommand::Compare(environments) => environments,
+        PromoteCommand::Promote(promote) => &promote.environments,
+    };
+    let sides = Sides::read(connection, environments).await?;
+    let target = &sides.target;
+    let (mut names, unchanged_lists) = names::read(environments, target).await?;
+    let mut plan = Plan::new(environments, &sides, &mut names)?;
+    names::report_unknown(&names, &target.prefix, output)?;
+    if target.found.kvs.is_empty() {
+        output.warn(&format!("warning: the target {:?} has no keys", target.prefix));
+    }
+    let mut outcome = "";
+    if let PromoteCommand::Promote(arguments) = &command {
+        for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
+            row.skipped = row.skipped.or(match (&row.before, &row.after) {
+                (_, None) if !arguments.prune => Some(rows::NOT_PRUNED),
+                (Some(_), _) if arguments.missing => Some(rows::EXISTS),
+                _ => None,
+            });
+        }
+        let txn = plan.txn(unchanged_lists)?;
+        refuse_frozen(target, &plan).await?;
+        if !arguments.dry_run && plan.changed().next().is_some() {
+            let client = Client::new(Options {
+                keyring: target.keyring.clone(),
+                ..target.client.options().clone()
+            })?;
+            let proposed = client.propose(&txn, &description(arguments, &sides)).await;
+            return report_proposed(&plan, proposed.map_err(explain)?, output).await;
+        }
+        outcome = "nothing is proposed: ";
+    }
+    report::print(&plan, None, outcome, output)?;
+    Ok(ExitCode::from(u8::from(plan.changed().next().is_some())))
+}
+
+fn description(arguments: &Promote, sides: &Sides) -> String {
+    let comment = arguments.comment.as_deref().unwrap_or_default().trim();
+    let cluster = arguments.environments.from_endpoints.as_ref();
+    let cluster = cluster.map_or(String::new(), |endpoints| format!(" of {endpoints}"));
+    let (prefix, revision) = (&sides.source.prefix, sides.source.found.revision);
+    format!("{comment}\n\nPromoted from {prefix}{cluster} at revision {revision}.")
+}
+
+/// Such a change set could be proposed, but the release would hold it up and then outdate it.
+async fn refuse_frozen(target: &Side, plan: &Plan<'_>) -> Result<(), Failure> {
+    let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
+    let candidates = match target.client.range(&range).await {
+        // Whoever may read a key may read its candidate, from the store's first release on.
+        Err(error) if error.kind == ErrorKind::Denied => return Ok(()),
+        found => found?.kvs,
+    };
+    for key in plan.changed() {
+        if let Ok(at) = candidates.binary_search_by_key(&&key.key[..], |kv| &kv.key[CANARY_PREFIX.len()..]) {
+            let id = candidates[at].value.split(|&byte| byte == b' ').next();
+            let message = format!(
+                "nothing is proposed: key {} is frozen while release {} runs; wait for its end, or withdraw it",
+                to_line(&key.key),
+                to_line(id.unwrap_or_default())
+            );
+            return Err(Error::new(ErrorKind::Protected, message).into());
+        }
+    }
+    Ok(())
+}
+
+fn explain(error: Error) -> Failure {
+    if error.kind == ErrorKind::TooLarge || error.message.contains("propose fewer") {
+        let why = "the differences do not fit into one change set; promote them in parts, with --only";
+        return Failure::from(error).explained(&format!("{why}. The server says"));
+    }
+    if error.kind == ErrorKind::Conflict {
+        return Failure::from(error).with_hint("the target has just changed; run the command again");
+    }
+    error.into()
+}
+
+/// Prints only after the proposal, because a closed output ends the command successfully.
+async fn report_proposed(
+    plan: &Plan<'_>,
+    mut set: ChangeSet,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    // The proposing client has opened these, and a warning could name one of their paths.
+    for key in plan.changed().filter(|key| key.is_secret) {
+        set.differences.retain(|it| it.change.key != key.key);
+    }
+    report::print(plan, Some(&set), "", output)?;
+    let client = &plan.sides.target.client;
+    if !output.is_json() {
+        return proposal::report_proposed(client, &set, output).await;
+    }
+    for warning in proposal::warnings(client, &set).await {
+        output.warn(&format!("warning: {warning}"));
+    }
+    Ok(ExitCode::SUCCESS)
+}

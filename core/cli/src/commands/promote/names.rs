@@ -1,0 +1,109 @@
+//! The names that select keys and paths: those of the options, and the stored lists of what belongs to the target.
+
+use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{ErrorKind, KeyValue, Txn};
+use cfgstore_documents::Value;
+
+use super::sides::Side;
+use crate::arguments::Environments;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::prefixes::PROMOTION_LIST_MEMBER;
+use crate::value::to_line;
+
+const MAX_LISTED: usize = 1_000;
+
+pub struct Name {
+    pub origin: Origin,
+    /// With its prefix in the target.
+    pub text: Vec<u8>,
+    pub is_found: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Only,
+    Except,
+    List,
+    SealedList,
+}
+
+/// Returns the names, and the condition that no list changes. The lists are those of the target, of the folders in
+/// it, and of the folders above it that the caller may read.
+pub async fn read(arguments: &Environments, target: &Side) -> Result<(Vec<Name>, Txn), Failure> {
+    let prefix = target.prefix.as_bytes();
+    let lists = target.found.kvs.iter().filter(|kv| target.is_list(kv));
+    let mut places = Vec::from_iter(lists.map(|kv| (&kv.key[..], Some(kv.clone()))));
+    if !prefix.is_empty() && places.first().is_none_or(|(key, _)| *key != prefix) {
+        places.push((prefix, None));
+    }
+    for end in (1..prefix.len()).filter(|&end| prefix[end - 1] == b'/') {
+        match target.client.get(&prefix[..end]).await {
+            // A role for one environment may usually read nothing above it.
+            Err(error) if error.kind == ErrorKind::Denied => {}
+            found => places.push((&prefix[..end], found?)),
+        }
+    }
+    let (mut names, mut unchanged) = (Vec::new(), Txn::new());
+    let mut add = |origin, prefix: &[u8], texts: &[String]| {
+        names.extend(texts.iter().map(|text| Name {
+            origin,
+            text: [prefix, text.as_bytes()].concat(),
+            is_found: false,
+        }));
+    };
+    add(Origin::Only, prefix, &arguments.only);
+    add(Origin::Except, prefix, &arguments.except);
+    for (key, stored) in places {
+        unchanged = unchanged.if_revision(key, stored.as_ref().map_or(0, |kv| kv.mod_revision));
+        match stored {
+            Some(kv) if is_envelope(&kv.value) => add(Origin::SealedList, key, &list(target, &kv)?),
+            Some(kv) => add(Origin::List, key, &list(target, &kv)?),
+            None => {}
+        }
+    }
+    Ok((names, unchanged))
+}
+
+fn list(target: &Side, kv: &KeyValue) -> Result<Vec<String>, Failure> {
+    let subject = format!("the key {} must list what is not promoted", to_line(&kv.key));
+    let value = (target.open(kv)).map_err(|error| Failure::from(error).explained(&subject))?;
+    let name = |item: &Value| match item {
+        Value::String(name) if !name.is_empty() && !name.starts_with('/') => Some(name.clone()),
+        _ => None,
+    };
+    let names = match Value::of_stored(&value) {
+        // This is how Consul's clients make a folder.
+        _ if value.is_empty() => Some(Vec::new()),
+        Ok(Value::Object(members)) => match &members[..] {
+            [(member, Value::Array(items))] if member == PROMOTION_LIST_MEMBER => {
+                items.iter().map(name).collect()
+            }
+            _ => None,
+        },
+        _ => None,
+    };
+    names.filter(|names| names.len() <= MAX_LISTED).ok_or_else(|| {
+        Failure::invalid(match is_envelope(&value) {
+            true => format!("{subject}, but is sealed; name its keyring with --keyring"),
+            false => format!(
+                "{subject}, but is damaged; put a value such as {{\"{PROMOTION_LIST_MEMBER}\": [\"database.host\"]}}, \
+                 with at most {MAX_LISTED} names, each without the prefix"
+            ),
+        })
+    })
+}
+
+/// A typo in an option would promote too much or too little. A list may also name what does not exist yet.
+pub fn report_unknown(names: &[Name], prefix: &str, output: &mut Output) -> Result<(), Failure> {
+    for Name { origin, text, .. } in names.iter().filter(|name| !name.is_found) {
+        let problem = format!("{} matches no key or path on either side", to_line(text));
+        if matches!(origin, Origin::Only | Origin::Except) {
+            let remedy = "--only and --except take a name without the prefix, as `cfgctl compare` prints it";
+            return Err(Failure::invalid(format!("{problem}; {remedy}")));
+        } else if *origin == Origin::List && text.starts_with(prefix.as_bytes()) {
+            output.warn(&format!("warning: {problem}, but is listed as not promoted"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+import { useLayoutEffect, useState } from "preact/hooks";
+import { type Bytes, parseKey, showKey } from "../../lib/bytes";
+import { count } from "../../lib/format";
+import { addToDraft, draft } from "../../state/draft";
+import { useLoad } from "../../state/load";
+import { href, keyHref, navigate, route } from "../../state/router";
+import { identity, mayWrite } from "../../state/session";
+import { Badge, Button, Card, Form, Loaded, Notice, Paged, PageHeader, Table, TextField, Value } from "../../ui";
+import { EffectBadge } from "../changes/difference";
+import { description } from "../changes/draft";
+import { type Comparison, compare } from "./comparison";
+import { type Difference, entriesOf } from "./differences";
+import { LIST_MEMBER } from "./rows";
+import "./compare.css";
+
+const SKIPPED = {
+  kept: "Belongs to the target",
+  leased: "Has a lease",
+  sealed: "Sealed: use cfgctl promote --secrets",
+  sealed_part: "Has a sealed value inside",
+  unnamed: "Has an empty name in its path",
+};
+
+/** As in cfgctl, `/shop/prod` does not include `/shop/production`. */
+const closed = (prefix: string) => parseKey(/[\p{Alphabetic}\p{N}]$/u.test(prefix) ? `${prefix}/` : prefix);
+
+export default function Compare() {
+  const { source = "", target = "" } = route.value.query;
+  const [typed, setTyped] = useState({ source, target });
+  useLayoutEffect(() => setTyped({ source, target }), [source, target]);
+  const field = (name: keyof typeof typed) => ({
+    value: typed[name],
+    onChange: (value: string) => setTyped((other) => ({ ...other, [name]: value })),
+  });
+  return (
+    <>
+      <PageHeader title="Compare">See how two environments differ, and propose the rows that you select.</PageHeader>
+      <Form class="toolbar" onSubmit={() => navigate(href("compare", typed))}>
+        <TextField mono required label="Source" placeholder="/shop/staging/" {...field("source")} />
+        <TextField mono required label="Target" placeholder="/shop/prod/" {...field("target")} />
+        <Button submit>Compare</Button>
+      </Form>
+      {source && target && <Result key={`${source} ${target}`} source={closed(source)} target={closed(target)} />}
+    </>
+  );
+}
+
+type Prefixes = Record<"source" | "target", Bytes>;
+
+function Result({ source, target }: Prefixes) {
+  const live = (key: Bytes) => key.startsWith(source) || key.startsWith(target) || target.startsWith(key);
+  const load = useLoad((signal) => compare(source, target, signal), [identity.value], { live });
+  // The rows of an earlier load may not honour a list that has been damaged since.
+  return (
+    <Loaded load={load}>{(data) => !load.error && <Differences source={source} target={target} {...data} />}</Loaded>
+  );
+}
+
+function Differences({ source, target, revision, differences, frozen, lists, unknown }: Prefixes & Comparison) {
+  const [ids, setIds] = useState(new Set<string>());
+  const drafted = new Set(draft.value.map(({ key }) => key));
+  function obstacle({ skipped, pair }: Difference): string | undefined {
+    if (skipped) return SKIPPED[skipped];
+    if (frozen.has(pair.key)) return "Frozen by a release";
+    if (drafted.has(pair.key)) return "The key is in your draft";
+    return mayWrite(pair.key) ? undefined : "You may not change this key";
+  }
+  const open = differences.filter((row) => !obstacle(row));
+  const selected = open.filter(({ id }) => ids.has(id));
+  const withoutDeletions = open.filter(({ id, after }) => after !== undefined || ids.has(id));
+  const select = (rows: Difference[]) => setIds(new Set(rows.map(({ id }) => id)));
+
+  function promote() {
+    addToDraft(...entriesOf(selected, lists));
+    description.value = `${description.value}\nPromoted from ${showKey(source)} at revision ${revision}.`.trim();
+    navigate(href("changes", { view: "draft" }));
+  }
+
+  function name(row: Difference) {
+    const reason = obstacle(row);
+    const toggle = () => select(ids.has(row.id) ? selected.filter((it) => it !== row) : [...selected, row]);
+    return (
+      <>
+        <label class="checkbox mono">
+          <input type="checkbox" disabled={!!reason} checked={!reason && ids.has(row.id)} onChange={toggle} />
+          {showKey(row.name)}
+        </label>
+        {reason && <Badge>{reason}</Badge>}
+        {!reason && <EffectBadge created={row.before === undefined} deleted={row.after === undefined} />}
+      </>
+    );
+  }
+
+  // A leased or sealed row has no values. The plain text on one side of a secret may be the secret.
+  const side = (title: string, which: "before" | "after") => ({
+    title,
+    cell: (row: Difference) => (row.before ?? row.after) !== undefined && <Value value={row[which]} />,
+  });
+  const columns = [{ title: "Key or path", cell: name }, side("Source", "after"), side("Target", "before")];
+  const actions = open.length > 0 && (
+    <>
+      {selected.length > 0 && <Button onClick={() => select([])}>Select none</Button>}
+      <Button onClick={() => select(withoutDeletions)}>Select all but deletions</Button>
+      <Button kind="primary" disabled={!selected.length} onClick={promote}>
+        Add {count(selected.length, "row")} to the draft
+      </Button>
+    </>
+  );
+  return (
+    <div class="compare stack">
+      {unknown.length > 0 && (
+        <Notice tone="warn">
+          These names are listed as not promoted, but match nothing on either side: {unknown.map(showKey).join(", ")}
+        </Notice>
+      )}
+      <Card flush title={count(differences.length, "difference")} actions={actions}>
+        <Paged items={differences}>
+          {(rows) => <Table label="Differences" columns={columns} rows={rows} rowKey={({ id }) => id} />}
+        </Paged>
+      </Card>
+      <p class="muted">
+        The key <a href={keyHref(target)}>{showKey(target)}</a> lists what belongs to the target, as in{" "}
+        <code>{`{"${LIST_MEMBER}": ["database.host"]}`}</code>.
+      </p>
+    </div>
+  );
+}

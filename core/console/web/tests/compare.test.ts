@@ -1,0 +1,127 @@
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import cases from "../../../../tests/environments/cases.json";
+import type { KeyValue } from "../src/api";
+import { type Bytes, toBytes, toText } from "../src/lib/bytes";
+import { differencesOf, entriesOf, isList } from "../src/screens/compare/differences";
+import { namesOf } from "../src/screens/compare/rows";
+import { button, field, fill, gone, link, MARKUP, row, sees, storage } from "./controls";
+import { go, temporaryDirectory, test, type World } from "./harness";
+
+const screen = (prefix: string) => `/compare?source=${prefix}staging&target=${prefix}prod`;
+const box = (page: Page, name: string) => page.getByRole("checkbox", { name, exact: true });
+const addToDraft = (page: Page) => page.getByRole("button", { name: "to the draft" }).click();
+const keeping = (...names: string[]) => JSON.stringify({ not_promoted: names });
+
+async function putAll(world: World, prefix: string, values: Record<string, string>) {
+  for (const [name, value] of Object.entries(values)) await world.put(prefix + name, value);
+}
+
+test("the selected rows become a change set", { world: "cluster" }, async ({ world, prefix, open, inspect }) => {
+  await putAll(world, prefix, {
+    "staging/database": '{"host":"stage-db","port":5433,"pool":20,"replicas":["a","b"]}',
+    "prod/database": '{"port":5432,"host":"db1","pool":1.10,"replicas":["a"]}',
+    "staging/banner": MARKUP,
+    "staging/password": '"hunter2"',
+    "prod/password": '{"$sealed":"v1.k.nonce.text"}',
+    "prod/old": "true",
+    "prod/": keeping("database.host", "databse.user"),
+  });
+  await world.cfgctl("put", `${prefix}staging/worker`, "1", "--ttl=3600");
+  const page = await open("/overview", { user: "author" });
+  await link(page, "Compare").click();
+  await fill(page, { Source: `${prefix}staging`, Target: `${prefix}prod/` });
+  await button(page, "Compare").click();
+  await sees(row(page, "banner"), MARKUP);
+  await sees(page, `match nothing on either side: ${prefix}prod/databse.user`);
+  for (const name of ["database.host", "password", "worker"]) assert.ok(await box(page, name).isDisabled());
+  assert.doesNotMatch(await page.content(), /hunter2/);
+  await button(page, "Select all but deletions").click();
+  await box(page, "database.pool").uncheck();
+  await inspect(page, "compare");
+
+  // A value that changes loses its selection.
+  await world.put(`${prefix}staging/banner`, "unseen");
+  await sees(page, "unseen");
+  await button(page, "Add 2 rows to the draft").click();
+  assert.match(await field(page, "Description").inputValue(), /^Promoted from .*staging\/ at revision \d+\.$/);
+  assert.doesNotMatch(await storage(page), /hunter2/);
+  await button(page, "Propose 1 change").click();
+  await button(page, "Publish").waitFor();
+  await world.cfgctl("change", "publish", new URL(page.url()).hash.replace(/\D+/, ""));
+  const promoted = '{"port":5433,"host":"db1","pool":1.10,"replicas":["a","b"]}';
+  const stored = await Promise.all(["database", "old", "banner"].map((name) => world.get(`${prefix}prod/${name}`)));
+  assert.deepEqual(stored, [promoted, "true", undefined]);
+});
+
+test("the console has the rules of cfgctl", { only: "embedded" }, async () => {
+  const side = (values: object) =>
+    new Map(Object.entries(values).map(([name, value]) => [name, { value: toBytes(value) } as KeyValue]));
+  for (const { name, source, target, rows, result } of cases.cases) {
+    const lists = [...side(target)].filter(([key, kv]) => isList(key, kv));
+    const listed = lists.flatMap(([key, kv]) => namesOf(kv.value)?.map((it) => toBytes(key + it)) ?? assert.fail(name));
+    const { differences } = differencesOf(side(source), side(target), toBytes(""), listed);
+    const kind = (before?: Bytes, after?: Bytes) => (before === undefined ? "added" : after ? "changed" : "deleted");
+    const found = differences.map((it) => `${it.skipped ?? kind(it.before, it.after)} ${toText(it.name)}`);
+    assert.deepEqual(found, rows, name);
+    const taken = differences.filter(({ skipped }) => !skipped);
+    const entries = entriesOf(taken, []).map(({ key, value }) => [key, value ? toText(value) : null]);
+    assert.deepEqual(Object.fromEntries(entries), result, name);
+  }
+  for (const list of [...cases.unusable_lists, keeping(..."a".repeat(1001))]) {
+    assert.equal(namesOf(toBytes(list)), undefined, list);
+  }
+});
+
+test("a change of the target or of its list stops the draft", async ({ world, prefix, open, allow }) => {
+  await putAll(world, prefix, { "staging/a": "2", "staging/b": "2", "prod/a": "1" });
+  const page = await open(screen(prefix));
+  await box(page, "a").check();
+  await addToDraft(page);
+  await world.put(`${prefix}prod/`, keeping("a"));
+  allow(/status of 4.*changesets\/propose/);
+  await button(page, "Propose 1 change").click();
+  await sees(page.getByRole("alert"), `${prefix}prod/`);
+
+  await go(page, screen(prefix));
+  await box(page, "b").check();
+  await addToDraft(page);
+  await world.put(`${prefix}prod/b`, "3");
+  await sees(page, "1 key below needs your decision first");
+  await go(page, screen(prefix));
+  await sees(row(page, "3"), "The key is in your draft");
+  await world.put(prefix, "damaged");
+  await sees(page, `${prefix} must list what is not promoted`);
+  await gone(box(page, "b"));
+});
+
+test("what cannot be promoted says why", { only: "cluster", slow: true }, async (task) => {
+  const { world, prefix, open, allow, defer } = task;
+  await putAll(world, prefix, { "staging/a": "2", "staging/b": "2", "staging/c": "2" });
+  const id = (await world.cfgctl("put", `${prefix}prod/a`, "3", "--propose", "--comment=Try")).replace(/\D+/g, "");
+  await world.cfgctl("release", "start", id);
+  defer(() => world.cfgctl("release", "withdraw", id, "--reason=Done"));
+  const page = await open(screen(prefix), { user: "viewer" });
+  await sees(page, "Frozen by a release");
+  await sees(page, "You may not change this key");
+  allow(/status of 403.*kv\/range/);
+  for (const [source, message] of [
+    [prefix, "The prefixes overlap"],
+    [`${prefix}typo`, "has no permanent keys"],
+    ["/other", "You may not read all of /other/"],
+  ] as const) {
+    await go(page, `/compare?source=${source}&target=${prefix}prod`);
+    await sees(page, message);
+  }
+});
+
+test("a keyring opens a sealed list", { slow: true }, async ({ world, prefix, open, defer }) => {
+  const keyring = `--keyring=${temporaryDirectory()}/keys.json`;
+  await world.cfgctl(keyring, "keys", "new", "--pattern", `${prefix}prod/*`);
+  await world.cfgctl(keyring, "put", `${prefix}prod/`, keeping("a"));
+  await world.put(`${prefix}staging/a`, "2");
+  const ui = world.ui([keyring]);
+  defer(() => ui.kill());
+  await sees(await open(screen(prefix)), "must list what is not promoted, but is sealed");
+  await sees(await open(screen(prefix), { address: await ui.address() }), "Belongs to the target");
+});
