@@ -18,7 +18,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: console demo-console test-console bench-console screenshot
+.PHONY: console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -40,6 +40,7 @@ help:
 	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
 	@echo "make test-console       Runs all tests of the console in Chromium; make test runs the quick ones."
+	@echo "make test-sso           Runs all tests of single sign-on, also with Keycloak."
 	@echo "make test-flags         Compares 100,000 random flags with flagd's evaluator; make test compares 2,000."
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
 	@echo "make test-monitoring    Runs the monitoring tests with 150 MB of data and further receivers (needs root)."
@@ -139,6 +140,9 @@ test-php-memory:
 
 test-console:
 	@tests/run --long $(WEB)
+
+test-sso:
+	@tests/run --long $(WEB)/tests/sso.test.ts tests/sso
 
 test-frameworks:
 	@tests/run --long -n 4 bindings/php

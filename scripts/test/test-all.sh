@@ -19,6 +19,7 @@ run test-flags
 run test-releases
 run test-situations
 run test-console
+run test-sso
 run test-frameworks
 run test-php-memory
 run test-php-debug

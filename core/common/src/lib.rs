@@ -8,6 +8,7 @@ mod key;
 mod key_lease;
 pub mod namespace;
 mod pattern;
+pub mod person;
 mod poison;
 mod printable;
 mod stat;

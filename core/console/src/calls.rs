@@ -11,7 +11,8 @@ use tonic::body::Body;
 
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
+/// Reads the body of a call, within limits on its size and time.
+pub async fn read_json(body: &mut Body, max_bytes: usize) -> Result<Value, Status> {
     let reading: BoxFuture<'_, _> = Box::pin(Limited::new(body, max_bytes).collect());
     let whole = timeout(READ_TIMEOUT, reading).await.ok().and_then(Result::ok);
     let value = whole.and_then(|whole| serde_json::from_slice(&whole.to_bytes()).ok());

@@ -13,6 +13,7 @@ mod local;
 mod page;
 mod server;
 
+pub use calls::read_json;
 pub use guard::Transport;
 pub use local::Local;
 pub use page::{Page, PageError};

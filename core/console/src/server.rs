@@ -34,7 +34,10 @@ pub enum Login {
         has_keyring: bool,
     },
     /// It asks for a user and a password.
-    Password,
+    Password {
+        /// Whether it also offers single sign-on, through `/console/sso/start` and `/console/sso/finish`.
+        has_sso: bool,
+    },
 }
 
 /// The part of a console that checks tokens and reaches the store.
@@ -118,11 +121,12 @@ impl<'a> Console<'a> {
     }
 
     fn info(&self) -> Response<Body> {
-        let (login, keyring) = match self.entrance.login() {
-            Login::Code { has_keyring } => ("code", has_keyring),
-            Login::Password => ("password", false),
+        let (login, keyring, sso) = match self.entrance.login() {
+            Login::Code { has_keyring } => ("code", has_keyring, false),
+            Login::Password { has_sso } => ("password", false, has_sso),
         };
-        let info = json!({ "login": login, "keyring": keyring, "version": cfgstore_client::VERSION });
+        let info =
+            json!({ "login": login, "keyring": keyring, "sso": sso, "version": cfgstore_client::VERSION });
         response::json(StatusCode::OK, info.to_string())
     }
 }

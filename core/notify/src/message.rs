@@ -88,7 +88,7 @@ impl Author {
             ("", name @ ("judge" | "scheduler"), "") => format!("the {name}"),
             ("", "", address) => address.to_owned(),
             ("", client, _) => format!("{client} (not verified)"),
-            (user, _, _) => user.to_owned(),
+            (user, _, _) => cfgstore_common::person::readable(user).into_owned(),
         }
     }
 }

@@ -21,7 +21,8 @@ pub struct Caller {
     pub auth_revision: u64,
     /// Narrows the caller to these roles. Each must exist, and the user must have it or have the root role.
     pub roles: Option<Vec<String>>,
-    /// The local process for which an agent or a member makes the call. It affects only the author.
+    /// The local process for which an agent or a member makes the call, or the name of a person from single
+    /// sign-on. It affects only the author.
     pub local_user: Option<String>,
     /// Whether the call has the member's own authority, which needs no user and includes every role.
     pub internal: bool,

@@ -5,7 +5,7 @@ use std::process::Command;
 
 const OURS: &str = "client common discovery documents etcd-snapshot flags gateway http local mirror notify os paths proto \
                     releases replica schema seal server-core store tls";
-const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc signal-hook tracing-subscriber";
+const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]
 fn the_libraries_compile_nothing_that_only_the_programs_need() {

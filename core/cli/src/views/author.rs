@@ -1,6 +1,7 @@
 //! The author of a change.
 
 use cfgstore_client::Author;
+use cfgstore_common::{person, printable};
 use serde::Serialize;
 
 /// Formats an author, marking the names of unauthenticated clients as unverified.
@@ -12,6 +13,8 @@ pub fn author_text(author: &Author) -> String {
             format!("the {name}")
         }
         name if author.user.is_empty() => format!("{} (unverified)", name.escape_debug()),
+        // An apostrophe belongs to many names.
+        name if person::split(name).is_some() => printable(&person::readable(name)).into_owned(),
         name => name.escape_debug().to_string(),
     }
 }

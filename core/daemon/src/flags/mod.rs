@@ -11,6 +11,7 @@ mod limits;
 mod logs;
 mod metrics;
 mod notifications;
+mod oidc;
 mod otlp;
 mod peers;
 mod services;
@@ -210,6 +211,9 @@ pub struct Flags {
 
     #[command(flatten)]
     services: services::ServiceFlags,
+
+    #[command(flatten)]
+    oidc: oidc::OidcFlags,
 }
 
 /// etcd's default client address. It ensures that clients can reach a cluster member.
@@ -238,8 +242,9 @@ impl Flags {
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
         let mut listeners = self.services.listeners()?;
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
+        let sso = self.oidc.read(!urls.is_empty())?;
         if !urls.is_empty() {
-            listeners.push(Box::new(ConsoleListener::new(urls)?));
+            listeners.push(Box::new(ConsoleListener::new(urls, sso)?));
         }
         listeners.push(Box::<ZooKeeperListener>::default());
         Ok(listeners)

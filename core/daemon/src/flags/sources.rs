@@ -304,7 +304,7 @@ const DURATIONS: [&str; 5] = [
 ];
 
 /// Flags that are given once for each value. Others take a list as one value, separated by commas.
-const REPEATED: [&str; 3] = ["on-change", "local-access", "other-datacenter"];
+const REPEATED: [&str; 4] = ["on-change", "local-access", "other-datacenter", "oidc-role"];
 
 /// Returns whether `007` or `True` is text for a flag. Times, and the hidden flags that only etcd implements,
 /// are strings for clap alone.

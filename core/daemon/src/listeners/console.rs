@@ -6,15 +6,19 @@
 use std::sync::Arc;
 
 use cfgstore_console::{Console, Entrance, Login, Page, Transport};
-use cfgstore_gateway::Gateway;
-use cfgstore_server::{Channel, Config, Host, ListenAddress, Listener, Port, Socket, StartError, Stream};
+use cfgstore_gateway::{Gateway, response};
+use cfgstore_server::{
+    Channel, Config, Host, ListenAddress, Listener, Port, Socket, StartError, Stream, TokenKind,
+};
 use cfgstore_tls::ServerTls;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::http::Response;
 use tonic::codegen::http::request::Parts;
+use tonic::codegen::http::{Response, StatusCode};
+
+use super::sign_on::SingleSignOn;
 
 pub(crate) const FLAG: &str = "--listen-console-urls";
 
@@ -25,11 +29,12 @@ pub(crate) struct ConsoleListener {
     urls: Vec<ListenAddress>,
     page: Arc<Page>,
     tls: Option<ServerTls>,
+    sso: Option<Arc<SingleSignOn>>,
 }
 
 impl ConsoleListener {
     /// Fails if passwords would cross a network in plain text, or if the program has no page.
-    pub fn new(urls: Vec<ListenAddress>) -> Result<ConsoleListener, StartError> {
+    pub fn new(urls: Vec<ListenAddress>, sso: Option<SingleSignOn>) -> Result<ConsoleListener, StartError> {
         for url in &urls {
             let problem = match url {
                 ListenAddress::TcpTls(_) => continue,
@@ -45,6 +50,7 @@ impl ConsoleListener {
             urls,
             page,
             tls: None,
+            sso: sso.map(Arc::new),
         })
     }
 }
@@ -56,6 +62,10 @@ impl Listener for ConsoleListener {
 
     fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
+            if self.sso.is_some() && matches!(config.auth.tokens, TokenKind::Disabled) {
+                let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
+                return Err(StartError::config("--auth-token", reason));
+            }
             self.tls = config.start_browser_tls(FLAG, &self.urls)?;
             let ports = Port::bind_all(&mut self.urls).await;
             ports.map_err(|error| error.caused_by(FLAG))
@@ -80,6 +90,7 @@ impl Listener for ConsoleListener {
                 gateway: socket.gateway(),
                 page: self.page.clone(),
                 transport,
+                sso: self.sso.clone(),
             });
             socket.serve(move |stream, channel| {
                 Visitor {
@@ -99,6 +110,7 @@ struct Site {
     gateway: Gateway,
     page: Arc<Page>,
     transport: Transport,
+    sso: Option<Arc<SingleSignOn>>,
 }
 
 /// One connection.
@@ -127,7 +139,8 @@ impl Visitor {
 
 impl Entrance for Visitor {
     fn login(&self) -> Login {
-        Login::Password
+        let has_sso = self.site.sso.is_some();
+        Login::Password { has_sso }
     }
 
     fn call<'a>(
@@ -140,8 +153,15 @@ impl Entrance for Visitor {
                 return Err(Status::failed_precondition(NO_USERS));
             }
             let ctx = self.site.host.member().expect("an agent refuses the flag");
-            self.channel.admit_user(ctx, &mut head).await?;
-            Ok(self.site.gateway.respond(&head, body).await)
+            let answer = match (&self.site.sso, head.uri.path()) {
+                (Some(sso), "/console/sso/start") => sso.start().boxed().await?,
+                (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
+                _ => {
+                    self.channel.admit_user(ctx, &mut head).await?;
+                    return Ok(self.site.gateway.respond(&head, body).await);
+                }
+            };
+            Ok(response::json(StatusCode::OK, answer.to_string()))
         })
     }
 }

@@ -3,4 +3,5 @@
 pub(crate) mod console;
 pub(crate) mod consul;
 pub(crate) mod dns;
+pub(crate) mod sign_on;
 pub(crate) mod zookeeper;

@@ -132,6 +132,13 @@ fn identify(
         // The store would exempt the revision 0 from its checks.
         _ if claims.auth_revision == 0 => Err(errors::of_auth(AuthError::UserEmpty)),
         TokenKind::Simple if !is_current => Err(errors::invalid_token()),
+        _ if claims.person.is_some() && !is_current => Err(errors::invalid_token()),
+        _ if claims.person.is_some() => {
+            caller.local_user = claims.person;
+            // Otherwise each first login of a colleague would outdate a JWT.
+            caller.auth_revision = caller.auth_revision.max(auth.revision());
+            Ok(())
+        }
         _ => Ok(()),
     }
 }

@@ -113,15 +113,7 @@ async fn verify(login: &mut AuditedLogin<'_>, password: String) -> Result<u64, S
 async fn token_for(login: &mut AuditedLogin<'_>, password: String) -> Result<String, Status> {
     let (ctx, name) = (login.ctx, login.name);
     let verified_at = verify(login, password).await?;
-    if matches!(ctx.auth.tokens.kind, TokenKind::Simple) && ctx.member.state().auth().token_secret().is_none()
-    {
-        let secret = Secret::new(&rand::random::<[u8; 32]>());
-        ctx.propose(
-            Caller::internal(),
-            Command::Auth(AuthCommand::InitTokenSecret { secret }),
-        )
-        .await?;
-    }
+    prepare_tokens(ctx).await?;
     // The token carries the current revision, so the password must not have changed during the check.
     let auth = ctx.member.state().auth().clone();
     if auth
@@ -132,6 +124,20 @@ async fn token_for(login: &mut AuditedLogin<'_>, password: String) -> Result<Str
     }
     ctx.auth
         .tokens
-        .issue(auth.token_secret(), name, auth.revision())
+        .issue(auth.token_secret(), name, None, auth.revision())
         .await
+}
+
+/// Creates the secret of simple tokens at the first login.
+pub(crate) async fn prepare_tokens(ctx: &Context) -> Result<(), Status> {
+    if matches!(ctx.auth.tokens.kind, TokenKind::Simple) && ctx.member.state().auth().token_secret().is_none()
+    {
+        let secret = Secret::new(&rand::random::<[u8; 32]>());
+        ctx.propose(
+            Caller::internal(),
+            Command::Auth(AuthCommand::InitTokenSecret { secret }),
+        )
+        .await?;
+    }
+    Ok(())
 }

@@ -27,7 +27,7 @@ const MAX_ADDRESS_FAILURES: u32 = 100;
 const MAX_USER_FAILURES: u32 = 100;
 
 /// The recent logins at this member. Users and addresses are stored as keyed hashes, whose size is fixed.
-pub(super) struct LoginLimits {
+pub(crate) struct LoginLimits {
     hasher: RandomState,
     turns_per_address: usize,
     logins: Arc<Mutex<Logins>>,
@@ -58,7 +58,7 @@ struct Keys {
 }
 
 /// The permission to check one password.
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     keys: Keys,
     logins: Arc<Mutex<Logins>>,
     _turn: OwnedSemaphorePermit,

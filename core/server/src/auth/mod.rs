@@ -18,6 +18,7 @@ use tonic::Status;
 
 pub(crate) use call::{Call, keys_text};
 pub use jwt::Jwt;
+pub(crate) use login_limits::LoginLimits;
 pub(crate) use passwords::Verdict;
 pub use settings::{AuthSettings, TokenKind};
 

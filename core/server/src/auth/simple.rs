@@ -7,9 +7,17 @@ use ring::hmac;
 
 use super::tokens::Claims;
 
+/// Separates the user from the name of a person. It is not UTF-8, so an older member refuses a token that it would
+/// otherwise extend.
+const BEFORE_PERSON: u8 = 0xff;
+
 pub(super) fn sign(secret: &[u8], claims: &Claims) -> String {
     let numbers = [claims.auth_revision, claims.expires_unix_ms].map(u64::to_le_bytes);
-    let message = [numbers.as_flattened(), claims.user.as_bytes()].concat();
+    let mut message = [numbers.as_flattened(), claims.user.as_bytes()].concat();
+    if let Some(person) = &claims.person {
+        message.push(BEFORE_PERSON);
+        message.extend(person.as_bytes());
+    }
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), &message);
     format!("{}.{}", BASE64.encode(tag), BASE64.encode(message))
 }
@@ -20,9 +28,13 @@ pub(super) fn verify(secret: &[u8], token: &str) -> Option<Claims> {
     let (tag, message) = (BASE64.decode(tag).ok()?, BASE64.decode(message).ok()?);
     hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, secret), &message, &tag).ok()?;
     let (auth_revision, rest) = message.split_first_chunk()?;
-    let (expires_unix_ms, user) = rest.split_first_chunk()?;
+    let (expires_unix_ms, names) = rest.split_first_chunk()?;
+    let mut names = names
+        .splitn(2, |byte| *byte == BEFORE_PERSON)
+        .map(|name| String::from_utf8(name.to_vec()));
     Some(Claims {
-        user: String::from_utf8(user.to_vec()).ok()?,
+        user: names.next()?.ok()?,
+        person: names.next().transpose().ok()?,
         auth_revision: u64::from_le_bytes(*auth_revision),
         expires_unix_ms: u64::from_le_bytes(*expires_unix_ms),
     })
@@ -38,6 +50,7 @@ mod tests {
             user: "jürgen.b".to_owned(),
             auth_revision: 7,
             expires_unix_ms: 9,
+            person: Some("Jürgen B".to_owned()),
         };
         let token = sign(b"secret", &claims);
         assert_eq!(verify(b"secret", &token), Some(claims));

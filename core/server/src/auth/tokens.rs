@@ -15,6 +15,8 @@ use crate::errors;
 use crate::workers::Workers;
 
 const MAX_TOKEN_BYTES: usize = 4_096;
+/// A person returns to the provider after this time, so that its decisions take effect.
+const SIGN_ON_TTL_MS: u64 = 8 * 3_600_000;
 
 /// The content of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub(crate) struct Claims {
     /// The auth revision at the login.
     pub auth_revision: u64,
     pub expires_unix_ms: u64,
+    /// The name of a person from single sign-on. Use does not extend such a token.
+    pub person: Option<String>,
 }
 
 /// The tokens of one member. Each `secret` parameter is the cluster's current token secret.
@@ -61,12 +65,15 @@ impl Tokens {
         &self,
         secret: Option<&Secret>,
         user: &str,
+        person: Option<String>,
         auth_revision: u64,
     ) -> Result<String, Status> {
+        let ttl_ms = person.as_ref().map_or(self.ttl_ms, |_| SIGN_ON_TTL_MS);
         let claims = Claims {
             user: user.to_owned(),
             auth_revision,
-            expires_unix_ms: now_unix_ms().saturating_add(self.ttl_ms),
+            expires_unix_ms: now_unix_ms().saturating_add(ttl_ms),
+            person,
         };
         match self.kind.clone() {
             TokenKind::Simple => Ok(simple::sign(
@@ -128,7 +135,7 @@ impl Tokens {
         if claims.expires_unix_ms <= now_unix_ms {
             return None;
         }
-        if is_simple {
+        if is_simple && claims.person.is_none() {
             claims.expires_unix_ms = now_unix_ms.saturating_add(self.ttl_ms);
         }
         Some(claims.clone())
@@ -163,7 +170,7 @@ mod tests {
     async fn a_simple_token_lives_while_it_is_used_and_the_secret_stays() {
         let [issuer, member] = [(); 2].map(|()| Tokens::new(&AuthSettings::default()));
         let (secret, mut now) = (Secret::new(b"secret"), now_unix_ms());
-        let token = issuer.issue(Some(&secret), "a", 5).await.unwrap();
+        let token = issuer.issue(Some(&secret), "a", None, 5).await.unwrap();
         assert!(issuer.claims(Some(&secret), &token, now).is_some());
         assert_eq!(issuer.claims(Some(&Secret::new(b"new")), &token, now), None);
         for _ in 0..3 {
@@ -174,5 +181,17 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(member.claims(Some(&secret), &token, now + member.ttl_ms), None);
         }
+    }
+
+    #[tokio::test]
+    async fn use_does_not_extend_the_token_of_a_person() {
+        let (tokens, secret) = (Tokens::new(&AuthSettings::default()), Secret::new(b"secret"));
+        let token = tokens
+            .issue(Some(&secret), "a", Some("A".to_owned()), 5)
+            .await
+            .unwrap();
+        let end = tokens.claims(Some(&secret), &token, 0).unwrap().expires_unix_ms;
+        assert!(tokens.claims(Some(&secret), &token, end - 1).is_some());
+        assert_eq!(tokens.claims(Some(&secret), &token, end), None);
     }
 }

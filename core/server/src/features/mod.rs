@@ -14,6 +14,7 @@ mod protection;
 mod releases;
 mod schedules;
 mod schemas;
+pub(crate) mod sign_on;
 
 use std::sync::Arc;
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
+use cfgstore_common::person;
+
 use super::{ChangeLog, Live, LoggedChange, Retention};
 use crate::error::CommandError;
 use crate::key::KeyRange;
@@ -22,7 +24,8 @@ pub struct ChangeFilter<'a> {
     pub from_time_unix_ms: i64,
     /// The latest time, in milliseconds since 1970.
     pub to_time_unix_ms: i64,
-    /// The name of the user, or of an unauthenticated client. An empty name matches all authors.
+    /// The name of the user, or of an unauthenticated client. An empty name matches all authors. The user of a
+    /// [`person`] matches under all the names that they have had.
     pub author: &'a str,
 }
 
@@ -51,11 +54,13 @@ impl<'a> ChangeFilter<'a> {
     /// Returns whether `change` matches the filter.
     pub fn selects(&self, change: &LoggedChange) -> bool {
         let within = |number: i64, from: i64, to: i64| number >= from && (to <= 0 || number <= to);
+        let is_author =
+            |name| name == self.author || person::split(name).is_some_and(|(user, _)| user == self.author);
         let commit = &change.commit;
         self.keys.contains(change.record.key())
             && within(change.record.mod_revision(), self.from_revision, self.to_revision)
             && within(commit.time_unix_ms, self.from_time_unix_ms, self.to_time_unix_ms)
-            && (self.author.is_empty() || commit.caller.name() == Some(self.author))
+            && (self.author.is_empty() || commit.caller.name().is_some_and(is_author))
     }
 }
 

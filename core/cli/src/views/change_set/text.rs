@@ -5,7 +5,7 @@ use std::io;
 
 use cfgstore_client::paths::json;
 use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange};
-use cfgstore_common::printable;
+use cfgstore_common::{person, printable};
 use cfgstore_documents::{Format, Value, diff};
 
 use crate::output::Output;
@@ -101,7 +101,8 @@ pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io:
     for requirement in &set.requirements {
         let mut line = rule_line(&requirement.rule);
         if !requirement.approved_by.is_empty() {
-            line += &format!("; approved by {}", printable(&requirement.approved_by.join(", ")));
+            let names = Vec::from_iter(requirement.approved_by.iter().map(|user| approver(set, user)));
+            line += &format!("; approved by {}", printable(&names.join(", ")));
         }
         output.line(&line)?;
     }
@@ -125,6 +126,17 @@ pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io:
     }
     violations(set).iter().try_for_each(|line| output.line(line))?;
     conflicts(set, output)
+}
+
+/// Adds the name under which a person from single sign-on has approved.
+fn approver(set: &ChangeSet, user: &str) -> String {
+    let approvals = set
+        .reviews
+        .iter()
+        .filter(|it| it.kind == NotificationKind::Approved);
+    let mut authors = approvals.map(|it| it.author.user.as_str());
+    let author = authors.rfind(|author| person::split(author).is_some_and(|(own, _)| own == user));
+    author.map_or(user.into(), person::readable).into_owned()
 }
 
 pub fn violations(set: &ChangeSet) -> Vec<String> {

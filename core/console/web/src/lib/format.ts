@@ -18,9 +18,18 @@ export function formatSize(bytes: number | bigint): string {
   return `${formatNumber(Number(bytes) / 1024 ** power)} ${["B", "KiB", "MiB", "GiB"][power]}`;
 }
 
+/** Returns the user and the name of an author from single sign-on, who is `oidc:SUBJECT/NAME`. */
+export function person(author = ""): { user: string; name: string } | undefined {
+  const [, user, name] = /^(oidc:.*)\/(.*)$/.exec(author) ?? [];
+  return user && name ? { user, name } : undefined;
+}
+
 export function authorName(author: Author | undefined): string {
   // Every client has a user or an address, so none can pass for a task of the leader.
   const isTask = author?.client === "judge" || author?.client === "scheduler";
   if (isTask && !author.user && !author.address) return `the ${author.client}`;
+  // People can edit their names, so a name never stands alone.
+  const found = person(author?.user);
+  if (found) return `${found.name} (${found.user})`;
   return author?.user || (author?.client && `${author.client} (unverified)`) || author?.address || "unknown";
 }

@@ -4,13 +4,14 @@ import { heartbeat, heartbeatError } from "../state/live";
 import { useAction } from "../state/load";
 import { setQuery } from "../state/router";
 import { info, loadInfo, loggedIn, logInWithCode, logInWithPassword, owner, wasLoggedIn } from "../state/session";
+import { finishSignOn, startSignOn } from "../state/sign-on";
 import { Button, Card, ErrorNotice, Form, Loading, Notice, TextField } from "../ui";
 
 /** Uses the code in the address, if there is one, and removes it from the browser's history. */
 async function enter(): Promise<void> {
   const code = /^#code=(.*)/.exec(location.hash)?.[1];
   if (code !== undefined) setQuery({});
-  await Promise.all([loadInfo(), code && logInWithCode(code)]);
+  await Promise.all([loadInfo(), code ? logInWithCode(code) : finishSignOn()]);
 }
 
 /** Fills the page while nobody is logged in. */
@@ -39,18 +40,30 @@ export function Entrance() {
 }
 
 function Login({ withCode, earlierError }: { withCode: boolean; earlierError: unknown }) {
-  const [user, setUser] = useState(owner.value);
+  const [user, setUser] = useState(owner.value.startsWith("oidc:") ? "" : owner.value);
   const [secret, setSecret] = useState("");
-  const login = useAction(async () => {
+  const sso = info.value?.sso;
+  const login = useAction(async (atProvider?: boolean) => {
+    if (atProvider) return startSignOn();
     // A restarted server may have another keyring.
     await loadInfo();
     await (withCode ? logInWithCode(secret.replace(/.*#code=/, "").trim()) : logInWithPassword(user, secret));
   });
-  useLayoutEffect(() => document.querySelector<HTMLElement>(".entrance:not(:focus-within) input:invalid")?.focus(), []);
+  useLayoutEffect(() => {
+    document.querySelector<HTMLElement>(".entrance:not(:focus-within) :is(input:invalid, .primary)")?.focus();
+  }, []);
   return (
     <Card>
       <Form onSubmit={login.run}>
         {wasLoggedIn.value && <Notice>Your session has ended. Log in again to continue with your edits.</Notice>}
+        {sso && (
+          <>
+            <Button kind="primary" disabled={login.busy} onClick={() => login.run(true)}>
+              Log in with single sign-on
+            </Button>
+            <p class="muted">Or use a password:</p>
+          </>
+        )}
         {withCode ? (
           <>
             <p>
@@ -72,7 +85,7 @@ function Login({ withCode, earlierError }: { withCode: boolean; earlierError: un
           </>
         )}
         <ErrorNotice error={login.error ?? earlierError} />
-        <Button submit kind="primary" disabled={login.busy}>
+        <Button submit kind={sso ? undefined : "primary"} disabled={login.busy}>
           Log in
         </Button>
       </Form>

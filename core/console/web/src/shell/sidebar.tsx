@@ -1,9 +1,10 @@
 import { useState } from "preact/hooks";
+import { person } from "../lib/format";
 import { draft } from "../state/draft";
 import { hasUnsavedWork } from "../state/edits";
 import { connection } from "../state/live";
 import { href, route } from "../state/router";
-import { identity } from "../state/session";
+import { identity, signedOn } from "../state/session";
 import { restart } from "../state/stored";
 import { switchTheme, theme } from "../state/theme";
 import { Badge, Button, Dialog, Icon, type IconName } from "../ui";
@@ -68,11 +69,14 @@ function Account() {
   const logOut = () => (hasUnsavedWork() ? setAsking(true) : restart());
   const { user, roles, root, auth_enabled } = identity.value;
   const rights = roles.join(", ") || (root ? "All rights" : "No roles");
+  const own = person(signedOn.value);
   const otherTheme = theme.value === "dark" ? "light" : "dark";
   return (
     <div class="account">
       <div class="grow">
-        <strong class="ellipsis">{user || "Anonymous"}</strong>
+        <strong class="ellipsis" title={user}>
+          {own?.user === user ? own.name : user || "Anonymous"}
+        </strong>
         <small class="ellipsis">{auth_enabled ? rights : "No authentication"}</small>
       </div>
       <Button small kind="quiet" icon="theme" label={`Use the ${otherTheme} theme`} onClick={switchTheme} />

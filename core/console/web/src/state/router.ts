@@ -31,7 +31,11 @@ export function navigate(address: string): void {
 
 /** Changes parameters of the current view, without a new entry in the browser's history. */
 export function setQuery(query: Query): void {
-  history.replaceState(null, "", href(route.value.screen, { ...route.value.query, ...query }));
+  replaceAddress(href(route.value.screen, { ...route.value.query, ...query }));
+}
+
+export function replaceAddress(address: string): void {
+  history.replaceState(null, "", address);
   route.value = parse();
 }
 

@@ -7,6 +7,7 @@ import { restart, storedSignal } from "./stored";
 interface Info {
   login: "code" | "password";
   keyring: boolean;
+  sso: boolean;
   version: string;
 }
 
@@ -16,6 +17,8 @@ export const info = signal<Info | undefined>(undefined);
 export const identity = signal(NOBODY);
 /** The user whose unsaved work this tab holds. */
 export const owner = storedSignal<string>("owner", "");
+/** The author of the last single sign-on in this tab. */
+export const signedOn = storedSignal<string>("signedOn", "");
 const identifiedToken = signal<string | undefined>(undefined);
 export const loggedIn = computed(() => token.value === identifiedToken.value);
 export const wasLoggedIn = computed(() => identifiedToken.value !== undefined);
@@ -37,7 +40,7 @@ export async function identify(): Promise<void> {
   const found = await call("access/identity", {}, { signal: AbortSignal.timeout(30_000) });
   if (token.peek() !== sentToken) return;
   // Another user must not see what the previous one has read or written.
-  if (owner.value && owner.value !== found.user) return restart("token");
+  if (owner.value && owner.value !== found.user) return restart("token", "signedOn");
   owner.value = found.user;
   if (JSON.stringify(found) !== JSON.stringify(identity.value)) identity.value = found;
   identifiedToken.value = sentToken;

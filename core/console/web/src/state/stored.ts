@@ -12,6 +12,9 @@ let restarting = false;
 
 document.addEventListener("visibilitychange", flush);
 addEventListener("beforeunload", flush);
+addEventListener("pageshow", () => {
+  restarting = false;
+});
 
 /** Makes the browser ask before it leaves unsaved work. It does not tell a reload from the end of the tab. */
 export function askBeforeLeaving(hasWork: () => boolean): void {
@@ -62,6 +65,13 @@ export function storedSignal<T>(name: string, initial: T): Signal<T> {
     signals.set(name, stored);
   }
   return stored as Signal<T>;
+}
+
+/** Goes to a page that returns to this tab, whose stored work is then still there. */
+export function visit(address: string): void {
+  // The content of a dialog is not stored.
+  restarting = !document.querySelector("dialog");
+  location.assign(address);
 }
 
 /** Forgets everything but the named values. The reload also clears the page's memory. */

@@ -50,6 +50,11 @@ export class Server {
     return this;
   }
 
+  /** Waits for the next line of the log that matches. */
+  async printed(pattern: RegExp): Promise<void> {
+    await (this.process as Process).printed(pattern);
+  }
+
   /** Unlike a killed agent, a stopped one is no silent host for later tests. */
   async stop(): Promise<void> {
     await this.process?.kill("SIGTERM");

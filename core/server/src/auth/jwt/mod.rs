@@ -1,4 +1,7 @@
 //! JSON Web Tokens with etcd's claims: `username`, `revision` and `exp`.
+//!
+//! A token from single sign-on has `cfgstore_person` instead of `username`. An older member therefore refuses it, and
+//! cannot let a header choose the person's name.
 
 mod keys;
 #[cfg(test)]
@@ -35,10 +38,12 @@ struct Header {
 /// Other issuers may write any number with a fraction. Times are in seconds.
 #[derive(Deserialize)]
 struct Payload {
-    username: String,
+    username: Option<String>,
     revision: f64,
     exp: Option<f64>,
     nbf: Option<f64>,
+    /// The user and the name.
+    cfgstore_person: Option<(String, String)>,
 }
 
 impl fmt::Debug for Jwt {
@@ -87,7 +92,11 @@ impl Jwt {
     pub(super) fn sign(&self, claims: &Claims) -> Option<String> {
         let header = json!({ "alg": self.method, "typ": "JWT" });
         let exp = claims.expires_unix_ms.div_ceil(1_000);
-        let payload = json!({ "username": claims.user, "revision": claims.auth_revision, "exp": exp });
+        let (user, revision) = (&claims.user, claims.auth_revision);
+        let payload = match &claims.person {
+            None => json!({ "username": user, "revision": revision, "exp": exp }),
+            Some(name) => json!({ "cfgstore_person": [user, name], "revision": revision, "exp": exp }),
+        };
         let message = [header, payload]
             .map(|part| BASE64.encode(part.to_string()))
             .join(".");
@@ -110,10 +119,15 @@ impl Jwt {
         let payload: Payload = serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()?;
         let in_ms = |secs: f64| (secs * 1_000.0) as u64;
         let has_begun = payload.nbf.map_or(0, in_ms) <= now_unix_ms;
+        let (user, person) = match payload.cfgstore_person {
+            Some((user, name)) => (user, Some(name)),
+            None => (payload.username?, None),
+        };
         (header.alg == self.method && has_begun).then_some(Claims {
-            user: payload.username,
+            user,
             auth_revision: payload.revision as u64,
             expires_unix_ms: payload.exp.map_or(u64::MAX, in_ms),
+            person,
         })
     }
 }

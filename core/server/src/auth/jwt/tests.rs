@@ -38,6 +38,7 @@ fn every_method_works_with_the_key_files_of_openssl() {
         user: "a".to_owned(),
         auth_revision: 3,
         expires_unix_ms: 9_000,
+        person: None,
     };
     for (methods, key) in [
         ("RS256", "pkcs1"),

@@ -1,7 +1,7 @@
 import type { ComponentChildren } from "preact";
 import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
 import { showKey } from "../../lib/bytes";
-import { authorName, count } from "../../lib/format";
+import { authorName, count, person } from "../../lib/format";
 import { Card, Icon, type IconName, Time, type Tone } from "../../ui";
 import { isMet } from "./summary";
 
@@ -44,27 +44,34 @@ function Item({ tone, icon = tone === "good" ? "check" : "alert", title, childre
   );
 }
 
-function Approvals({ requirement }: { requirement: Requirement }) {
+/** Adds the name under which a person from single sign-on has approved. */
+function approver(steps: ChangeSetStep[], user: string): string {
+  const author = steps.find((step) => step.kind === "APPROVED" && step.user === user)?.author;
+  return person(author?.user) ? authorName(author) : user;
+}
+
+function Approvals({ requirement, steps }: { requirement: Requirement; steps: ChangeSetStep[] }) {
   const { rule, approved_by } = requirement;
   if (!rule) return null;
   const met = isMet(requirement);
+  const names = approved_by.map((user) => approver(steps, user));
   const title = `${approved_by.length} of ${count(rule.approvals, "approval")} by the role ${rule.role}`;
   return (
     <Item tone={met ? "good" : "warn"} icon={met ? "check" : "activity"} title={title}>
       <code>{showKey(rule.prefix)}</code> is protected.{" "}
-      {approved_by.length ? `Approved by ${approved_by.join(", ")}.` : "The author cannot approve."}
+      {names.length ? `Approved by ${names.join(", ")}.` : "The author cannot approve."}
     </Item>
   );
 }
 
-export function Checks({ set: { requirements, conflicts, violations } }: { set: ChangeSet }) {
+export function Checks({ set: { requirements, conflicts, violations, steps } }: { set: ChangeSet }) {
   const demands = requirements.filter(({ rule }) => rule?.approvals);
   const gradual = requirements.find(({ rule }) => rule?.require_release)?.rule;
   return (
     <Card title="Checks">
       <ul class="progress" aria-label="Checks" aria-live="polite">
         {demands.map((each) => (
-          <Approvals key={each.rule?.prefix} requirement={each} />
+          <Approvals key={each.rule?.prefix} requirement={each} steps={steps} />
         ))}
         {!demands.length && <Item tone="good" title="No approval is required" />}
         {gradual && (

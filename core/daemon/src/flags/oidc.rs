@@ -1,0 +1,126 @@
+//! The flags for single sign-on to the console.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::Secret;
+use cfgstore_oidc::{Provider, Settings, protected_url};
+use cfgstore_server::StartError;
+use cfgstore_tls::{ClientSettings, Connector};
+use clap::Args;
+
+use super::values::{given, listed};
+use crate::listeners::console;
+use crate::listeners::sign_on::SingleSignOn;
+
+const ISSUER: &str = "--oidc-issuer";
+const REDIRECT: &str = "--oidc-redirect-url";
+const ROLE: &str = "--oidc-role";
+
+#[derive(Debug, Default, PartialEq, Args)]
+#[command(next_help_heading = "Single sign-on")]
+pub(super) struct OidcFlags {
+    /// The OpenID Connect provider at which people log in to the console, exactly as it names itself
+    #[arg(long, value_name = "URL")]
+    oidc_issuer: Option<String>,
+    /// The console's client id at the provider
+    #[arg(long, value_name = "ID")]
+    oidc_client_id: Option<String>,
+    /// File with the client's secret [default: none, for a public client]
+    #[arg(long, value_name = "FILE")]
+    oidc_client_secret_file: Option<PathBuf>,
+    /// The address at which people open the console, as it is registered at the provider
+    #[arg(long, value_name = "URL")]
+    oidc_redirect_url: Option<String>,
+    /// Give a role to the people in a group. Repeat the flag, or use semicolons. Everybody else is refused
+    #[arg(long, value_delimiter = ';', value_name = "GROUP=ROLE")]
+    oidc_role: Vec<String>,
+    /// The claim of the ID token that has the groups [default: groups]
+    #[arg(long, value_name = "NAME")]
+    oidc_groups_claim: Option<String>,
+    /// Scopes to request besides openid. Dex and Okta also need groups [default: profile,email]
+    #[arg(long, value_name = "SCOPES")]
+    oidc_scopes: Option<String>,
+    /// Certificate authorities that sign the provider's certificate [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    oidc_ca_file: Option<PathBuf>,
+}
+
+impl OidcFlags {
+    /// Returns `None` if none of the flags is given.
+    pub fn read(&self, has_console: bool) -> Result<Option<SingleSignOn>, StartError> {
+        if *self == OidcFlags::default() {
+            return Ok(None);
+        }
+        if !has_console {
+            return Err(missing(console::FLAG));
+        }
+        let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
+        let issuer = required(ISSUER, &self.oidc_issuer)?;
+        protected_url(&issuer).map_err(|reason| StartError::config(ISSUER, reason))?;
+        let redirect_url = required(REDIRECT, &self.oidc_redirect_url)?;
+        let page = protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT, reason))?;
+        if page.path() != "/" || page.query().or(page.fragment()).is_some() {
+            let reason = "must be the console's address without a path, such as https://config.example.com/";
+            return Err(StartError::config(REDIRECT, reason));
+        }
+        let tls = Connector::new(&ClientSettings {
+            ca_file: self.oidc_ca_file.clone(),
+            ..ClientSettings::default()
+        });
+        let scopes = self
+            .oidc_scopes
+            .as_deref()
+            .unwrap_or("profile,email")
+            .replace(',', " ");
+        let provider = Provider::new(Settings {
+            issuer,
+            client_id: required("--oidc-client-id", &self.oidc_client_id)?,
+            client_secret: self.oidc_client_secret_file.as_deref().map(secret).transpose()?,
+            redirect_url,
+            scopes: scopes.split_whitespace().map(str::to_owned).collect(),
+            groups_claim: given(&self.oidc_groups_claim).unwrap_or("groups").to_owned(),
+            tls: tls.map_err(|error| StartError::config("--oidc-ca-file", error.to_string()))?,
+        });
+        let provider = provider.map_err(|error| StartError::config(ISSUER, error.to_string()))?;
+        Ok(Some(SingleSignOn::new(provider, self.roles()?)))
+    }
+
+    fn roles(&self) -> Result<Vec<(String, String)>, StartError> {
+        let rules = listed(&self.oidc_role);
+        if rules.is_empty() {
+            return Err(missing(ROLE));
+        }
+        // The name of a group from LDAP contains equals signs.
+        let parse = |rule: &String| match rule
+            .rsplit_once('=')
+            .map(|(group, role)| (group.trim(), role.trim()))
+        {
+            None | Some(("", _) | (_, "")) => {
+                Err(StartError::config(ROLE, format!("{rule:?} is not GROUP=ROLE")))
+            }
+            Some((group, role)) => Ok((group.to_owned(), role.to_owned())),
+        };
+        rules.iter().map(parse).collect()
+    }
+}
+
+fn missing(flag: &'static str) -> StartError {
+    StartError::config(
+        flag,
+        "is required for single sign-on; add it, or remove all --oidc flags",
+    )
+}
+
+fn secret(path: &Path) -> Result<String, StartError> {
+    match File::open(path).and_then(Secret::read_line) {
+        Ok(secret) => Ok(secret.expose().to_owned()),
+        Err(error) => Err(StartError::config(
+            "--oidc-client-secret-file",
+            format!(
+                "cannot read a secret from the first line of {}: {error}",
+                path.display()
+            ),
+        )),
+    }
+}

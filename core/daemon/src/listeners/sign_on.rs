@@ -1,0 +1,69 @@
+//! The console's two calls for single sign-on, which connect the provider to the member's users.
+
+use cfgstore_console::read_json;
+use cfgstore_oidc::{Callback, Error, Identity, Provider};
+use cfgstore_server::{Channel, Context, Person, SignOn};
+use serde_json::{Value, json};
+use tonic::Status;
+use tonic::body::Body;
+
+const MAX_BODY_BYTES: usize = 16 << 10;
+const MAX_GROUPS_SHOWN: usize = 20;
+
+pub(crate) struct SingleSignOn {
+    provider: Provider,
+    /// Pairs of a group and a role.
+    roles: Vec<(String, String)>,
+    logins: SignOn,
+}
+
+impl SingleSignOn {
+    pub fn new(provider: Provider, roles: Vec<(String, String)>) -> SingleSignOn {
+        let logins = SignOn::default();
+        SingleSignOn {
+            provider,
+            roles,
+            logins,
+        }
+    }
+
+    pub async fn start(&self) -> Result<Value, Status> {
+        Ok(json!(self.provider.start().await.map_err(status)?))
+    }
+
+    pub async fn finish(&self, ctx: &Context, channel: &Channel, body: &mut Body) -> Result<Value, Status> {
+        let callback: Callback = serde_json::from_value(read_json(body, MAX_BODY_BYTES).await?)
+            .map_err(|_| Status::invalid_argument("the request needs the texts code, nonce and verifier"))?;
+        let code = callback.code.clone();
+        let identify = async { Ok(self.person(self.provider.finish(callback).await.map_err(status)?)) };
+        let session = self.logins.log_in(ctx, channel, &code, identify).await?;
+        Ok(json!({ "token": session.token, "author": session.author }))
+    }
+
+    fn person(&self, identity: Identity) -> Person {
+        let groups = identity.groups.as_deref();
+        let is_in = |group: &String| groups.is_some_and(|groups| groups.contains(group));
+        let roles = self.roles.iter().filter(|(group, _)| is_in(group));
+        // An administrator needs the exact names, which may have a slash or be ids.
+        let found = match groups {
+            None => format!("no claim {:?}", self.provider.groups_claim()),
+            Some(all) if all.len() > MAX_GROUPS_SHOWN => format!("{} groups", all.len()),
+            Some(all) => format!("the groups {all:?}"),
+        };
+        Person {
+            roles: roles.map(|(_, role)| role.clone()).collect(),
+            without_roles: format!(
+                "none of your groups has a role here; ask an administrator. The identity provider sent {found}."
+            ),
+            subject: identity.subject,
+            name: identity.name,
+        }
+    }
+}
+
+fn status(error: Error) -> Status {
+    match error {
+        Error::Unavailable(_) => Status::unavailable(error.to_string()),
+        Error::Refused(_) | Error::InvalidToken(_) => Status::unauthenticated(error.to_string()),
+    }
+}

@@ -1,0 +1,28 @@
+//! The reasons for which a login fails.
+
+/// A provider can put a text of any length into its responses.
+const MAX_CAUSE_CHARS: usize = 400;
+
+/// Why a login has failed. The messages are for the person who tried it, and contain no secret.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Error {
+    /// The provider gave no response that could be used.
+    #[error("the identity provider is not available: {0}; try again later, or log in with a password")]
+    Unavailable(String),
+    /// The provider did not exchange the code.
+    #[error("the identity provider refused the login: {0}; try again, or tell an administrator")]
+    Refused(String),
+    /// The ID token did not pass a check.
+    #[error("the identity provider's token is not valid: {0}; try again, or tell an administrator")]
+    InvalidToken(String),
+}
+
+/// Describes an error with its sources, in which the library has the details.
+pub(crate) fn cause(error: &dyn std::error::Error) -> String {
+    let texts = std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string);
+    shortened(&Vec::from_iter(texts).join(": "))
+}
+
+pub(crate) fn shortened(text: &str) -> String {
+    text.chars().take(MAX_CAUSE_CHARS).collect()
+}

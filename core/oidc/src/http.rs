@@ -1,0 +1,76 @@
+//! The library's requests to the provider, with limits on their time and size.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use cfgstore_http::Tls;
+use cfgstore_tls::Connector;
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use openidconnect::http::header::HOST;
+use openidconnect::url::{Host, Position, Url};
+use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+/// Parses a URL whose traffic nobody on the network can read or change.
+pub fn protected_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text).map_err(|error| format!("{text:?} is not a URL: {error}"))?;
+    let is_loopback = match url.host() {
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        host => host == Some(Host::Domain("localhost")),
+    };
+    if url.scheme() == "https" || url.scheme() == "http" && is_loopback {
+        return Ok(url);
+    }
+    Err(format!(
+        "{text} must begin with https://, or with http:// and a loopback address"
+    ))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Failure(String);
+
+pub(crate) struct Http(pub Connector);
+
+impl<'a> AsyncHttpClient<'a> for Http {
+    type Error = Failure;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, Failure>> + Send + 'a>>;
+
+    fn call(&'a self, request: HttpRequest) -> Self::Future {
+        Box::pin(async move {
+            let url = protected_url(&request.uri().to_string()).map_err(Failure)?;
+            let cause = match tokio::time::timeout(TIMEOUT, self.send(&url, request)).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) if error.is::<LengthLimitError>() => {
+                    format!("the response is larger than {MAX_RESPONSE_BYTES} bytes")
+                }
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => format!("no response within {TIMEOUT:?}"),
+            };
+            Err(Failure(format!("{url}: {cause}")))
+        })
+    }
+}
+
+impl Http {
+    async fn send(
+        &self,
+        url: &Url,
+        mut request: HttpRequest,
+    ) -> Result<HttpResponse, Box<dyn std::error::Error + Send + Sync>> {
+        *request.uri_mut() = url[Position::BeforePath..Position::AfterQuery].parse()?;
+        let authority = &url[Position::BeforeHost..Position::AfterPort];
+        request.headers_mut().insert(HOST, authority.parse()?);
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let port = url.port_or_known_default().unwrap_or_default();
+        let tls = (url.scheme() == "https").then_some(Tls::Settings(&self.0));
+        let mut response = cfgstore_http::send((host, port), host, tls, request.map(Full::from)).await?;
+        let body = Limited::new(&mut response.body, MAX_RESPONSE_BYTES)
+            .collect()
+            .await?;
+        Ok(HttpResponse::from_parts(response.head, body.to_bytes().into()))
+    }
+}

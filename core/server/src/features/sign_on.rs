@@ -1,0 +1,198 @@
+//! Single sign-on: gives a person whom a provider has identified a user, roles and a token.
+//!
+//! The user is stored, because the store checks an approver's roles at the publication. It never has a password, and
+//! the store adds none to such a user.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cfgstore_common::person::{USER_PREFIX, plain_name};
+use cfgstore_store::{Auth, AuthCommand, Caller, Command, ROOT};
+use tonic::{Code, Status};
+
+use super::change_sets;
+use crate::audit::Event;
+use crate::auth::LoginLimits;
+use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
+use crate::grpc::Channel;
+use crate::{admission, errors};
+
+/// The name of a login in the audit log.
+const CALL: &str = "single sign-on";
+const LOGINS_PER_ADDRESS: usize = 8;
+
+/// A person whom a provider has identified.
+pub struct Person {
+    /// The provider's permanent id of the person.
+    pub subject: String,
+    /// A name for display, which decides nothing.
+    pub name: String,
+    /// The roles for the person's groups.
+    pub roles: BTreeSet<String>,
+    /// The reason of the refusal if there are no roles.
+    pub without_roles: String,
+}
+
+/// The result of a login.
+pub struct Session {
+    /// It ends after eight hours.
+    pub token: String,
+    /// The person as the history names them.
+    pub author: String,
+}
+
+/// The logins of one member. They have limits of their own, so that a provider that hangs delays no password.
+pub struct SignOn(LoginLimits);
+
+impl Default for SignOn {
+    fn default() -> SignOn {
+        SignOn(LoginLimits::new(LOGINS_PER_ADDRESS))
+    }
+}
+
+impl SignOn {
+    /// Runs `identify`, which redeems the one-time `code`, within the limits on logins. Then it updates the person's
+    /// user, and records the attempt in the audit log. A provider's outage must have the code `Unavailable`.
+    pub async fn log_in(
+        &self,
+        ctx: &Context,
+        channel: &Channel,
+        code: &str,
+        identify: impl Future<Output = Result<Person, Status>>,
+    ) -> Result<Session, Status> {
+        let address = channel.peer.address.as_deref();
+        let mut caller = Caller {
+            address: address.map(str::to_owned),
+            ..Caller::default()
+        };
+        let login = async {
+            // No user is known yet. With the code in its place, only the limit for an address applies.
+            let attempt = self.0.attempt(code, address.unwrap_or_default(), ()).await?;
+            if attempt.is_known_to_fail() {
+                return Err(errors::too_many_requests());
+            }
+            let person = identify.await;
+            attempt.finish(
+                person
+                    .as_ref()
+                    .err()
+                    .is_none_or(|error| error.code() == Code::Unavailable),
+            );
+            admit(ctx, &mut caller, person?).await
+        };
+        let session = login.await;
+        let error = session.as_ref().err();
+        let event = match error.map(Status::code) {
+            Some(Code::ResourceExhausted) => Event::Refusal,
+            _ => Event::Login,
+        };
+        ctx.audit
+            .record(event, &caller, CALL, error.map_or("", Status::message), error);
+        session
+    }
+}
+
+async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Session, Status> {
+    let (user, name) = (
+        format!("{USER_PREFIX}{}", person.subject),
+        plain_name(&person.name),
+    );
+    (caller.user, caller.local_user) = (Some(user.clone()), Some(name.clone()));
+    ctx.linearizable().await?;
+    admission::prepare_tokens(ctx).await?;
+    let auth = update_user(ctx, caller, &user, &person.roles).await?;
+    if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {
+        return Err(Status::permission_denied(match person.roles.is_empty() {
+            true => person.without_roles,
+            false => format!(
+                "cfgstore: the roles for your groups do not exist: {}; ask an administrator to add them",
+                Vec::from_iter(person.roles).join(", ")
+            ),
+        }));
+    }
+    let (tokens, author) = (&ctx.auth.tokens, format!("{user}/{name}"));
+    let token = tokens
+        .issue(auth.token_secret(), &user, Some(name), auth.revision())
+        .await?;
+    Ok(Session { token, author })
+}
+
+/// Returns a version of the users in which `user` has those of the `roles` that exist, and no others.
+async fn update_user(
+    ctx: &Context,
+    caller: &Caller,
+    user: &str,
+    roles: &BTreeSet<String>,
+) -> Result<Arc<Auth>, Status> {
+    for _ in 0..=MAX_PROPOSAL_ATTEMPTS {
+        let auth = ctx.member.state().auth().clone();
+        let commands = plan(&auth, user, roles)?;
+        if commands.is_empty() {
+            for role in roles.iter().filter(|role| !exists(&auth, role)) {
+                tracing::warn!(
+                    role,
+                    "--oidc-role names a role that does not exist; add it with `cfgctl role add`"
+                );
+            }
+            return Ok(auth);
+        }
+        for command in commands {
+            change_sets::void_approvals(ctx, &Caller::internal(), &command).await?;
+            let object = change_text(&command);
+            match ctx.propose(Caller::internal(), Command::Auth(command)).await {
+                Ok(_) => ctx.audit.record(Event::Admin, caller, CALL, &object, None),
+                // Another login or an administrator was faster, which the next plan takes into account.
+                Err(error) if error.code() == Code::FailedPrecondition => break,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Err(Status::aborted(
+        "cfgstore: your user was changed during the login; try again",
+    ))
+}
+
+/// Returns only differences, because each one outdates the JWTs of all passwords. Revocations come first, so that a
+/// login which fails halfway leaves no mixture of old and new rights.
+fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCommand>, Status> {
+    let (stored, name) = (auth.user(user), || user.to_owned());
+    if stored.is_some_and(|stored| stored.password_hash.is_some()) {
+        return Err(Status::permission_denied(format!(
+            "cfgstore: the user {user} has a password, so single sign-on does not use it; ask an administrator to delete it"
+        )));
+    }
+    let held = BTreeSet::from_iter(stored.iter().flat_map(|stored| &stored.roles));
+    let wanted = BTreeSet::from_iter(roles.iter().filter(|role| exists(auth, role)));
+    let mut commands = Vec::new();
+    if stored.is_none() && !wanted.is_empty() {
+        commands.push(AuthCommand::UserAdd {
+            name: name(),
+            password_hash: None,
+        });
+    }
+    for &role in held.difference(&wanted) {
+        commands.push(AuthCommand::UserRevokeRole {
+            name: name(),
+            role: role.clone(),
+        });
+    }
+    for &role in wanted.difference(&held) {
+        commands.push(AuthCommand::UserGrantRole {
+            name: name(),
+            role: role.clone(),
+        });
+    }
+    Ok(commands)
+}
+
+fn exists(auth: &Auth, role: &str) -> bool {
+    role == ROOT || auth.role(role).is_some()
+}
+
+fn change_text(command: &AuthCommand) -> String {
+    match command {
+        AuthCommand::UserRevokeRole { role, .. } => format!("revoke role {role}"),
+        AuthCommand::UserGrantRole { role, .. } => format!("grant role {role}"),
+        _ => "add user".to_owned(),
+    }
+}
