@@ -4,6 +4,7 @@ mod backup;
 mod browse;
 mod change;
 mod change_sets;
+mod cluster;
 mod doctor;
 mod documents;
 mod flags;
@@ -33,6 +34,7 @@ pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand};
+pub use cluster::{ClusterCommand, ClusterInit};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use flags::{FlagCommand, FlagEdit};
@@ -209,6 +211,9 @@ pub enum Command {
     ///
     /// The command asks every member, and exits with 3 if hosts may be missing. It requires the root role.
     Hosts,
+    /// Set up a new cluster
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),

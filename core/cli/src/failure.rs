@@ -213,6 +213,11 @@ impl From<io::Error> for Failure {
     }
 }
 
+/// Returns whether an error or a warning says that a member with `--secure` waits for authentication.
+pub fn is_closed(message: &str) -> bool {
+    message.contains("run `cfgctl auth init`")
+}
+
 /// Returns what to do if a write was refused because of a release, or for the lack of one.
 pub fn release_hint(refusal: &str) -> Option<String> {
     // A key can contain any text, so only the end of the message counts.

@@ -60,7 +60,7 @@ impl Dns {
             Ok(query) => self
                 .resolve(query, &mut reply)
                 .await
-                .unwrap_or_else(|status| self.failed(&status)),
+                .unwrap_or_else(|status| self.failed(&status, &mut reply)),
             Err(code) => code,
         };
         reply.finish(code)
@@ -119,15 +119,18 @@ impl Dns {
         })
     }
 
-    /// A reply has no room for the reason, so the log has it.
-    fn failed(&self, status: &Status) -> ResponseCode {
+    /// Few clients show a reason, so the log has it.
+    fn failed(&self, status: &Status, reply: &mut Reply) -> ResponseCode {
         let mut warned = self.warned.lock().ignore_poison();
         if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());
             tracing::warn!(reason = status.message(), "a DNS question cannot be answered");
         }
         match status.code() {
-            Code::PermissionDenied | Code::Unauthenticated => ResponseCode::Refused,
+            Code::PermissionDenied | Code::Unauthenticated => {
+                reply.explain_refusal(status.message());
+                ResponseCode::Refused
+            }
             _ => ResponseCode::ServFail,
         }
     }

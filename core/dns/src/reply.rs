@@ -19,6 +19,9 @@ const HEADER_BYTES: usize = 12;
 const OPT_BYTES: usize = 11;
 /// The type, the class, the TTL and the length of the data.
 const FIXED_RECORD_BYTES: usize = 10;
+/// The option for an extended error, and its code "Prohibited" (RFC 8914).
+const EXTENDED_ERROR: u16 = 15;
+const PROHIBITED: u16 = 18;
 const POINTER: u16 = 0xC000;
 /// As the owner of a record, this stands for the name of the question, or for the last alias that was followed.
 pub(crate) const ASKED: &[u8] = &[];
@@ -45,6 +48,7 @@ pub(crate) struct Reply {
     metadata: Metadata,
     counts: HeaderCounts,
     has_edns: bool,
+    edns_options: Vec<u8>,
     packet: Vec<u8>,
     /// Without the record of EDNS.
     limit_bytes: usize,
@@ -84,6 +88,7 @@ impl Reply {
             metadata: Metadata::response_from_request(&request.metadata),
             counts,
             has_edns,
+            edns_options: Vec::new(),
             packet,
             limit_bytes: usize::from(limit_bytes) - usize::from(has_edns) * OPT_BYTES,
             asked: ((POINTER | HEADER_BYTES as u16).to_be_bytes().to_vec(), 0),
@@ -149,14 +154,25 @@ impl Reply {
         }
     }
 
+    /// Tells a client with EDNS why it is refused, if the text fits. No record may follow.
+    pub fn explain_refusal(&mut self, reason: &str) {
+        let head = [EXTENDED_ERROR, 2 + reason.len() as u16, PROHIBITED].map(u16::to_be_bytes);
+        let option = [head.as_flattened(), reason.as_bytes()].concat();
+        if self.packet.len() + option.len() <= self.limit_bytes {
+            self.edns_options = option;
+        }
+    }
+
     /// Returns the packet.
     pub fn finish(mut self, code: ResponseCode) -> Vec<u8> {
         self.metadata.response_code = code;
         self.metadata.authoritative = matches!(code, ResponseCode::NoError | ResponseCode::NXDomain);
         if self.has_edns {
             let [size_0, size_1] = ANNOUNCED_BYTES.to_be_bytes();
-            let opt: [u8; OPT_BYTES] = [0, 0, 41, size_0, size_1, code.high(), 0, 0, 0, 0, 0];
+            let [len_0, len_1] = (self.edns_options.len() as u16).to_be_bytes();
+            let opt: [u8; OPT_BYTES] = [0, 0, 41, size_0, size_1, code.high(), 0, 0, 0, len_0, len_1];
             self.packet.extend_from_slice(&opt);
+            self.packet.extend_from_slice(&self.edns_options);
             self.counts.additionals += 1;
         }
         let header = hickory_proto::op::Header {

@@ -146,6 +146,11 @@ impl Context {
         !self.member.has_leader() && self.leader_loss.lost().now_or_never().is_some()
     }
 
+    /// Returns whether this member serves only the host's socket, because it has `--secure` and authentication is off.
+    pub fn is_closed(&self) -> bool {
+        self.config.secure && !self.member.state().auth().is_enabled()
+    }
+
     /// Returns a response header for `revision`.
     pub(crate) fn header(&self, revision: i64) -> ResponseHeader {
         self.header_of_term(revision, self.member.term())

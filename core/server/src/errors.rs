@@ -242,6 +242,15 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
+/// Why a member with `--secure` refuses a client. `cfgctl` recognises the text by the command that it names.
+pub const CLOSED: &str = "authentication is off, so this member, which runs with --secure, serves only its unix \
+    socket: run `cfgctl auth init` on a member's host";
+
+/// With the code for a missing permission, agents would empty their mirrors, and some would exit.
+pub(crate) fn closed() -> Status {
+    Status::failed_precondition(format!("cfgstore: {CLOSED}"))
+}
+
 pub(crate) fn invalid_token() -> Status {
     Status::unauthenticated("etcdserver: invalid auth token")
 }

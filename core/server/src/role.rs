@@ -53,10 +53,15 @@ impl Role {
         }
     }
 
+    /// Returns whether this is a member that refuses the clients of its ports.
+    pub fn is_closed(&self) -> bool {
+        matches!(self, Role::Member(ctx) if ctx.is_closed())
+    }
+
     /// Returns whether the store is known to need no user. etcd does not say, so there a login counts as a sign that it does.
     pub fn is_open_to_all(&self) -> bool {
         match self {
-            Role::Member(_) => self.is_auth_enabled() == Some(false),
+            Role::Member(ctx) => !ctx.config.secure && self.is_auth_enabled() == Some(false),
             Role::Agent(agent) => agent
                 .rights()
                 .is_some_and(|rights| !(rights.auth_enabled || rights.is_etcd && agent.has_login())),

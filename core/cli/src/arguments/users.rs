@@ -16,6 +16,15 @@ fn access(text: &str) -> Result<Access, String> {
 
 #[derive(Debug, Subcommand)]
 pub enum AuthCommand {
+    /// Create the user root and enable authentication, which opens a cluster with --secure to its users
+    ///
+    /// Run it on a member's host, where cfgctl uses the socket. The user root has no password, so only a client
+    /// certificate can identify it. The command is safe to repeat, and keeps a user root that exists.
+    Init {
+        /// Give a new user root a password, from the terminal or from the first line of standard input
+        #[arg(long)]
+        with_password: bool,
+    },
     /// Require a user for calls; the user root must exist, and receives the role root
     Enable,
     /// Accept calls without a user; users and roles are kept

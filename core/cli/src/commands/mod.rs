@@ -28,7 +28,9 @@ mod zookeeper;
 
 use std::process::ExitCode;
 
-use crate::arguments::{Arguments, BrowseCommand, Command, SnapshotCommand, TlsCommand, ZookeeperCommand};
+use crate::arguments::{
+    Arguments, BrowseCommand, ClusterCommand, Command, SnapshotCommand, TlsCommand, ZookeeperCommand,
+};
 use crate::clients::{connect, connect_running, connect_with_keyring, with_host_settings};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -40,7 +42,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
             arguments.connection
         }
-        Command::Browse(BrowseCommand::Completion { .. }) => arguments.connection,
+        Command::Cluster(_) | Command::Browse(BrowseCommand::Completion { .. }) => arguments.connection,
         // It reports a broken settings file instead of failing on it.
         Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
@@ -58,7 +60,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::ChangeSet(command) => change_sets::run(connection, command, output).await,
         Command::Release(command) => releases::run(&connect(connection)?, command, output).await,
         Command::Protect(command) => protect::run(&connect(connection)?, command, output).await,
-        Command::Auth(command) => users::auth(&connect(connection)?, command, output).await,
+        Command::Auth(command) => users::auth(connection, command, output).await,
         Command::User(command) => {
             users::check_password_options(&command, &connection.security)?;
             users::user(&connect(connection)?, command, output).await
@@ -66,6 +68,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Role(command) => users::role(&connect(connection)?, command, output).await,
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
+        Command::Cluster(ClusterCommand::Init(init)) => tls::cluster::init(&init, output),
         Command::Status => {
             let client = connect_running(connection)?;
             let mut status = client.status().await?;

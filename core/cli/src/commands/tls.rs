@@ -1,5 +1,7 @@
 //! `cfgctl tls init`: certificate authorities and certificates for a cluster. Also the expiry of cfgctl's own.
 
+pub mod cluster;
+
 use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -19,12 +21,7 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Issues all certificates before it writes the first file, so that an invalid argument changes nothing.
 pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
-    let mut for_clients = Directory::open(arguments.dir.clone(), "cfgstore development CA", arguments)?;
-    let mut for_peers = Directory::open(
-        arguments.dir.join(PEER),
-        "cfgstore development peer CA",
-        arguments,
-    )?;
+    let [mut for_clients, mut for_peers] = Directory::open_both(&arguments.dir)?;
     let default = (arguments.members.is_empty() && arguments.clients.is_empty()).then_some("localhost");
     if default.is_some() && arguments.renew {
         output
@@ -38,7 +35,7 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
         for (directory, common_name) in [(&mut for_clients, ""), (&mut for_peers, name)] {
             let hosts = hosts_of(name, given, &directory.path, arguments)?;
             let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
-            directory.issue(name, Subject::member(common_name, &hosts))?;
+            directory.issue(name, Subject::member(common_name, &hosts), arguments)?;
         }
     }
     for user in &arguments.clients {
@@ -50,10 +47,10 @@ pub fn init(arguments: &TlsInit, output: &mut Output) -> Result<(), Failure> {
                 "{user:?} has the certificate of a member: use --member, or choose another name"
             )));
         }
-        for_clients.issue(user, Subject::client(user))?;
+        for_clients.issue(user, Subject::client(user), arguments)?;
     }
-    for_clients.write(output)?;
-    for_peers.write(output)
+    for_clients.write(arguments.renew, output)?;
+    for_peers.write(arguments.renew, output)
 }
 
 /// Returns the hosts for a member's certificate in `directory`: the given ones, or else those of the certificate
@@ -107,16 +104,23 @@ pub fn own_warnings(settings: &ClientSettings) -> Vec<String> {
 }
 
 /// The directory of one authority, and the certificates that are to be added to it.
-struct Directory<'a> {
+struct Directory {
     path: PathBuf,
-    arguments: &'a TlsInit,
     authority: Authority,
     is_new: bool,
     issued: Vec<(KeyFiles, Issued)>,
 }
 
-impl<'a> Directory<'a> {
-    fn open(path: PathBuf, name: &str, arguments: &'a TlsInit) -> Result<Directory<'a>, Failure> {
+impl Directory {
+    /// Opens the authority for clients, and that for the connections between members.
+    fn open_both(path: &Path) -> Result<[Directory; 2], Failure> {
+        Ok([
+            Directory::open(path.to_owned(), "cfgstore development CA")?,
+            Directory::open(path.join(PEER), "cfgstore development peer CA")?,
+        ])
+    }
+
+    fn open(path: PathBuf, name: &str) -> Result<Directory, Failure> {
         let is_new = existing(&Authority::files(&path)).is_none();
         let authority = if is_new {
             Authority::new(name)
@@ -125,14 +129,13 @@ impl<'a> Directory<'a> {
         }?;
         Ok(Directory {
             path,
-            arguments,
             authority,
             is_new,
             issued: Vec::new(),
         })
     }
 
-    fn issue(&mut self, name: &str, subject: Subject) -> Result<(), Failure> {
+    fn issue(&mut self, name: &str, subject: Subject, arguments: &TlsInit) -> Result<(), Failure> {
         let files = KeyFiles::named(&self.path, name);
         if name.is_empty() || name.contains('/') || files == Authority::files(&self.path) {
             return Err(Failure::invalid(format!(
@@ -142,29 +145,29 @@ impl<'a> Directory<'a> {
         if self.issued.iter().any(|(other, _)| *other == files) {
             return Err(Failure::invalid(format!("the name {name:?} is given twice")));
         }
-        if let Some(path) = existing(&files).filter(|_| !self.arguments.renew) {
+        if let Some(path) = existing(&files).filter(|_| !arguments.renew) {
             return Err(Failure::invalid(format!(
                 "{} already exists: add --renew to replace it",
                 path.display()
             )));
         }
-        let subject = match self.arguments.days {
+        let subject = match arguments.days {
             Some(days) => subject.valid_for_days(days),
-            None => subject.valid_for_years(self.arguments.years),
+            None => subject.valid_for_years(arguments.years),
         };
         let issued = self.authority.issue(&subject)?;
         self.issued.push((files, issued));
         Ok(())
     }
 
-    fn write(&self, output: &mut Output) -> Result<(), Failure> {
+    fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.path)
             .map_err(|error| Failure::new(&format!("cannot create {}: {error}", self.path.display())))?;
         // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
-        let is_first = |(files, _): &&(KeyFiles, Issued)| self.arguments.renew && existing(files).is_none();
+        let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();
         for (files, _) in self.issued.iter().filter(is_first) {
             let signer = if self.is_new {
                 ", from a NEW authority that nobody trusts yet"

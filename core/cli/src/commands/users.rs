@@ -4,8 +4,9 @@ use bytes::Bytes;
 use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret, SecuritySettings};
 use serde_json::json;
 
-use crate::arguments::{AuthCommand, PermissionKeys, RoleCommand, Security, UserCommand};
-use crate::failure::Failure;
+use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Security, UserCommand};
+use crate::clients::options;
+use crate::failure::{Failure, is_closed};
 use crate::output::Output;
 use crate::security::new_password;
 use crate::value::{to_line, to_text};
@@ -14,8 +15,12 @@ const ROOT: &str = "root";
 /// The smallest key, and also the end of a range that has no end.
 const UNBOUNDED: &[u8] = b"\0";
 
-pub async fn auth(client: &Client, command: AuthCommand, output: &mut Output) -> Result<(), Failure> {
+pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Output) -> Result<(), Failure> {
+    // On the wrong host, or before the member's start, `init` must not create a store and report success.
+    let may_start = !connection.no_start && !matches!(command, AuthCommand::Init { .. });
+    let client = &Client::new(options(connection, may_start)?)?;
     match command {
+        AuthCommand::Init { with_password } => init(client, with_password, output).await,
         AuthCommand::Enable => {
             grant_root_role(client).await?;
             client.enable_auth().await?;
@@ -30,6 +35,11 @@ pub async fn auth(client: &Client, command: AuthCommand, output: &mut Output) ->
         }
         AuthCommand::Disable => {
             client.disable_auth().await?;
+            let remarks = client.status().await;
+            let remarks = remarks.map_or_else(|error| vec![error.message], |status| status.warnings);
+            if let Some(remark) = remarks.iter().find(|remark| is_closed(remark)) {
+                output.warn(&format!("warning: {remark}"));
+            }
             output.print("Authentication Disabled".to_owned(), json!({ "enabled": false }))
         }
         AuthCommand::Status => {
@@ -43,6 +53,37 @@ pub async fn auth(client: &Client, command: AuthCommand, output: &mut Output) ->
             )
         }
     }
+}
+
+/// Each step accepts that an earlier or a concurrent run has taken it.
+async fn init(client: &Client, with_password: bool, output: &mut Output) -> Result<(), Failure> {
+    if client.auth_status().await?.enabled {
+        let text = "Authentication is enabled already; nothing was changed".to_owned();
+        return output.print(text, json!({ "enabled": true, "root_created": false }));
+    }
+    let password = with_password.then(|| new_password(ROOT)).transpose()?;
+    if password
+        .as_ref()
+        .is_some_and(|password| password.expose().is_empty())
+    {
+        return Err(Failure::invalid(
+            "the password is empty, so anybody could log in as root; nothing was changed".to_owned(),
+        ));
+    }
+    let is_created = match client.add_user(ROOT, password.as_ref()).await {
+        Err(error) if error.kind == ErrorKind::Conflict => false,
+        added => added.map(|()| true)?,
+    };
+    grant_root_role(client).await?;
+    client.enable_auth().await?;
+    let root = match is_created {
+        true => "User root created",
+        false => "User root exists, and was kept with its login",
+    };
+    output.print(
+        format!("{root}\nAuthentication Enabled"),
+        json!({ "enabled": true, "root_created": is_created }),
+    )
 }
 
 async fn grant_root_role(client: &Client) -> Result<(), Failure> {

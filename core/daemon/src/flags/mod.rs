@@ -62,6 +62,10 @@ pub struct Flags {
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
+    /// Refuse to start without TLS beyond loopback or without verified members, and serve only the socket,
+    /// health checks and metrics until `cfgctl auth init` has enabled authentication
+    #[arg(long, switch = false)]
+    secure: bool,
     /// Addresses to serve in addition to the socket (comma-separated http[s]://host:port or unix[s]:///path)
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_client_urls: Vec<String>,
@@ -275,6 +279,7 @@ impl Flags {
                 .initial_cluster
                 .is_some()
                 .then_some(("--initial-cluster", &self.listen_peer_urls)))
+            .or(self.secure.then_some(("--secure", &self.listen_peer_urls)))
         {
             return Err(StartError::config(
                 setting,
@@ -330,6 +335,7 @@ impl Flags {
         let default_dir = self.data_dir.is_none();
         let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
         config.name = self.name;
+        config.secure = self.secure;
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
         config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;

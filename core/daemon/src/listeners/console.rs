@@ -22,8 +22,8 @@ use super::sign_on::SingleSignOn;
 
 pub(crate) const FLAG: &str = "--listen-console-urls";
 
-const NO_USERS: &str = "a member serves the console only while authentication is enabled: add users and run \
-     `cfgctl auth enable`, or use `cfgctl ui`";
+const NO_USERS: &str = "a member serves the console only while authentication is enabled: run `cfgctl auth init` \
+     on its host, or `cfgctl auth enable` if the user root exists, or use `cfgctl ui`";
 
 pub(crate) struct ConsoleListener {
     urls: Vec<ListenAddress>,

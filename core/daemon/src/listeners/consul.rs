@@ -45,6 +45,7 @@ impl Listener for ConsulListener {
                     "has an https:// address: set --cert-file and --key-file",
                 ));
             }
+            config.require_tls(&self.urls)?;
             let ports = Port::bind_all(&mut self.urls).await;
             ports.map_err(|error| error.caused_by(FLAG))
         })
@@ -53,7 +54,7 @@ impl Listener for ConsulListener {
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()> {
         let config = host.config();
         let is_loopback = sockets.iter().all(Socket::is_loopback);
-        if !is_loopback && !host.is_auth_enabled() {
+        if !is_loopback && !config.secure && !host.is_auth_enabled() {
             tracing::warn!(
                 target: "cfgstore_server::listeners::consul",
                 "{FLAG} serves other hosts, which can read and change all data while authentication is off: listen on \

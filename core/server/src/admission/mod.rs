@@ -4,6 +4,7 @@
 //! applies the RPC's [`Needs`](crate::rpc::Needs). The store then decides what that caller may do: services ask it
 //! before they read, and it checks each command when it applies it. A [`Guard`] repeats the check while a call runs.
 
+pub(crate) mod closed;
 mod guard;
 mod identity;
 mod login;

@@ -1,10 +1,12 @@
-//! Warnings about addresses that other hosts can reach without protection.
+//! Warnings about addresses that other hosts can reach without protection, and their refusal by `--secure`.
 
 use std::net::SocketAddr;
 
 use cfgstore_tls::{AllowedNames, share_an_authority};
 
 use super::{Config, ListenAddress};
+use crate::errors::CLOSED;
+use crate::start_error::StartError;
 
 const PLAIN_CLIENTS: &str = "serves clients without TLS, so values and passwords can be read on the \
     network: use https:// with --cert-file and --key-file";
@@ -21,14 +23,28 @@ impl Config {
     /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member. Reads the
     /// CA files.
     pub(crate) fn transport_warnings(&self) -> Vec<String> {
-        let clients = self.exposed_to_clients().filter(|address| !address.is_tls());
-        let clients = clients.map(|address| format!("{address} {PLAIN_CLIENTS}"));
-        let peers = self.listen_peers.iter().filter(is_exposed);
+        // The peer port knows no users, so even on loopback it would open a secure member to every local user.
+        let counts = |address: &&SocketAddr| self.secure || is_exposed(address);
+        let clients = self.exposed_to_clients().filter_map(plain_text_warning);
+        let peers = self.listen_peers.iter().filter(counts);
         let peers = peers.map(|address| format!("http://{address} {PLAIN_PEERS}"));
-        let unverified = self.listen_peers_tls.iter().filter(is_exposed);
+        let unverified = self.listen_peers_tls.iter().filter(counts);
         let unverified = unverified
             .filter_map(|address| Some(format!("https://{address} {}", self.peer_verification_gap()?)));
         clients.chain(peers).chain(unverified).collect()
+    }
+
+    pub(super) fn validate_secure(&self) -> Result<(), StartError> {
+        match self.secure {
+            true => refuse(self.transport_warnings()),
+            false => Ok(()),
+        }
+    }
+
+    /// With `--secure`, fails if one of a listener's addresses serves other hosts without TLS.
+    pub fn require_tls(&self, addresses: &[ListenAddress]) -> Result<(), StartError> {
+        let addresses = addresses.iter().filter(|_| self.secure);
+        refuse(addresses.filter_map(plain_text_warning).collect())
     }
 
     fn peer_verification_gap(&self) -> Option<&'static str> {
@@ -40,8 +56,11 @@ impl Config {
         (is_shared && peers.allowed == AllowedNames::Any).then_some(SHARED_AUTHORITY)
     }
 
-    /// Returns a warning if clients beyond loopback need no user.
+    /// Returns a warning if clients beyond loopback need no user, or are refused for the lack of users.
     pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<String> {
+        if self.secure && !is_auth_enabled {
+            return Some(CLOSED.to_owned());
+        }
         let address = self.exposed_to_clients().next().filter(|_| !is_auth_enabled)?;
         Some(format!("{address} {NO_USERS}"))
     }
@@ -53,6 +72,19 @@ impl Config {
             .chain(&self.zookeeper.listen)
             .filter(|address| address.tcp().filter(is_exposed).is_some())
     }
+}
+
+fn plain_text_warning(address: &ListenAddress) -> Option<String> {
+    let is_plain = address.tcp().filter(is_exposed).is_some() && !address.is_tls();
+    is_plain.then(|| format!("{address} {PLAIN_CLIENTS}"))
+}
+
+fn refuse(warnings: Vec<String>) -> Result<(), StartError> {
+    if warnings.is_empty() {
+        return Ok(());
+    }
+    let reason = format!("forbids these settings: {}", warnings.join("; "));
+    Err(StartError::config("--secure", reason))
 }
 
 fn is_exposed(address: &&SocketAddr) -> bool {

@@ -123,6 +123,8 @@ pub struct Config {
     /// Maximum number of learners. Default 1.
     pub max_learners: usize,
 
+    /// Require TLS and verified members, and serve only the host's socket while authentication is off.
+    pub secure: bool,
     /// Tokens and password hashing.
     pub auth: AuthSettings,
 
@@ -224,6 +226,7 @@ impl Config {
             refuse_cluster: false,
             strict_reconfig_check: true,
             max_learners: 1,
+            secure: false,
             auth: AuthSettings::default(),
             max_request_bytes: 3 << 19,
             max_pending_request_bytes: 256 << 20,
@@ -310,6 +313,7 @@ impl Config {
             }
         }
         self.validate_tls()?;
+        self.validate_secure()?;
         if self.election_timeout_ms > 50_000 {
             return refuse(
                 "--election-timeout",

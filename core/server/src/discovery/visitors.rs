@@ -90,6 +90,13 @@ impl Visitors for Port {
     }
 }
 
+fn check_open(host: &HostServices) -> Result<(), Status> {
+    match host.role.is_closed() {
+        true => Err(Status::permission_denied(errors::CLOSED)),
+        false => Ok(()),
+    }
+}
+
 /// Its rights are decided anew for each call, because a blocking query may outlast a change of them.
 struct Stranger {
     host: Arc<HostServices>,
@@ -100,6 +107,7 @@ struct Stranger {
 
 impl Stranger {
     fn acting_peer(&self) -> Result<&Arc<Peer>, Status> {
+        check_open(&self.host)?;
         if self.is_unrestricted() {
             return Ok(&self.as_owner);
         }
@@ -186,6 +194,8 @@ struct Guest {
 
 impl Guest {
     async fn keys(&self) -> Result<Arc<Keys>, Status> {
+        // The remembered rights would outlast `auth disable`.
+        check_open(&self.host)?;
         self.host.permissions.of(self.identity, self).await
     }
 

@@ -113,6 +113,7 @@ catalog! {
     SNAPSHOTS_INSTALLED: Counter<Number> "snapshots.installed" []
         "Number of snapshots received from a leader and installed.";
     AUTH_ENABLED: Gauge<Number> "auth.enabled" [] "Whether authentication is enabled.";
+    SECURE: Gauge<Number> "secure" [] "Whether the member runs with --secure.";
     ALARM: Gauge<Number> "alarm" [kind] "Whether the alarm nospace (quota or disk) or corrupt is active.";
     LAST_CHANGE: Gauge<Seconds> "last_change.timestamp" []
         "Unix time of the newest change in the history, or 0. Locks and other leased keys do not count.";

@@ -15,6 +15,8 @@ pub(crate) struct Interruptible<B> {
     /// `None` after the interruption.
     body: Option<B>,
     interrupt: Option<BoxFuture<'static, Status>>,
+    /// Like `interrupt`, but no frame leaves once it has completed.
+    ban: Option<BoxFuture<'static, Status>>,
 }
 
 impl<B> Interruptible<B> {
@@ -22,7 +24,13 @@ impl<B> Interruptible<B> {
         Interruptible {
             body: Some(body),
             interrupt,
+            ban: None,
         }
+    }
+
+    /// Also ends the body when `ban` completes, and then withholds the frames that are ready.
+    pub fn until(self, ban: Option<BoxFuture<'static, Status>>) -> Interruptible<B> {
+        Interruptible { ban, ..self }
     }
 }
 
@@ -38,9 +46,17 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Interruptible<B> {
         let Some(body) = &mut this.body else {
             return Poll::Ready(None);
         };
+        let polled = Pin::new(body).poll_frame(cx);
+        // The ban is asked second, so that it knows of everything that the frame contains.
+        if !matches!(polled, Poll::Ready(None))
+            && let Some(Poll::Ready(status)) = this.ban.as_mut().map(|ban| ban.as_mut().poll(cx))
+        {
+            this.body = None;
+            return Poll::Ready(trailers(&status).map(Ok));
+        }
         // Frames that are ready are still valid, so send them before the error.
-        if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
-            return Poll::Ready(frame);
+        if polled.is_ready() {
+            return polled;
         }
         let Some(interrupt) = &mut this.interrupt else {
             return Poll::Pending;
@@ -56,7 +72,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Interruptible<B> {
 
     fn size_hint(&self) -> SizeHint {
         match &self.body {
-            Some(body) if self.interrupt.is_none() => body.size_hint(),
+            Some(body) if self.interrupt.is_none() && self.ban.is_none() => body.size_hint(),
             _ => SizeHint::default(),
         }
     }
@@ -108,6 +124,7 @@ mod tests {
                 drop(interrupt.await);
                 crate::errors::no_leader()
             })),
+            ban: None,
         };
         assert!(matches!(poll(&mut body), Poll::Ready(Some(frame)) if frame.is_data()));
         drop(cut_off);
@@ -127,6 +144,7 @@ mod tests {
         let mut body = Interruptible {
             body: Some(Endless(0)),
             interrupt: None,
+            ban: None,
         };
         assert!(poll(&mut body).is_pending());
     }

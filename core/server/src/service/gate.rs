@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
@@ -13,7 +14,7 @@ use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
 use super::methods::{self, Content, Method, Services};
-use crate::admission;
+use crate::admission::{self, closed};
 use crate::auth::Call;
 use crate::context::Context;
 use crate::errors;
@@ -100,6 +101,10 @@ impl Gate {
                 if message.len() > share.held() {
                     share.hold(message.len())?;
                 }
+                // A client can delay its message until authentication is off, when the store checks no permission.
+                if closed::applies(&self.ctx, call.rpc, peer) {
+                    closed::check(&self.ctx)?;
+                }
                 serve(&self.services, message, call.clone(), peer.clone())
             }
             Method::RequestStream(serve) => {
@@ -129,6 +134,10 @@ impl Backend for Gate {
         Box::pin(async move {
             let row = row.ok_or_else(|| Status::unimplemented(""))?;
             let rpc = &RPCS[row];
+            let may_close = closed::applies(ctx, rpc, peer);
+            if may_close && ctx.is_closed() {
+                Box::pin(closed::check_with_leader(ctx)).await?;
+            }
             if !rpc.on_learners && ctx.member.is_learner() {
                 return Err(errors::not_for_learners());
             }
@@ -149,8 +158,17 @@ impl Backend for Gate {
                 ctx,
                 call: Some(&call),
             };
-            let result = self.invoke(row, headers, body, &call, peer).await;
+            let mut ban = (may_close && rpc.long_running).then(|| closed::closing(self.ctx.clone()));
+            let result = tokio::select! {
+                biased;
+                Some(status) = OptionFuture::from(ban.as_mut()) => Err(status),
+                result = self.invoke(row, headers, body, &call, peer) => result,
+            };
             audited.finish(result.as_ref().err());
+            // A read may have waited until authentication was off. A write keeps its result, because it has happened.
+            if may_close && rpc.retryable {
+                closed::check(ctx)?;
+            }
 
             let (metadata, content, mut extensions) = result?.into_parts();
             let (body, reservation) = match content {
@@ -172,7 +190,7 @@ impl Backend for Gate {
             );
             Ok(response::start(
                 metadata.into_headers(),
-                Body::new(Interruptible::new(body, lost)),
+                Body::new(Interruptible::new(body, lost).until(ban)),
             ))
         })
     }

@@ -5,9 +5,14 @@ use tokio::task::JoinSet;
 
 use super::files::RENEW;
 use super::finding::{Check, Level, Report};
+use crate::failure::is_closed;
 
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";
+const INIT_AUTH: &str =
+    "run it there as root and without --endpoints, and then add the users of your programs";
+const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
+    existing cluster\" in docs/cluster.md";
 
 /// Returns the id of the cluster if it answers.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
@@ -34,6 +39,7 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
                     "check the authority, and the certificates of both sides",
                 ),
                 ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login),
+                _ if is_closed(&error.message) => (Check::Cluster, INIT_AUTH),
                 _ => (Check::Cluster, START_MEMBERS),
             };
             report.problem(
@@ -58,6 +64,10 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         examine_alarms(&client, store, report).await;
     }
     match client.members().await {
+        // The members' ports would only repeat this.
+        _ if status.warnings.iter().any(|warning| is_closed(warning)) => {
+            report_warnings(store, &status, report)
+        }
         Ok(list) if list.members.len() > 1 || status.agent.is_none() => {
             examine_members(&client, list.members, report).await;
         }
@@ -119,6 +129,14 @@ async fn examine_members(client: &Client, members: Vec<Member>, report: &mut Rep
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
                 report_warnings(&name, &status, report);
+                let lacks_flag = |page: &str| page.lines().any(|line| line == "cfgstore_secure 0");
+                if metrics.as_deref().is_some_and(lacks_flag)
+                    && member.client_urls.iter().any(|url| is_remote(url))
+                {
+                    let message =
+                        format!("{name} runs without --secure, so it is open whenever authentication is off");
+                    report.warning(Check::Cluster, message, SECURE);
+                }
                 // The status has only the version of etcd's API.
                 match metrics.as_deref().and_then(version_in) {
                     Some(version) => report.version(&name, version),
@@ -155,6 +173,12 @@ async fn examine_members(client: &Client, members: Vec<Member>, report: &mut Rep
     }
 }
 
+/// Returns whether other hosts can use a URL.
+fn is_remote(url: &str) -> bool {
+    let own = ["://127.", "://[::1]:", "://localhost:"];
+    url.starts_with("http") && !own.iter().any(|host| url.contains(host))
+}
+
 fn version_in(metrics: &str) -> Option<&str> {
     let line = metrics
         .lines()
@@ -169,6 +193,8 @@ fn report_warnings(server: &str, status: &Status, report: &mut Report) {
             (Level::Problem, Check::Certificates, RENEW)
         } else if warning.contains(") expires in ") {
             (Level::Warning, Check::Certificates, RENEW)
+        } else if is_closed(warning) {
+            (Level::Problem, Check::Cluster, INIT_AUTH)
         } else {
             (
                 Level::Warning,

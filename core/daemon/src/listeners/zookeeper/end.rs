@@ -2,6 +2,7 @@
 
 use std::io;
 
+use cfgstore_server::CLOSED;
 use cfgstore_zookeeper::{DecodeError, ErrorCode};
 
 /// Why a connection ended. The protocol cannot report it, so it is only logged. The client sees a connection
@@ -35,6 +36,8 @@ pub(super) enum End {
     Memory,
     #[error("this member has no leader, or its tree is not ready")]
     NotServing,
+    #[error("{CLOSED}")]
+    Closed,
     #[error("the cluster did not complete a request: {0}")]
     Cluster(String),
     #[error("the server is stopping")]
@@ -56,6 +59,7 @@ impl End {
                 | End::FutureZxid { .. }
                 | End::EventsLost
                 | End::Memory
+                | End::Closed
         )
     }
 }

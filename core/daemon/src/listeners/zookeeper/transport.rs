@@ -114,7 +114,9 @@ impl<'a> Transport<'a> {
     /// Moves the queued events to the output.
     pub fn append_events(&mut self) {
         let events = self.link.lock().take_events();
-        if let Some((bytes, count)) = events {
+        if self.zk.ctx.is_closed() {
+            self.link.lock().close(End::Closed);
+        } else if let Some((bytes, count)) = events {
             self.output.extend_from_slice(&bytes);
             self.link.count_sent(self.zk, count);
         }
@@ -229,6 +231,10 @@ impl<'a> Transport<'a> {
     }
 
     fn poll_send(&mut self, cx: &mut task::Context<'_>, events: Events) -> Poll<Result<(), End>> {
+        // The output may have been read after `auth disable`, when no role restricts it.
+        if self.zk.ctx.is_closed() {
+            return Poll::Ready(Err(End::Closed));
+        }
         {
             let mut link = self.link.lock();
             link.subscribe(cx.waker())?;

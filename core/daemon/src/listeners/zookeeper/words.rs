@@ -5,8 +5,8 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use cfgstore_server::Context;
 use cfgstore_server::zookeeper::check_prefix;
+use cfgstore_server::{CLOSED, Context};
 use cfgstore_store::State;
 use cfgstore_store::tree::TreeView;
 
@@ -32,9 +32,10 @@ pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4]) -> Option<String> {
         return None;
     }
     let state = &*zk.ctx.member.state();
+    let is_closed = zk.ctx.is_closed();
     let report = state
         .tree()
-        .filter(|_| is_serving(&zk.ctx))
+        .filter(|_| !is_closed && is_serving(&zk.ctx))
         .map(|tree| Report { zk, state, tree });
     Some(match (word, report) {
         (b"ruok", _) => "imok".to_owned(),
@@ -47,7 +48,10 @@ pub(super) fn respond(zk: &ZooKeeper, word: &[u8; 4]) -> Option<String> {
         (b"mntr", Some(report)) => report.monitor(),
         (b"conf", Some(report)) => report.settings(),
         (b"wchs", Some(report)) => report.watches(),
-        (b"srvr" | b"stat" | b"cons" | b"mntr" | b"conf" | b"wchs", None) => NOT_SERVING.to_owned(),
+        (b"srvr" | b"stat" | b"cons" | b"mntr" | b"conf" | b"wchs", None) => match is_closed {
+            true => format!("{NOT_SERVING}{CLOSED}\n"),
+            false => NOT_SERVING.to_owned(),
+        },
         _ => format!(
             "{} is not executed because it is not in the whitelist.\n",
             word.escape_ascii()

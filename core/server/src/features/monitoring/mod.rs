@@ -51,6 +51,7 @@ impl Collector for Context {
             self.metrics.schema_refusals.load(Relaxed),
         );
         samples.add(&catalog::AUTH_ENABLED, &[], state.auth().is_enabled());
+        samples.add(&catalog::SECURE, &[], self.config.secure);
         self.audit.collect(samples);
     }
 

@@ -65,6 +65,7 @@ instances:
       - checkpoint_duration_seconds: checkpoint.duration
       - snapshots_installed: snapshots.installed
       - auth_enabled: auth.enabled
+      - secure: secure
       - alarm: alarm
       - last_change_timestamp_seconds: last_change.timestamp
       - peer_behind_entries: peer.behind_entries

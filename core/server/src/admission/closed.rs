@@ -1,0 +1,47 @@
+//! With `--secure`, a member is *closed* while authentication is off: it serves only the host's socket.
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, poll_fn};
+use tokio_stream::wrappers::WatchStream;
+use tonic::Status;
+
+use crate::context::Context;
+use crate::errors;
+use crate::net::caller::Peer;
+use crate::rpc::Rpc;
+
+/// Returns whether a closed member refuses this call.
+pub(crate) fn applies(ctx: &Context, rpc: &Rpc, peer: &Peer) -> bool {
+    // The ports for Consul's API and DNS act as local processes, so `local` alone does not prove the socket.
+    ctx.config.secure && !(peer.is_unix && peer.local.is_some()) && !rpc.path.starts_with("/grpc.health.")
+}
+
+/// Fails if the member is closed now.
+pub(crate) fn check(ctx: &Context) -> Result<(), Status> {
+    match ctx.is_closed() {
+        true => Err(errors::closed()),
+        false => Ok(()),
+    }
+}
+
+/// Like [`check`], after catching up with the cluster. A member that has just joined, or has missed `auth init`,
+/// must send its clients to another member instead of refusing them for good.
+pub(crate) async fn check_with_leader(ctx: &Context) -> Result<(), Status> {
+    if !ctx.member.has_leader() || ctx.linearizable().await.is_err() {
+        return Err(errors::no_leader());
+    }
+    check(ctx)
+}
+
+/// Waits until the member is closed. Each poll reads the state, because its changes are announced only after
+/// other tasks can see them.
+pub(crate) fn closing(ctx: Arc<Context>) -> BoxFuture<'static, Status> {
+    let mut changes = WatchStream::from_changes(ctx.member.auth_changes());
+    Box::pin(poll_fn(move |cx| {
+        while let Poll::Ready(Some(_)) = changes.poll_next_unpin(cx) {}
+        check(&ctx).err().map_or(Poll::Pending, Poll::Ready)
+    }))
+}
