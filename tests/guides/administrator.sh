@@ -35,20 +35,3 @@ send_tls() { tar -C "$TLS" --owner "$2" -c "${@:3}" | ssh "root@$1" tar -C /etc/
 
 # send_certificates MEMBER
 send_certificates() { send_tls "$1" cfgstore {.,peer}/{ca.crt,"$1.crt","$1.key"}; }
-
-# edit_settings MEMBER ADDRESS
-edit_settings() {
-    ssh "root@$1" "sed -i '/^ETCD_INITIAL_CLUSTER=/! { s/=a$/=$1/; s|/a\.|/$1.|; s/$A:/$2:/ }' member.env"
-}
-
-# join MEMBER ADDRESS: starts a member with the settings that `member add` has printed to ~/added
-join() {
-    scp dist/cfgstore_*.deb "root@$1:cfgstore.deb"
-    grep ^ETCD_ ~/added | cat deploy/systemd/member.env - | send "$1" /dev/stdin member.env 644
-    edit_settings "$1" "$2"
-    ssh "root@$1" 'install -D -m 644 member.env /etc/cfgstore/member.env && apt install -y ./cfgstore.deb'
-    ssh "root@$1" mkdir -p /etc/cfgstore/tls
-    send_certificates "$1"
-    ssh "root@$1" systemctl enable --now cfgstored
-    serving "$2"
-}

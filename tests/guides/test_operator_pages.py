@@ -4,7 +4,7 @@ import collections
 import re
 
 import pytest
-from guides.hosts import ADMIN, NAMES, Hosts
+from guides.hosts import NAMES, Hosts
 from guides.pages import Failed, blocks, inline, section
 from harness import eventually, fpm
 
@@ -29,9 +29,14 @@ def wait_for_php(hosts: Hosts, currency: str, *addresses: str) -> None:
     eventually(check)
 
 
+def loop_for(member: str) -> str:
+    """Returns the guide's loop for one member."""
+    return section(GUIDE, "Start three members")[1].replace("in a b c;", f"in {member};")
+
+
 # What happens before a block of the guide: the steps that it gives in prose, the failures that it repairs, and checks.
 BEFORE = {
-    ("Start three members", 1): 'edit_settings a "$A"; edit_settings b "$B"; edit_settings c "$C"',
+    ("Start three members", 2): """retry sh -c "cfgctl get /shop/currency 2>&1 | grep 'cfgctl auth init'" """,
     ("Connect PHP", 0): "cfgctl --cert ~/tls/shop.crt --key ~/tls/shop.key get other 2>&1 | grep 'permission denied'",
     ("Renew certificates", 1): 'warnings=$(/etc/cron.daily/cfgstore-warnings); [ -z "$warnings" ]',
     ("Upgrade", 0): 'pid=$(ssh root@c cat /run/units/cfgstored.pid)',
@@ -40,11 +45,12 @@ BEFORE = {
         ssh root@c 'systemctl disable --now cfgstored && rm -r /var/lib/cfgstore'
         retry cfgctl put while-c-is-away 1""",
     ("Recover from a wiped disk", 0): f"""
-        join d "$D"
+        {loop_for("d")}
+        serving "$D"
         ssh root@d 'systemctl stop cfgstored && rm -r /var/lib/cfgstore && systemctl start cfgstored'
         retry ssh root@d "journalctl -u cfgstored -o cat | grep '{inline(GUIDE, "has already been")}'" """,
     ("Grow and shrink a cluster", 0): 'serving "$D"; cfgctl --endpoints "https://$D:2379" get while-c-is-away',
-    ("Grow and shrink a cluster", 1): 'join c "$C"',
+    ("Grow and shrink a cluster", 1): loop_for("c") + 'serving "$C"',
 }
 
 
@@ -61,9 +67,7 @@ def guide(hosts: Hosts) -> None:
         counts[heading] += 1
         names = re.match("# on (.*)", text)
         for host in re.split(", | and ", names[1]) if names else [None]:
-            printed = hosts.run(text, next_text if next_language == "text" else None, on=host)
-        if "member add" in text:
-            hosts.path(ADMIN, "/root/added").write_text(printed)
+            hosts.run(text, next_text if next_language == "text" else None, on=host)
     if before:
         raise Failed(f"the guide lacks the blocks {list(before)}")
     hosts.run('serving "$A" "$B" "$C"; cfgctl member list | wc -l', "3")

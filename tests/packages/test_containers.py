@@ -217,14 +217,18 @@ def test_compose():
     expect("the build", services["a"]["build"], wanted)
     expect("the images", {service["image"] for service in services.values()}, {services["a"]["image"]})
     services = compose(CFGSTORE_IMAGE=server_image())
-    network, volumes = Network(*services), {name: {} for name in services}
+    init, certificates = services.pop("init"), {}
+    network, volumes = Network("init", *services), {name: {} for name in services}
+    expect("init", Container(init["image"], network, "init", init["command"], volumes=certificates).wait(), 0)
 
     def start(name, command=None, user=None):
         service = services[name]
         mounts = [(volume.get("source"), volume["target"]) for volume in service["volumes"]]
-        expect("the volumes", mounts, [(name, "/var/lib/cfgstore")])
+        expect("the volumes", mounts, [(name, "/var/lib/cfgstore"), ("tls", "/etc/cfgstore/tls")])
+        volumes[name]["/etc/cfgstore/tls"] = certificates["/var/lib/cfgstore"]
         settings = {"env": service["environment"], "volumes": volumes[name], "user": user}
-        return Container(service["image"], network, name, command or service["command"], **settings)
+        command = command or [word.replace("$$", "$") for word in service["command"]]
+        return Container(service["image"], network, name, command, **settings)
 
     def start_all(user=None):
         members = [start(name, user=user) for name in services]
@@ -233,7 +237,10 @@ def test_compose():
         return members
 
     members = start_all()
-    use_store(members[0], members[2], "--endpoints", "http://b:2379")
+    members[0].run("cfgctl", "auth", "init")
+    files = {"cacert": "ca.crt", "cert": "root.crt", "key": "root.key"}
+    login = [f"--{flag}=/etc/cfgstore/tls/{file}" for flag, file in files.items()]
+    use_store(members[0], members[2], "--endpoints", "https://b:2379", *login)
     for member in members:
         member.stop()
 
