@@ -80,7 +80,8 @@ def test_page(world) -> None:
     for member in members:
         member.wait_for("startup", "liveness", "readiness")
     login = "--cacert ~/pods/tls/ca.crt --cert ~/pods/tls/shop.crt --key ~/pods/tls/shop.key"
-    ask = f"ssh root@shop {hosts.scratch}/source/build/cfgctl --endpoints https://cfgstore-0.{domain}:2379 {login} get x"
+    login += f" --timeout 60 --endpoints https://cfgstore-0.{domain}:2379"
+    ask = f"ssh root@shop {hosts.scratch}/source/build/cfgctl {login} get x"
     hosts.run("tar -C ~ -c pods/tls | ssh root@shop tar -x")
     hosts.run(f"{ask} 2>&1 | grep -o 'cfgctl auth init'", "cfgctl auth init")
     hosts.run(KUBECTL + "".join(section(PAGE, "Start the members")))
