@@ -37,6 +37,7 @@
    <file name="core/cli/src/arguments/browse.rs" role="src"/>
    <file name="core/cli/src/arguments/change.rs" role="src"/>
    <file name="core/cli/src/arguments/change_sets.rs" role="src"/>
+   <file name="core/cli/src/arguments/cluster.rs" role="src"/>
    <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
    <file name="core/cli/src/arguments/flags.rs" role="src"/>
@@ -46,6 +47,7 @@
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
    <file name="core/cli/src/arguments/operate.rs" role="src"/>
    <file name="core/cli/src/arguments/paths.rs" role="src"/>
+   <file name="core/cli/src/arguments/promote.rs" role="src"/>
    <file name="core/cli/src/arguments/releases.rs" role="src"/>
    <file name="core/cli/src/arguments/schema.rs" role="src"/>
    <file name="core/cli/src/arguments/security.rs" role="src"/>
@@ -119,6 +121,12 @@
    <file name="core/cli/src/commands/operate.rs" role="src"/>
    <file name="core/cli/src/commands/operate/endpoint.rs" role="src"/>
    <file name="core/cli/src/commands/operate/lease.rs" role="src"/>
+   <file name="core/cli/src/commands/promote.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/names.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/plan.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/report.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/rows.rs" role="src"/>
+   <file name="core/cli/src/commands/promote/sides.rs" role="src"/>
    <file name="core/cli/src/commands/protect.rs" role="src"/>
    <file name="core/cli/src/commands/releases.rs" role="src"/>
    <file name="core/cli/src/commands/releases/follow.rs" role="src"/>
@@ -131,6 +139,7 @@
    <file name="core/cli/src/commands/snapshot.rs" role="src"/>
    <file name="core/cli/src/commands/stop.rs" role="src"/>
    <file name="core/cli/src/commands/tls.rs" role="src"/>
+   <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/ui.rs" role="src"/>
    <file name="core/cli/src/commands/ui/browser.rs" role="src"/>
    <file name="core/cli/src/commands/users.rs" role="src"/>
@@ -319,6 +328,7 @@
    <file name="core/common/src/lib.rs" role="src"/>
    <file name="core/common/src/namespace.rs" role="src"/>
    <file name="core/common/src/pattern.rs" role="src"/>
+   <file name="core/common/src/person.rs" role="src"/>
    <file name="core/common/src/poison.rs" role="src"/>
    <file name="core/common/src/printable.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
@@ -399,6 +409,11 @@
    <file name="core/console/web/src/screens/cluster/members.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/parts.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/pools.tsx" role="src"/>
+   <file name="core/console/web/src/screens/compare/compare.css" role="src"/>
+   <file name="core/console/web/src/screens/compare/comparison.ts" role="src"/>
+   <file name="core/console/web/src/screens/compare/differences.ts" role="src"/>
+   <file name="core/console/web/src/screens/compare/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/compare/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/ask.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
@@ -479,6 +494,7 @@
    <file name="core/console/web/src/state/load.ts" role="src"/>
    <file name="core/console/web/src/state/router.ts" role="src"/>
    <file name="core/console/web/src/state/session.ts" role="src"/>
+   <file name="core/console/web/src/state/sign-on.ts" role="src"/>
    <file name="core/console/web/src/state/stored.ts" role="src"/>
    <file name="core/console/web/src/state/theme.ts" role="src"/>
    <file name="core/console/web/src/styles/base.css" role="src"/>
@@ -560,6 +576,7 @@
    <file name="core/daemon/src/flags/metrics.rs" role="src"/>
    <file name="core/daemon/src/flags/mod.rs" role="src"/>
    <file name="core/daemon/src/flags/notifications.rs" role="src"/>
+   <file name="core/daemon/src/flags/oidc.rs" role="src"/>
    <file name="core/daemon/src/flags/otlp.rs" role="src"/>
    <file name="core/daemon/src/flags/peers.rs" role="src"/>
    <file name="core/daemon/src/flags/services.rs" role="src"/>
@@ -576,6 +593,7 @@
    <file name="core/daemon/src/listeners/consul.rs" role="src"/>
    <file name="core/daemon/src/listeners/dns.rs" role="src"/>
    <file name="core/daemon/src/listeners/mod.rs" role="src"/>
+   <file name="core/daemon/src/listeners/sign_on.rs" role="src"/>
    <file name="core/daemon/src/listeners/zookeeper/charge.rs" role="src"/>
    <file name="core/daemon/src/listeners/zookeeper/connection.rs" role="src"/>
    <file name="core/daemon/src/listeners/zookeeper/convert.rs" role="src"/>
@@ -778,7 +796,12 @@
    <file name="core/notify/src/validate.rs" role="src"/>
    <file name="core/notify/src/webhook.rs" role="src"/>
    <file name="core/oidc/Cargo.toml" role="src"/>
+   <file name="core/oidc/src/discovery.rs" role="src"/>
+   <file name="core/oidc/src/error.rs" role="src"/>
+   <file name="core/oidc/src/http.rs" role="src"/>
+   <file name="core/oidc/src/id_token.rs" role="src"/>
    <file name="core/oidc/src/lib.rs" role="src"/>
+   <file name="core/oidc/src/provider.rs" role="src"/>
    <file name="core/os/Cargo.toml" role="src"/>
    <file name="core/os/src/accounts.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
@@ -985,6 +1008,7 @@
    <file name="core/seal/src/live.rs" role="src"/>
    <file name="core/seal/src/source.rs" role="src"/>
    <file name="core/server/Cargo.toml" role="src"/>
+   <file name="core/server/src/admission/closed.rs" role="src"/>
    <file name="core/server/src/admission/guard.rs" role="src"/>
    <file name="core/server/src/admission/identity.rs" role="src"/>
    <file name="core/server/src/admission/login.rs" role="src"/>
@@ -1088,6 +1112,7 @@
    <file name="core/server/src/features/schedules/mod.rs" role="src"/>
    <file name="core/server/src/features/schedules/task.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
+   <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>

@@ -45,6 +45,8 @@ class SetTimes(situations.Row):
         site.ctl("put", KEY, "0")
         site.enable_users({"author": {"/shop/": "readwrite"}, "lead": {"/shop/": "read"}})
         site.ctl("protect", "set", "/shop/", "--approvals", 1, "--role", "lead")
+        site.receiver = Receiver(self.world, 204)
+        site.ctl("notify", "set", "keys", "--prefix", "/shop/", "--webhook", site.receiver.url)
         return site
 
     def scheduled(self, meanwhile=lambda site: None, options=(), keys=(KEY,), **site_options):
@@ -84,8 +86,14 @@ class SetTimes(situations.Row):
         self.assertIn(reason, step["comment"])
         self.assertEqual(show(site.host, number)["state"], "open")
 
+        def notified():
+            events = (json.loads(body).get("event") or {} for _, body in site.receiver.requests)
+            return [(event.get("kind"), event.get("change_set"), event.get("comment")) for event in events]
+
+        harness.eventually(lambda: ("missed", number, step["comment"]) in notified(), "the notification")
+
     def test_scheduling_makes_the_checks_of_a_publication(self):
-        site, later = self.team(), time.time() + 3600
+        site, later = self.team(), int(time.time()) + 3600
         host = site.host
         host.ctl(*login("author"), "put", KEY, 1, "--propose", "--comment", "why")
         self.assertEqual(schedule(host, 1, later).returncode, PROTECTED)
@@ -103,10 +111,13 @@ class SetTimes(situations.Row):
         self.assertIn("with its zone", host.try_ctl("change", "schedule", 1, "--at", "2099-01-01T02:00").stderr)
         refused = host.try_ctl(*login("lead"), "change", "schedule", 1, "--at", at(later))
         self.assertIn("permission to write", refused.stderr)
+        request = {"id": 1, "schedule": {"at_unix_ms": later * 1000}}
+        narrowed = host.request("POST", "/v3/changesets/schedule", request, {"cfgstore-roles": "author"})
+        self.assertEqual(narrowed.status, 403)
 
         for secs in later, later, later + 60:
             self.assertIn("to be published at", schedule(host, 1, secs).stdout)
-        self.assertEqual(show(host, 1)["schedule"]["time_unix_ms"], int((later + 60) * 1000))
+        self.assertEqual(show(host, 1)["schedule"]["time_unix_ms"], (later + 60) * 1000)
         self.assertNotIn("scheduler", host.call("changesets/get", {"id": 1})["change_set"])
         for _ in range(2):
             host.ctl(*login("lead"), "change", "unschedule", 1, "--comment", "not tonight")
@@ -128,27 +139,19 @@ class SetTimes(situations.Row):
         self.assert_written(site, 0)
 
     def test_conflicts_schemas_and_cancellations_count_at_the_time(self):
-        receiver = Receiver(self.world, 204)
         schema = self.world.dir / "schema.json"
         schema.write_text('{"type": "string"}')
 
         def meanwhile(site):
             site.ctl("schema", "bind", "/shop/typed", schema)
             site.ctl("change", "unschedule", 4)
-            site.ctl("notify", "set", "keys", "--prefix", "/shop/", "--webhook", receiver.url)
 
         site = self.scheduled(meanwhile, keys=(KEY, KEY, "/shop/typed", "/shop/called-off"))
         self.assert_published(site)
         self.assert_missed(site, "changed since revision", 2)
-        self.assert_missed(site, "must be a string", 3)
+        self.assert_missed(site, "A schema refuses a value", 3)
         self.assertEqual(site.ctl("get", "--prefix", "--keys-only", "/shop/").split(), [KEY])
         self.assertIn("missed its time", site.ctl("change", "list"))
-
-        def reasons():
-            events = (json.loads(body).get("event") for _, body in receiver.requests)
-            return {event["change_set"]: event["comment"] for event in events if event and event["kind"] == "missed"}
-
-        harness.eventually(lambda: reasons() == {number: ended(site, number)["comment"] for number in (2, 3)})
 
     def test_restart(self):
         """The time stays. If it passes while the store is down, the change follows its start."""

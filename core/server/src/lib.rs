@@ -88,8 +88,8 @@ pub use config::{
 };
 pub use context::Context;
 pub use embedded::thread::ServerThread;
-pub use features::sign_on::{Person, Session, SignOn};
 pub use errors::CLOSED;
+pub use features::sign_on::{Person, Session, SignOn};
 pub use grpc::Channel;
 pub use host::data_dir::check_content;
 pub use host::report::host_name;

@@ -140,7 +140,9 @@ fn strike_around_the_time(world: &mut World, grace_ms: u64, strike: impl Fn(&mut
         strike(world, leader);
         let end_ms = world.now_ms + 2 * LASTS_MS;
         run_leaders_until(world, id, "the end of the set time", |world| {
-            world.now_ms > end_ms && everywhere(world, |state| time_of(state, id).is_none())
+            // A member that has just started may not have the record yet.
+            let has_ended = |state: &State| record(state, id).is_some() && time_of(state, id).is_none();
+            world.now_ms > end_ms && everywhere(world, has_ended)
         });
         let outcome = |state: &State| {
             let writes = state.get(&value_key(id)).map_or(0, |record| record.version());

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::codec::encode_command;
 use cfgstore_store::{Caller, Command, Publication, State};
 use pb::change_set_step::Kind;
 use prost::Message;
@@ -96,10 +97,25 @@ impl Schedules {
             return self.releases.starter(view.set.id, &schedule.release)?(view.state, view.caller);
         }
         let plan = steps::plan(view, Kind::Published, "At its set time.")?;
+        let mut encoded = Vec::new();
+        if let Some(command) = &plan.command {
+            encode_command(view.caller, command, &mut encoded);
+        }
+        if encoded.len() > self.ctx.config.member_config().max_request_bytes {
+            return Err(Status::resource_exhausted(
+                "cfgstore: this change set is too large to be published; propose it in parts",
+            ));
+        }
         steps::check_schemas(&self.ctx, view).map(|()| plan)
     }
 
     fn set_time(&self, view: &View<'_>, schedule: &pb::Schedule) -> Result<Plan, Status> {
+        // The leader could not tell later whether the host still has that rule.
+        if view.caller.roles.is_some() {
+            return Err(Status::permission_denied(
+                "cfgstore: a set time needs a user with all its roles, not a local access rule; log in as a user",
+            ));
+        }
         // The planned release has every default, so the stored plan keeps its meaning.
         let release = self.go_ahead(view, schedule)?.set.release;
         let schedule = checked(pb::Schedule {
@@ -118,13 +134,8 @@ impl Schedules {
         {
             return Ok(Plan::unchanged(set));
         }
-        if set
-            .steps
-            .iter()
-            .filter(|step| step.kind() == Kind::Scheduled)
-            .count()
-            >= MAX_TIMES
-        {
+        let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
+        if times.count() >= MAX_TIMES {
             return Err(Status::resource_exhausted(format!(
                 "cfgstore: a change set gets a time at most {MAX_TIMES} times; publish it, or propose a new one"
             )));
@@ -189,7 +200,6 @@ fn to_wire(caller: &Caller, state: &State, cluster_id: u64) -> pb::Scheduler {
         local_user: caller.local_user,
         client: caller.client,
         address: caller.address,
-        roles: caller.roles.unwrap_or_default(),
         internal: caller.internal,
         // The store exempts the revision 0, which a caller with a certificate has.
         auth_revision: state.auth().revision().max(1),
@@ -203,9 +213,8 @@ fn from_wire(scheduler: pb::Scheduler) -> Caller {
         local_user: scheduler.local_user,
         client: scheduler.client,
         address: scheduler.address,
-        roles: Some(scheduler.roles).filter(|roles| !roles.is_empty()),
         internal: scheduler.internal,
         auth_revision: scheduler.auth_revision,
-        comment: None,
+        ..Caller::default()
     }
 }

@@ -7,8 +7,8 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{Moment, SetTime};
 use cfgstore_replica::Mandate;
-use cfgstore_store::{Caller, FeatureLevel, State};
-use tonic::Status;
+use cfgstore_store::{AlarmKind, Caller, FeatureLevel, State};
+use tonic::{Code, Status};
 
 use super::{Schedules, from_wire, remove_time};
 use crate::features::change_sets::view::View;
@@ -17,22 +17,30 @@ use crate::workers::Workers;
 
 /// It adds to the set time.
 const INTERVAL: Duration = Duration::from_millis(500);
-const LATE: &str = "The cluster could not take the step within the grace, as during an outage.";
-const RESTORED: &str = "The store was restored from a backup.";
+const LATE: &str =
+    "The cluster could not take the step within the grace, as during an outage. Set a new time.";
+const RESTORED: &str =
+    "The store was restored from a backup. Check that the change is still wanted, and set a new time.";
+const NO_USER: &str = "The time was set without a user, and authentication is enabled now. Set a new time.";
 const NO_CALLER: &str =
     "Whoever set the time has lost the user, the password or the permission to read the keys.";
+/// The details would take parts of the values to every notification rule.
+const INVALID: &str = "A schema refuses a value. The change set shows which one.";
+const FULL: &str = "The store is full. Make room, and set a new time.";
 
 pub(super) async fn run(schedules: Arc<Schedules>) {
     // Clients must not be able to delay a change by keeping the usual workers busy.
     let (ctx, worker) = (&schedules.ctx, Workers::new(1));
     let (mut listed_revision, mut waiting) = (0, Vec::new());
+    let mut warned_about = None;
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(mandate) = ctx.member.mandate() else {
             continue;
         };
         let state = ctx.member.state();
-        if state.feature_level() < FeatureLevel::Schedules {
+        // A corrupt store could not even record that a time was missed.
+        if state.feature_level() < FeatureLevel::Schedules || state.has_alarm(AlarmKind::Corrupt) {
             continue;
         }
         let revision = records::last_revision(&state);
@@ -41,10 +49,13 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
         } else if let Ok(listed) = worker.run_when_free(move || list(&state)).await {
             (listed_revision, waiting) = (revision, listed);
         }
-        for &(id, time) in &waiting {
-            if time.moment(ctx.cluster_id(), now_unix_ms() as i64) != Moment::Early
-                && let Err(status) = act(&schedules, &worker, mandate, id).await
-            {
+        let now = now_unix_ms() as i64;
+        let has_come = |(_, time): &&(i64, SetTime)| time.moment(ctx.cluster_id(), now) != Moment::Early;
+        for &(id, _) in waiting.iter().filter(has_come) {
+            let Err(status) = act(&schedules, &worker, mandate, id).await else {
+                continue;
+            };
+            if warned_about.replace(id) != Some(id) {
                 let reason = status.message();
                 tracing::warn!(
                     change_set = id,
@@ -52,6 +63,8 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
                     "a step at a set time did not take effect; retrying"
                 );
             }
+            // The later ones keep their order.
+            break;
         }
     }
 }
@@ -97,9 +110,14 @@ async fn act(schedules: &Arc<Schedules>, worker: &Workers, mandate: Mandate, id:
         };
         let reason = match planned {
             Err(reason) => reason,
-            Ok(plan) => match check_room(schedules, &plan).await {
-                Ok(()) => return plan.enact(ctx, mandate, caller).await,
-                Err(reason) => reason,
+            Ok(plan) if plan.check_quota(ctx).await.is_err() || !ctx.member.state().alarms().is_empty() => {
+                FULL.to_owned()
+            }
+            Ok(plan) => match plan.enact(ctx, mandate, caller).await {
+                Err(status) if matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition) => {
+                    steps::because("It cannot go ahead", &status)
+                }
+                result => return result,
             },
         };
         let leader = Caller {
@@ -128,17 +146,11 @@ async fn act(schedules: &Arc<Schedules>, worker: &Workers, mandate: Mandate, id:
 
 /// Returns the step, or the reason against it.
 fn plan(schedules: &Schedules, state: &State, caller: &Caller, id: i64) -> Result<Plan, String> {
-    let view = View::find(state, caller, id).map_err(|_| NO_CALLER)?;
+    let view =
+        View::find(state, caller, id).map_err(|_| caller.user.as_ref().map_or(NO_USER, |_| NO_CALLER))?;
+    steps::check_schemas(&schedules.ctx, &view).map_err(|_| INVALID)?;
     let planned = schedules.go_ahead(&view, &view.set.schedule.clone().unwrap_or_default());
     planned.map_err(|status| steps::because("It cannot go ahead", &status))
-}
-
-async fn check_room(schedules: &Schedules, plan: &Plan) -> Result<(), String> {
-    let ctx = &schedules.ctx;
-    match plan.check_quota(ctx).await.is_ok() && ctx.member.state().alarms().is_empty() {
-        true => Ok(()),
-        false => Err("The store is full, or has another alarm.".to_owned()),
-    }
 }
 
 #[cfg(test)]
@@ -151,7 +163,7 @@ mod tests {
     #[test]
     fn a_stored_time_keeps_its_meaning() {
         let schedule = b"\x92\x01\x06\x08\x07\x10\x09\x1a\x00";
-        let scheduler = b"\x9a\x01\x15\x0a\x01u\x12\x01l\x1a\x01c\x22\x01a\x2a\x01r\x30\x01\x38\x05\x40\x03";
+        let scheduler = b"\x9a\x01\x12\x0a\x01u\x12\x01l\x1a\x01c\x22\x01a\x30\x01\x38\x05\x40\x03";
         let set = pb::ChangeSet::decode(&[&schedule[..], scheduler].concat()[..]).unwrap();
         let time = SetTime {
             at_unix_ms: 7,
@@ -165,10 +177,9 @@ mod tests {
             local_user: Some("l".into()),
             client: Some("c".into()),
             address: Some("a".into()),
-            roles: Some(vec!["r".into()]),
             internal: true,
             auth_revision: 5,
-            comment: None,
+            ..Caller::default()
         };
         assert_eq!(from_wire(set.scheduler.unwrap()), caller);
     }
