@@ -106,7 +106,9 @@ spec:
             # The root of a volume belongs to root and may contain lost+found.
             - {name: CFGSTORE_DATA_DIR, value: /var/lib/cfgstore/data}
             # The members refuse the network until `cfgctl auth init` has run in one of their pods.
-            - {name: ETCD_SECURE, value: "true"}
+            # The Secret has this setting, so that applying this file does not close an older cluster.
+            - name: ETCD_SECURE
+              valueFrom: {secretKeyRef: {name: cfgstore-members, key: secure, optional: true}}
             - {name: ETCD_LISTEN_CLIENT_URLS, value: "https://0.0.0.0:2379"}
             - {name: ETCD_LISTEN_PEER_URLS, value: "https://0.0.0.0:2380"}
             # The probes use this port, because they have no certificate.

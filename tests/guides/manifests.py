@@ -22,8 +22,14 @@ def process(container: dict, pod: str) -> tuple[list[str], dict[str, str]]:
         return re.sub(r"\$\((\w+)\)", lambda reference: env[reference[1]], text)
 
     for entry in container.get("env", []):
-        source = entry.get("valueFrom")
-        env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])
+        match entry.get("valueFrom"):
+            case {"fieldRef": {"fieldPath": path}}:
+                env[entry["name"]] = fields[path]
+            case {"secretKeyRef": {"name": secret, "key": key}}:
+                page = (ROOT / "docs/kubernetes.md").read_text()
+                (env[entry["name"]],) = re.findall(rf"generic {secret} --from-literal={key}=(\S+)", page)
+            case _:
+                env[entry["name"]] = expand(entry["value"])
     return [expand(word) for word in container.get("command", [])], env
 
 
@@ -40,6 +46,7 @@ kubectl() {
     [ "$1 $2 $3" = "create secret generic" ]
     local option file
     for option in "${@:5}"; do
+        [[ $option != --from-literal=* ]] || continue
         file=${option#--from-file=}
         install -D -m 644 "${file#*=}" "secrets/$4/$(basename "${file%=*}")"
     done

@@ -154,6 +154,8 @@ def test_every_port_refuses_data_until_auth_init(world, member):
     for report in host.try_ctl("doctor").stdout, member.remote("doctor"):
         assert re.search(f"^problem +cluster .*{NEXT_STEP}.* -> run it there", report, re.MULTILINE), report
 
+    plain = host.try_ctl("member", "add", "b", "--peer-urls", "http://127.0.0.2:1")
+    assert "only over TLS" in plain.stderr
     second = Member(world, "b", "127.0.0.2", "--join")
     second.host.variables |= variables(host.ctl("member", "add", "b", "--peer-urls", second.url("peer")))
     assert VALUE in second.host.start().ctl("get", KEY)

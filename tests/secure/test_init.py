@@ -98,7 +98,8 @@ def test_auth_init_keeps_what_exists(world):
     assert "already" in host.ctl("auth", "init")
     assert host.ctl("auth", "status") == status
     assert "cfgctl auth init" in host.try_ctl("auth", "disable").stderr
-    assert "kept" in host.ctl("auth", "init", "--with-password", stdin="second\n")
+    again = host.try_ctl("auth", "init", "--with-password", stdin="second\n")
+    assert "kept" in again.stdout and "no password was set" in again.stderr
     run(BUILD / "cfgctl", "--timeout=60", "--endpoints", host.url, "--user=root:first", "user", "list")
 
 

@@ -57,7 +57,14 @@ pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Ou
 
 /// Each step accepts that an earlier or a concurrent run has taken it.
 async fn init(client: &Client, with_password: bool, output: &mut Output) -> Result<(), Failure> {
+    // A root without a password can never get one, and its owner must not find that out in an emergency.
+    let warn_of_password = |output: &mut Output| {
+        if with_password {
+            output.warn("warning: no password was set, because root exists; for a login with a password, run `cfgctl user add admin` and `cfgctl user grant-role admin root`");
+        }
+    };
     if client.auth_status().await?.enabled {
+        warn_of_password(output);
         let text = "Authentication is enabled already; nothing was changed".to_owned();
         return output.print(text, json!({ "enabled": true, "root_created": false }));
     }
@@ -76,6 +83,9 @@ async fn init(client: &Client, with_password: bool, output: &mut Output) -> Resu
     };
     grant_root_role(client).await?;
     client.enable_auth().await?;
+    if !is_created {
+        warn_of_password(output);
+    }
     let root = match is_created {
         true => "User root created",
         false => "User root exists, and was kept with its login",

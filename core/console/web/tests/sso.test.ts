@@ -183,7 +183,8 @@ test("a provider that hangs delays no password", { ...OWN, slow: true }, async (
   provider.faults = { "/token": (response) => response.writeHead(200).write("{") };
   const logins = Array.from({ length: 8 }, () => assert.rejects(signOn(), /503 .*no response within 10s/));
   await until(() => provider.requests.filter((path) => path === "/token").length === 8);
-  await password();
+  // The password comes first, unless it has waited for a turn of those logins.
+  assert.equal(await Promise.race([password().then(() => "password"), ...logins]), "password");
   await Promise.all(logins);
 });
 

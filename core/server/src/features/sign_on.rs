@@ -99,6 +99,10 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
     );
     (caller.user, caller.local_user) = (Some(user.clone()), Some(name.clone()));
     ctx.linearizable().await?;
+    // The provider may have taken seconds since the console's own check.
+    if !ctx.member.state().auth().is_enabled() {
+        return Err(errors::auth_not_enabled());
+    }
     admission::prepare_tokens(ctx).await?;
     let auth = update_user(ctx, caller, &user, &person.roles).await?;
     if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {

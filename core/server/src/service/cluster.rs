@@ -73,9 +73,14 @@ impl Cluster {
 }
 
 /// Validates and sorts peer URLs. As in etcd, each must consist of exactly a scheme, a host and a port.
-fn peer_urls(mut urls: Vec<String>) -> Result<Vec<String>, Status> {
+fn peer_urls(mut urls: Vec<String>, needs_tls: bool) -> Result<Vec<String>, Status> {
     if urls.is_empty() || !urls.iter().all(|url| is_peer_url(url)) {
         return Err(errors::invalid_urls());
+    }
+    if needs_tls && !urls.iter().all(|url| url.starts_with("https://")) {
+        return Err(Status::invalid_argument(
+            "cfgstore: a member with --secure sends its data only over TLS; give a peer URL with https://",
+        ));
     }
     urls.sort();
     Ok(urls)
@@ -117,7 +122,7 @@ impl Cluster {
     }
 
     pub async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Reply<pb::MemberAddResponse> {
-        let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
+        let urls = peer_urls(request.get_ref().peer_ur_ls.clone(), self.0.config.secure)?;
         self.authorize(&request, |_| format!("member at {}", urls.join(",")))
             .await?;
         let request = request.into_inner();
@@ -155,7 +160,7 @@ impl Cluster {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Reply<pb::MemberUpdateResponse> {
-        let urls = peer_urls(request.get_ref().peer_ur_ls.clone())?;
+        let urls = peer_urls(request.get_ref().peer_ur_ls.clone(), self.0.config.secure)?;
         self.authorize(&request, |request| {
             format!("member {:x} at {}", request.id, urls.join(","))
         })
