@@ -13,6 +13,7 @@ import pytest
 
 TABLE = json.loads(Path(__file__).with_name("cases.json").read_text())
 NUMBERS = itertools.count()
+SEALED = '{"$sealed":"v1.k.nonce.t"}'
 
 
 def encoded(text):
@@ -168,6 +169,49 @@ def test_a_list_counts_for_a_longer_and_a_shorter_prefix(shop):
     assert '/mail/typo matches no key' in done.stderr and "other" not in done.stderr
 
 
+def test_a_list_counts_above_a_prefix_with_colons(shop):
+    shop.put(shop.root, {"staging:mail:a": "2", "staging:mail:b": "2", "prod:": keeping("mail:a")})
+    shop.source, shop.target = f"{shop.root}staging:mail:", f"{shop.root}prod:mail:"
+    assert rows(shop.propose()) == ["added b", "kept a"]
+
+
+def test_other_data_in_the_place_of_a_list_only_warns(shop):
+    shop.fill({"a": "2"}, {"mail/": '{"not-promoted":["host"]}', "empty/": "", "sealed/": SEALED})
+    shop.put(shop.root, {"": "hello"})
+    said = shop.run("promote", "--prune").stderr
+    assert said.count("protects nothing") == 3 and "put a value" not in said
+    assert f"{shop.root} is no list" in said and "mail/ is no list" in said and "sealed/ is sealed" in said
+    shop.put(shop.target, {"mail/": '{"not_promoted":"host"}'})
+    assert "mail/ must list what is not promoted" in shop.refusal()
+
+
+def test_a_path_in_text_skips_its_key(shop):
+    shop.fill({"ini": "host=s"}, {"ini": "host=p"})
+    assert shop.promote("--except=ini.host") == ["kept ini"]
+
+
+def test_many_paths_deep_in_a_document(shop):
+    members = {f"m{number}": "x" * 20 for number in range(300)}
+    deep = ['{"a":' * 200 + json.dumps(it, separators=",:") + "}" * 200 for it in (members | {"own": 1}, members)]
+    shop.put(shop.source, {"deep": deep[0]})
+    shop.promote(f"--except=deep{'.a' * 200}.own")
+    assert shop.stored() == {"deep": deep[1]}
+
+
+def test_only_an_exact_list_is_one_for_older_commands(shop, world):
+    host, files = shop.host, world.dir / "files"
+    shop.put(shop.target, {"db": SEALED, "word": keeping("a"), "dir/": SEALED, "note/": '"see not_promoted"'})
+    for name in "db", "word":
+        done = host.try_ctl("export", "--prefix", shop.target + name, "--output", files)
+        assert done.returncode == 2 and "it is the prefix itself" in done.stderr, done
+    shop.put(shop.source, {"note/": '"see not_promoted"'})
+    assert "NOTE" in host.ctl("exec", "--prefix", shop.source, "--dry-run")
+    files.mkdir()
+    (files / "a.json").write_text("1")
+    host.ctl("apply", "-f", files, "--prefix", shop.target, "--prune", "--yes")
+    assert list(shop.stored()) == ["a"]
+
+
 def test_other_readers_and_writers_pass_the_list_by(shop, world):
     host, listed = shop.host, keeping("db.host")
     shop.fill({"db": '{"host":"s"}'}, {"": listed, "db": '{"host":"p"}', "mail/": listed})
@@ -180,9 +224,11 @@ def test_other_readers_and_writers_pass_the_list_by(shop, world):
     (world.dir / "files/db.json").unlink()
     assert "--yes" in host.try_ctl("apply", "-f", world.dir / "files", "--prefix", shop.target, "--prune").stderr
     assert host.ctl("exec", "--prefix", shop.target, "--dry-run") == "DB_HOST\n"
-    host.ctl("del", f"{shop.target}mail/")
+    tree = {"db": {"host": "p"}, "mail": json.loads(listed)}
     for options in f"prefix: '{shop.target}'", f"layers: ['{shop.target}', '{shop.source}'], merge: true":
-        assert host.php(f"echo json_encode((new Cfgstore\\Client({options}))->tree());") == '{"db":{"host":"p"}}'
+        assert json.loads(host.php(f"echo json_encode((new Cfgstore\\Client({options}))->tree());")) == tree
+    above = host.php(f"echo json_encode((new Cfgstore\\Client(prefix: '{shop.root}'))->tree());")
+    assert json.loads(above)["prod"] == tree | json.loads(listed)
     host.ctl("cp", "--prefix", shop.target, f"{shop.root}prod2")
     assert host.ctl("get", f"{shop.root}prod2/").strip() == listed
 
@@ -327,6 +373,8 @@ def test_two_clusters_have_their_own_users_and_keyrings(world):
     staging.ctl("put", "/shop/db", '{"host":"s","port":2}')
     production.ctl("put", "/shop/db", '{"host":"p","port":1}')
     production.ctl("put", "/shop/", keeping("db.host"))
+    # Bob may not read this list, so it does not count for him.
+    production.ctl("put", "/", keeping("shop/db.port"))
     staging.enable_auth({"alice": {"/shop/": "read"}, "bob": {"/shop/d": "read"}})
     production.enable_auth({"bob": {"/shop/": "readwrite"}, "alice": {"/shop/": "read"}})
 
@@ -341,7 +389,7 @@ def test_two_clusters_have_their_own_users_and_keyrings(world):
     assert done.returncode == 5
     assert promote("alice", alice).returncode == 5
     done = promote("bob", alice, "--secrets", rings[1], rings[0].replace("--", "--from-", 1))
-    assert done.stdout.endswith("change set 1\n"), done
+    assert done.stdout.endswith("change set 1\n") and "warning" not in done.stderr, done
     shown = production.ctl("change", "show", "1")
     assert f"Promoted from /shop/ of {staging.url} at revision" in shown and "password" not in shown
     production.ctl("change", "publish", "1")

@@ -1,8 +1,8 @@
 //! Checks of the keys and prefixes that several commands take.
 
 use cfgstore_client::RESERVED_PREFIX;
-use cfgstore_client::seal::is_envelope;
 use cfgstore_common::namespace::{Namespace, Writers};
+use cfgstore_documents::Value;
 
 use crate::failure::Failure;
 
@@ -21,13 +21,31 @@ pub fn closed(prefix: &str) -> String {
     format!("{prefix}{slash}")
 }
 
-/// Returns whether a key, named without its prefix, lists what `promote` leaves alone, or is sealed and may do so.
-///
-/// The list of a prefix is the key with the prefix's own name. The prefix's permissions and protection cover that key,
-/// and neither a tree nor a file has a name for it.
-pub fn is_promotion_list(name: &[u8], value: &[u8]) -> bool {
-    (name.is_empty() || name.ends_with(b"/"))
-        && (is_envelope(value) || String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER))
+/// The list of a prefix is the key with the prefix's own name, which its permissions and protection cover.
+pub fn ends_in_separator(key: &[u8]) -> bool {
+    !key.is_empty() && !is_open_ended(&String::from_utf8_lossy(key))
+}
+
+/// Returns whether a key lists what `promote` leaves alone. Anything less exact may be an application's data.
+pub fn is_promotion_list(key: &[u8], value: &[u8]) -> bool {
+    ends_in_separator(key) && promotion_names(value).is_some()
+}
+
+/// Returns the names of a list, if the value has exactly that shape.
+pub fn promotion_names(value: &[u8]) -> Option<Vec<String>> {
+    let name = |item: &Value| match item {
+        Value::String(name) if !name.is_empty() && !name.starts_with('/') => Some(name.clone()),
+        _ => None,
+    };
+    match &Value::of_stored(value).ok()? {
+        Value::Object(members) => match &members[..] {
+            [(member, Value::Array(items))] if member == PROMOTION_LIST_MEMBER => {
+                items.iter().map(name).collect()
+            }
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// Fails if `prefix` covers cfgstore's reserved keys.

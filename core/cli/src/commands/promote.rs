@@ -30,7 +30,7 @@ pub async fn run(
     };
     let sides = Sides::read(connection, environments).await?;
     let target = &sides.target;
-    let (mut names, unchanged_lists) = names::read(environments, target).await?;
+    let (mut names, unchanged_lists) = names::read(environments, target, output).await?;
     let mut plan = Plan::new(environments, &sides, &mut names)?;
     names::report_unknown(&names, &target.prefix, output)?;
     if target.found.kvs.is_empty() {

@@ -59,7 +59,7 @@ test("the console has the rules of cfgctl", { only: "embedded" }, async () => {
     new Map(Object.entries(values).map(([name, value]) => [name, { value: toBytes(value) } as KeyValue]));
   for (const { name, source, target, rows, result } of cases.cases) {
     const lists = [...side(target)].filter(([key, kv]) => isList(key, kv));
-    const listed = lists.flatMap(([key, kv]) => namesOf(kv.value)?.map((it) => toBytes(key + it)) ?? assert.fail(name));
+    const listed = lists.flatMap(([key, kv]) => namesOf(kv.value)?.map((it) => toBytes(key + it)) ?? []);
     const { differences } = differencesOf(side(source), side(target), toBytes(""), listed);
     const kind = (before?: Bytes, after?: Bytes) => (before === undefined ? "added" : after ? "changed" : "deleted");
     const found = differences.map((it) => `${it.skipped ?? kind(it.before, it.after)} ${toText(it.name)}`);
@@ -88,11 +88,20 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
   await addToDraft(page);
   await world.put(`${prefix}prod/b`, "3");
   await sees(page, "1 key below needs your decision first");
+  await sees(page, "Remove it, and compare again.");
+  await gone(button(page, "Keep the proposed value"));
   await go(page, screen(prefix));
   await sees(row(page, "3"), "The key is in your draft");
-  await world.put(prefix, "damaged");
+  await world.put(prefix, "hello");
+  await sees(page, `hold no list: ${prefix}`);
+  await world.put(prefix, '{"not_promoted":"a"}');
   await sees(page, `${prefix} must list what is not promoted`);
   await gone(box(page, "b"));
+});
+
+test("a list counts above a prefix with colons", async ({ world, prefix, open }) => {
+  await putAll(world, prefix, { "staging:mail:a": "2", "prod:": keeping("mail:a") });
+  await sees(await open(`/compare?source=${prefix}staging:mail:&target=${prefix}prod:mail:`), "Belongs to the target");
 });
 
 test("what cannot be promoted says why", { only: "cluster", slow: true }, async (task) => {
@@ -119,9 +128,17 @@ test("a keyring opens a sealed list", { slow: true }, async ({ world, prefix, op
   const keyring = `--keyring=${temporaryDirectory()}/keys.json`;
   await world.cfgctl(keyring, "keys", "new", "--pattern", `${prefix}prod/*`);
   await world.cfgctl(keyring, "put", `${prefix}prod/`, keeping("a"));
-  await world.put(`${prefix}staging/a`, "2");
+  await putAll(world, prefix, { "staging/a": "2", "staging/b": "plain" });
   const ui = world.ui([keyring]);
   defer(() => ui.kill());
   await sees(await open(screen(prefix)), "must list what is not promoted, but is sealed");
-  await sees(await open(screen(prefix), { address: await ui.address() }), "Belongs to the target");
+  const page = await open(screen(prefix), { address: await ui.address() });
+  await sees(page, "Belongs to the target");
+  await sees(page, "plain");
+  await box(page, "b").check();
+  await addToDraft(page);
+  await button(page, "Propose 1 change").click();
+  await button(page, "Publish").waitFor();
+  await world.cfgctl("change", "publish", new URL(page.url()).hash.replace(/\D+/, ""));
+  assert.match((await world.get(`${prefix}prod/b`)) ?? "", /^\{"\$sealed"/);
 });

@@ -89,7 +89,7 @@ async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Failure> 
         }
         for kv in read.kvs {
             let name = &kv.key[prefix.len()..];
-            if is_promotion_list(name, &kv.value) && !is_envelope(&kv.value) {
+            if is_promotion_list(&kv.key, &kv.value) {
                 continue;
             }
             let found = keys.entry(name.to_vec()).or_default();

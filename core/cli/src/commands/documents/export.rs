@@ -29,7 +29,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     // Applied again, such a key would never expire.
     leased::warn("keys with a lease are not exported", &found.kvs, output);
     found.kvs.retain(|kv| kv.lease == 0);
-    let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key[arguments.prefix.len()..], &kv.value);
+    let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key, &kv.value);
     for list in found.kvs.extract_if(.., is_list) {
         let key = to_line(&list.key);
         output.warn(&format!("skipped {key}, the list of what is not promoted"));

@@ -82,7 +82,7 @@ impl<'a> Plan<'a> {
             .filter(|kv| kv.lease == 0 && left.contains_key(&kv.key[..]))
         {
             let mut folders = (0..kv.key.len()).filter(|&at| kv.key[at] == b'/');
-            if is_promotion_list(&kv.key[arguments.prefix.len()..], &kv.value) {
+            if is_promotion_list(&kv.key, &kv.value) {
                 plan.wanted.insert(kv.key.clone(), kv.value.clone());
                 plan.lists += 1;
             } else if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {

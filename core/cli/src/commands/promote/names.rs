@@ -2,13 +2,12 @@
 
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{ErrorKind, KeyValue, Txn};
-use cfgstore_documents::Value;
 
-use super::sides::Side;
+use super::sides::{Side, mentions_list};
 use crate::arguments::Environments;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::PROMOTION_LIST_MEMBER;
+use crate::prefixes::{PROMOTION_LIST_MEMBER, promotion_names};
 use crate::value::to_line;
 
 const MAX_LISTED: usize = 1_000;
@@ -18,6 +17,8 @@ pub struct Name {
     /// With its prefix in the target.
     pub text: Vec<u8>,
     pub is_found: bool,
+    /// It is a path in a document of the target, which a new, longer key would hide.
+    pub is_held: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,14 +31,22 @@ pub enum Origin {
 
 /// Returns the names, and the condition that no list changes. The lists are those of the target, of the folders in
 /// it, and of the folders above it that the caller may read.
-pub async fn read(arguments: &Environments, target: &Side) -> Result<(Vec<Name>, Txn), Failure> {
+pub async fn read(
+    arguments: &Environments,
+    target: &Side,
+    output: &mut Output,
+) -> Result<(Vec<Name>, Txn), Failure> {
     let prefix = target.prefix.as_bytes();
     let lists = target.found.kvs.iter().filter(|kv| target.is_list(kv));
     let mut places = Vec::from_iter(lists.map(|kv| (&kv.key[..], Some(kv.clone()))));
     if !prefix.is_empty() && places.first().is_none_or(|(key, _)| *key != prefix) {
         places.push((prefix, None));
     }
-    for end in (1..prefix.len()).filter(|&end| prefix[end - 1] == b'/') {
+    let separators = target.prefix.match_indices(|it: char| !it.is_alphanumeric());
+    for end in separators
+        .map(|(at, it)| at + it.len())
+        .filter(|&end| end < prefix.len())
+    {
         match target.client.get(&prefix[..end]).await {
             // A role for one environment may usually read nothing above it.
             Err(error) if error.kind == ErrorKind::Denied => {}
@@ -50,6 +59,7 @@ pub async fn read(arguments: &Environments, target: &Side) -> Result<(Vec<Name>,
             origin,
             text: [prefix, text.as_bytes()].concat(),
             is_found: false,
+            is_held: false,
         }));
     };
     add(Origin::Only, prefix, &arguments.only);
@@ -57,32 +67,31 @@ pub async fn read(arguments: &Environments, target: &Side) -> Result<(Vec<Name>,
     for (key, stored) in places {
         unchanged = unchanged.if_revision(key, stored.as_ref().map_or(0, |kv| kv.mod_revision));
         match stored {
-            Some(kv) if is_envelope(&kv.value) => add(Origin::SealedList, key, &list(target, &kv)?),
-            Some(kv) => add(Origin::List, key, &list(target, &kv)?),
+            Some(kv) if is_envelope(&kv.value) => add(Origin::SealedList, key, &list(target, &kv, output)?),
+            Some(kv) => add(Origin::List, key, &list(target, &kv, output)?),
             None => {}
         }
     }
     Ok((names, unchanged))
 }
 
-fn list(target: &Side, kv: &KeyValue) -> Result<Vec<String>, Failure> {
-    let subject = format!("the key {} must list what is not promoted", to_line(&kv.key));
-    let value = (target.open(kv)).map_err(|error| Failure::from(error).explained(&subject))?;
-    let name = |item: &Value| match item {
-        Value::String(name) if !name.is_empty() && !name.starts_with('/') => Some(name.clone()),
-        _ => None,
+fn list(target: &Side, kv: &KeyValue, output: &mut Output) -> Result<Vec<String>, Failure> {
+    let (key, is_own) = (to_line(&kv.key), kv.key == target.prefix.as_bytes());
+    let subject = format!("the key {key} must list what is not promoted");
+    let value = match target.open(kv) {
+        Err(error) if is_own => return Err(Failure::from(error).explained(&subject)),
+        opened => opened.unwrap_or_else(|_| kv.value.clone()),
     };
-    let names = match Value::of_stored(&value) {
-        // This is how Consul's clients make a folder.
-        _ if value.is_empty() => Some(Vec::new()),
-        Ok(Value::Object(members)) => match &members[..] {
-            [(member, Value::Array(items))] if member == PROMOTION_LIST_MEMBER => {
-                items.iter().map(name).collect()
-            }
-            _ => None,
-        },
-        _ => None,
-    };
+    // An empty value is how Consul's clients make a folder.
+    let names = promotion_names(&value).or(value.is_empty().then(Vec::new));
+    if names.is_none() && !is_own && !mentions_list(&value) {
+        let why = match is_envelope(&value) {
+            true => "is sealed, and no --keyring opens it",
+            false => "is no list of what is not promoted",
+        };
+        output.warn(&format!("warning: the key {key} {why}, so it protects nothing"));
+        return Ok(Vec::new());
+    }
     names.filter(|names| names.len() <= MAX_LISTED).ok_or_else(|| {
         Failure::invalid(match is_envelope(&value) {
             true => format!("{subject}, but is sealed; name its keyring with --keyring"),

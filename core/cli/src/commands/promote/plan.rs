@@ -96,6 +96,8 @@ impl Key {
             };
             match name.origin {
                 Origin::Only => scope.only.push(path.clone()),
+                // The keys are in order, so the shorter key that holds the path has been seen.
+                _ if old.is_none() && name.is_held => scope.kept.push(Path::new()),
                 _ => scope.kept.push(path.clone()),
             }
             named.push((name, path));
@@ -114,10 +116,15 @@ impl Key {
             after = new.map(|kv| sides.source.open(kv)).transpose()?;
         }
         if !named.is_empty() {
-            let documents = Vec::from_iter(before.iter().chain(&after).filter_map(|it| rows::document(it)));
+            let documents = [&before, &after].map(|value| value.as_deref().map(rows::document));
+            let is_unopened = is_secret && !opens;
             for (name, path) in named {
-                let has_path = |document| rows::find(Some(document), &path).is_some();
-                name.is_found |= path.is_empty() || is_secret && !opens || documents.iter().any(has_path);
+                let [in_old, in_new] = documents
+                    .each_ref()
+                    .map(|it| rows::find(it.iter().flatten().next(), &path).is_some());
+                let skips_text = name.origin != Origin::Only && documents.contains(&Some(None));
+                name.is_found |= path.is_empty() || is_unopened || in_old || in_new || skips_text;
+                name.is_held |= !path.is_empty() && (in_old || is_unopened && old.is_some());
             }
         }
         let rows = match skipped {
@@ -150,7 +157,7 @@ impl Key {
         self.rows.iter().filter(|row| row.skipped.is_none())
     }
 
-    fn merged(&self) -> Result<Option<Bytes>, Failure> {
+    fn merged(&self) -> Result<Option<Vec<u8>>, Failure> {
         let (rows, key) = (Vec::from_iter(self.taken()), to_line(&self.key));
         if rows.len() > MAX_PATHS_PER_KEY {
             return Err(Failure::invalid(format!(
@@ -159,7 +166,7 @@ impl Key {
             )));
         }
         // The rows come from these documents, so no edit fails. Its error could quote a name in a secret.
-        rows::merge(self.before.as_ref(), self.after.as_ref(), &rows)
+        rows::merge(self.before.as_deref(), self.after.as_deref(), &rows, 0)
             .map_err(|_| Failure::new(&format!("nothing is proposed: cannot merge the values of {key}")))
     }
 }

@@ -35,17 +35,18 @@ pub struct Indivisible;
 
 /// Returns what `name` selects in `key`. Both have their prefix.
 pub fn path_in(name: &[u8], key: &[u8]) -> Option<Path> {
-    let is_whole = match (name.strip_suffix(b"*"), key.strip_prefix(name)) {
-        (Some(start), _) => key.starts_with(start),
-        // Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there too.
-        (None, Some(rest)) => name.ends_with(b"/") || matches!(rest, [] | [b'/' | b'.', ..]),
-        (None, None) => false,
-    };
-    if is_whole {
-        return Some(Path::new());
+    let start = name.strip_suffix(b"*").unwrap_or(name);
+    // Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there too.
+    if !(start.iter().zip(key)).all(|pair| pair.0 == pair.1 || pair == (&b'.', &b'/')) {
+        return None;
     }
-    let segments = path::segments(name.strip_prefix(key)?.strip_prefix(b".")?);
-    Some(segments.map(|it| String::from_utf8_lossy(&it).into()).collect())
+    if let Some(rest) = key.get(start.len()..) {
+        return (matches!(name, [.., b'*' | b'/']) || matches!(rest, [] | [b'/' | b'.', ..])).then(Path::new);
+    }
+    let segments = path::segments(name[key.len()..].strip_prefix(b".")?);
+    let mut path = Path::from_iter(segments.map(|it| String::from_utf8_lossy(&it).into()));
+    path.pop_if(|last| last == "*");
+    Some(path)
 }
 
 pub fn path_text(path: &[String]) -> String {
@@ -156,25 +157,29 @@ fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bo
 }
 
 /// Returns the target's value with these rows of the source's. Every other byte stays.
-pub fn merge(old: Option<&Bytes>, new: Option<&Bytes>, rows: &[&Row]) -> Result<Option<Bytes>, EditError> {
-    if rows.iter().any(|row| row.path.is_empty()) {
-        return Ok(new.cloned());
+///
+/// The values lie at `depth` in their documents. Each parent is read and written once, however many rows it has.
+pub fn merge(
+    old: Option<&[u8]>,
+    new: Option<&[u8]>,
+    rows: &[&Row],
+    depth: usize,
+) -> Result<Option<Vec<u8>>, EditError> {
+    if rows.iter().any(|row| row.path.len() == depth) {
+        return Ok(new.map(Vec::from));
     }
-    let mut merged = old.map_or(b"{}".to_vec(), |old| old.to_vec());
-    for row in rows.iter().filter(|row| row.after.is_some()) {
-        // `set` would take a number below a missing object for a position in a list.
-        for parent in (1..row.path.len()).map(|length| path_text(&row.path[..length])) {
-            if row.before.is_none() && json::find(&merged, parent.as_bytes()).is_none() {
-                merged = edit::set(&merged, parent.as_bytes(), b"{}")?;
-            }
+    let (mut merged, mut removed) = (old.unwrap_or(b"{}").to_vec(), Vec::new());
+    for rows in rows.chunk_by(|a, b| a.path[depth] == b.path[depth]) {
+        let name = path_text(&rows[0].path[depth..=depth]);
+        let [old, new] = [old, new].map(|value| json::find(value?, name.as_bytes()));
+        match merge(old, new, rows, depth + 1)? {
+            Some(value) => merged = edit::set(&merged, name.as_bytes(), &value)?,
+            None => removed.push(name),
         }
-        let path = path_text(&row.path);
-        let value = new.and_then(|new| json::find(new, path.as_bytes()));
-        merged = edit::set(&merged, path.as_bytes(), value.ok_or(EditError::Missing)?)?;
     }
     // These come last, because a new member takes its indentation from the one before it.
-    for row in rows.iter().filter(|row| row.after.is_none()) {
-        merged = edit::remove(&merged, path_text(&row.path).as_bytes())?;
+    for name in removed {
+        merged = edit::remove(&merged, name.as_bytes())?;
     }
-    Ok(Some(merged.into()))
+    Ok(Some(merged))
 }

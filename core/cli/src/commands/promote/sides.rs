@@ -9,7 +9,7 @@ use cfgstore_common::namespace::is_reserved;
 use crate::arguments::{Connection, Environments};
 use crate::clients::{connect, live_keyring, options_for};
 use crate::failure::Failure;
-use crate::prefixes::{closed, is_promotion_list};
+use crate::prefixes::{PROMOTION_LIST_MEMBER, closed, ends_in_separator};
 use crate::security;
 
 type Keyring = Option<Arc<LiveKeyring>>;
@@ -25,6 +25,10 @@ pub struct Side {
     pub keyring: Keyring,
     pub prefix: String,
     pub found: RangeResult,
+}
+
+pub fn mentions_list(value: &[u8]) -> bool {
+    String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
 }
 
 impl Sides {
@@ -95,9 +99,9 @@ impl Side {
         &kv.key[self.prefix.len()..]
     }
 
-    /// The prefix's own key counts whatever it holds, because it is the place of the list.
+    /// The keys of the prefix and its folders count whatever they hold, because a list in them may be damaged.
     pub fn is_list(&self, kv: &KeyValue) -> bool {
-        self.name(kv).is_empty() || is_promotion_list(self.name(kv), &kv.value)
+        matches!(self.name(kv), [] | [.., b'/']) || ends_in_separator(&kv.key) && mentions_list(&kv.value)
     }
 
     /// Returns the plaintext, or without a keyring the value as it is stored.

@@ -41,6 +41,8 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
   const { key, value, base, baseRevision } = entry;
   const allowed = mayPropose(entry);
   const conflict = allowed && isOutdated(entry, current);
+  // Such a value holds the target's own parts as they were at the comparison.
+  const promoted = !!entry.conditions;
   const check = async (signal: AbortSignal) =>
     allowed && value !== undefined ? call("schemas/check", { key, value }, { signal }) : undefined;
   const verdict = useLoad(check, [value, allowed], { live: false });
@@ -49,8 +51,8 @@ export function EntryCard({ entry, current }: { entry: DraftEntry; current?: Key
   );
   const actions = (
     <>
-      {conflict && <small>Keeping it undoes the other change.</small>}
-      {conflict && (
+      {conflict && <small>{promoted ? "Remove it, and compare again." : "Keeping it undoes the other change."}</small>}
+      {conflict && !promoted && (
         <Button small onClick={rebase.run}>
           Keep the proposed value
         </Button>

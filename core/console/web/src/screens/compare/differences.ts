@@ -1,6 +1,6 @@
 // Compares all keys of two sides, and turns selected differences into entries of the draft.
 import type { Base, KeyValue } from "../../api";
-import { type Bytes, toBytes } from "../../lib/bytes";
+import { type Bytes, toBytes, toText } from "../../lib/bytes";
 import { escapeSegment } from "../../lib/paths";
 import type { DraftEntry } from "../../state/draft";
 import { documentOf, find, LIST_MEMBER, merge, type Path, pathIn, type Row, rowsOf } from "./rows";
@@ -25,8 +25,10 @@ export interface Difference extends Row {
 
 /** Unlike `isSealed`, this includes a damaged envelope, which must not be copied either. */
 export const isEnvelope = (kv?: KeyValue) => /^\s*\{\s*"\$sealed"\s*:\s*"v(\d|$)/.test(kv?.value ?? "");
+/** The keys of the prefix and its folders count whatever they hold, because a list in them may be damaged. */
 export const isList = (name: string, kv?: KeyValue) =>
-  !name || (name.endsWith("/") && (isEnvelope(kv) || !!kv?.value.includes(LIST_MEMBER)));
+  /(^|\/)$/.test(name) || (!!kv?.value.includes(LIST_MEMBER) && endsInSeparator(name as Bytes));
+const endsInSeparator = (name: Bytes) => !/[\p{Alphabetic}\p{N}]$/u.test(toText(name) ?? name);
 
 function rowsOfPair({ old, fresh }: Pair, kept: Path[]): Row[] {
   if (old?.value === fresh?.value) return [];
@@ -38,6 +40,8 @@ function rowsOfPair({ old, fresh }: Pair, kept: Path[]): Row[] {
 /** `listed` are the names that belong to the target, with their prefix. `found` are those that match something. */
 export function differencesOf(from: Side, to: Side, target: Bytes, listed: Bytes[]) {
   const found = new Set<Bytes>();
+  // Paths in documents of the target. A new, longer key would hide them, and comes later in the order.
+  const held = new Set<Bytes>();
   const differences = [...new Set([...to.keys(), ...from.keys()])].sort().flatMap((name): Difference[] => {
     const [key, old, fresh] = [(target + name) as Bytes, to.get(name), from.get(name)];
     if (isList(name, old) || isList(name, fresh)) return [];
@@ -46,8 +50,10 @@ export function differencesOf(from: Side, to: Side, target: Bytes, listed: Bytes
       const path = pathIn(each, key);
       if (!path) return [];
       documents ??= [old, fresh].map((kv) => documentOf(kv?.value));
-      if (!path.length || [old, fresh].some(isEnvelope) || documents.some((it) => find(it, path))) found.add(each);
-      return [path];
+      const isOpaque = [old, fresh].some((kv, at) => isEnvelope(kv) || (kv && !documents?.[at]));
+      if (!path.length || isOpaque || documents.some((it) => find(it, path))) found.add(each);
+      if (path.length && (isEnvelope(old) || find(documents[0], path))) held.add(each);
+      return [!old && held.has(each) ? [] : path];
     });
     const pair = { key, old, fresh };
     return rowsOfPair(pair, kept).map((row) => ({

@@ -46,6 +46,7 @@ export default function Compare() {
 }
 
 type Prefixes = Record<"source" | "target", Bytes>;
+type Props = Prefixes & Comparison;
 
 function Result({ source, target }: Prefixes) {
   const live = (key: Bytes) => key.startsWith(source) || key.startsWith(target) || target.startsWith(key);
@@ -56,7 +57,7 @@ function Result({ source, target }: Prefixes) {
   );
 }
 
-function Differences({ source, target, revision, differences, frozen, lists, unknown }: Prefixes & Comparison) {
+function Differences({ source, target, revision, differences, frozen, lists, ignored, unknown }: Props) {
   const [ids, setIds] = useState(new Set<string>());
   const drafted = new Set(draft.value.map(({ key }) => key));
   function obstacle({ skipped, pair }: Difference): string | undefined {
@@ -108,6 +109,11 @@ function Differences({ source, target, revision, differences, frozen, lists, unk
   );
   return (
     <div class="compare stack">
+      {ignored.length > 0 && (
+        <Notice tone="warn">
+          These keys protect nothing, because they are sealed or hold no list: {ignored.map(showKey).join(", ")}
+        </Notice>
+      )}
       {unknown.length > 0 && (
         <Notice tone="warn">
           These names are listed as not promoted, but match nothing on either side: {unknown.map(showKey).join(", ")}

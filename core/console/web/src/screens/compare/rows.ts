@@ -71,9 +71,15 @@ export function namesOf(value: Bytes): string[] | undefined {
 
 /** Returns what `name` selects in `key`. Both have their prefix. */
 export function pathIn(name: Bytes, key: Bytes): Path | undefined {
-  if (name.endsWith("*") && key.startsWith(name.slice(0, -1))) return [];
-  if (key.startsWith(name) && (name.endsWith("/") || /^($|[/.])/.test(key.slice(name.length)))) return [];
-  return name.startsWith(`${key}.`) ? segmentsOf(name.slice(key.length + 1) as Bytes) : undefined;
+  const start = name.replace(/\*$/, "");
+  // Readers take the key `a.b` for a path in `a`, and a tree has `a/b` there too.
+  for (let at = 0; at < Math.min(start.length, key.length); at++) {
+    if (start[at] !== key[at] && !(start[at] === "." && key[at] === "/")) return undefined;
+  }
+  const isWhole = /[*/]$/.test(name) || /^($|[/.])/.test(key.slice(name.length));
+  if (key.length >= start.length) return isWhole ? [] : undefined;
+  const path = name[key.length] === "." ? segmentsOf(name.slice(key.length + 1) as Bytes) : undefined;
+  return path?.at(-1) === "*" ? path.slice(0, -1) : path;
 }
 
 function row(path: Path, before: Bytes | undefined, after: Bytes | undefined, isKept: boolean): Row {
