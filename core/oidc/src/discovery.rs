@@ -64,6 +64,9 @@ impl Discovery {
                 _ => cause(&error),
             })
         });
+        if let (Err(error), None | Some((_, Ok(_)))) = (&loaded, &cache.last) {
+            tracing::warn!(reason = error.to_string(), "single sign-on does not work");
+        }
         cache.last = Some((Instant::now(), loaded.clone()));
         loaded
     }

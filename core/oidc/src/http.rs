@@ -15,7 +15,8 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Parses a URL whose traffic nobody on the network can read or change.
 pub fn protected_url(text: &str) -> Result<Url, String> {
-    let url = Url::parse(text).map_err(|error| format!("{text:?} is not a URL: {error}"))?;
+    let url = Url::parse(text)
+        .map_err(|error| format!("{text:?} is not a URL that begins with https://: {error}"))?;
     let is_loopback = match url.host() {
         Some(Host::Ipv4(address)) => address.is_loopback(),
         Some(Host::Ipv6(address)) => address.is_loopback(),

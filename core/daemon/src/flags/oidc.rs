@@ -58,6 +58,9 @@ impl OidcFlags {
         let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
         let issuer = required(ISSUER, &self.oidc_issuer)?;
         protected_url(&issuer).map_err(|reason| StartError::config(ISSUER, reason))?;
+        if issuer.contains("/.well-known/") {
+            return Err(StartError::config(ISSUER, "must end before /.well-known/"));
+        }
         let redirect_url = required(REDIRECT, &self.oidc_redirect_url)?;
         let page = protected_url(&redirect_url).map_err(|reason| StartError::config(REDIRECT, reason))?;
         if page.path() != "/" || page.query().or(page.fragment()).is_some() {

@@ -7,7 +7,7 @@ use super::sides::{Side, mentions_list};
 use crate::arguments::Environments;
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::{PROMOTION_LIST_MEMBER, promotion_names};
+use crate::prefixes::{PROMOTION_LIST_MEMBER, is_promotion_list, promotion_names};
 use crate::value::to_line;
 
 const MAX_LISTED: usize = 1_000;
@@ -52,6 +52,17 @@ pub async fn read(
             Err(error) if error.kind == ErrorKind::Denied => {}
             found => places.push((&prefix[..end], found?)),
         }
+    }
+    // The commands add a missing slash to their arguments, but `put` does not.
+    if let Some(bare) = target.prefix.strip_suffix('/').filter(|bare| !bare.is_empty())
+        && let Ok(Some(kv)) = target.client.get(bare).await
+        && !is_promotion_list(&kv.key, &kv.value)
+        && promotion_names(&kv.value).is_some()
+    {
+        let key = to_line(&kv.key);
+        return Err(Failure::invalid(format!(
+            "the list in the key {key} protects nothing without a last slash; put it at {key}/, and delete {key}"
+        )));
     }
     let (mut names, mut unchanged) = (Vec::new(), Txn::new());
     let mut add = |origin, prefix: &[u8], texts: &[String]| {
