@@ -160,6 +160,12 @@ def test_an_unusable_list_stops_a_promotion(shop):
         assert f"{shop.target} must list what is not promoted" in shop.run("promote", code=2).stderr
 
 
+def test_a_list_without_its_slash_stops_a_promotion(shop):
+    shop.fill({"host": "1"}, {"host": "2"})
+    shop.put(shop.root, {"prod": keeping("host")})
+    assert "without a last slash" in shop.refusal()
+
+
 def test_a_list_counts_for_a_longer_and_a_shorter_prefix(shop):
     shop.fill({"mail/a": "2", "mail/b": "2", "mail/c": "2"}, {"": keeping("mail/a", "mail/typo", "other")})
     shop.put(shop.root, {"": keeping("prod/mail/b")})

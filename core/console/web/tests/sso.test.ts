@@ -332,6 +332,7 @@ test("any member finishes a login, and accepts its token after a failure", { ...
 test("a mistake in the flags is named at the start", OWN, async ({ defer }) => {
   const cases: [string, RegExp][] = [
     ["--oidc-issuer=http://id.example", /--oidc-issuer.* must begin with https/],
+    ["--oidc-issuer=https://id.example/.well-known/openid-configuration", /--oidc-issuer.* must end before/],
     ["--oidc-client-id=", /--oidc-client-id.* is required/],
     ["--oidc-redirect-url=https://config.example/callback", /--oidc-redirect-url.* without a path/],
     ["--oidc-role=leads", /--oidc-role.* is not GROUP=ROLE/],
