@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn a_peer_url_is_scheme_host_and_port() {
         let accepted = ["http://b:2380", "https://10.0.0.1:2380", "http://[::1]:2380"];
-        let urls = peer_urls(accepted.map(str::to_owned).to_vec()).unwrap();
+        let urls = peer_urls(accepted.map(str::to_owned).to_vec(), false).unwrap();
         assert!(urls.is_sorted() && urls.len() == 3);
         for refused in [
             "",
@@ -216,13 +216,13 @@ mod tests {
             "http://user@b:2380",
             "http://b:port",
         ] {
-            let status = peer_urls(vec!["http://a:1".into(), refused.into()]).unwrap_err();
+            let status = peer_urls(vec!["http://a:1".into(), refused.into()], false).unwrap_err();
             assert_eq!(
                 status.message(),
                 "etcdserver: given member URLs are invalid",
                 "{refused}"
             );
         }
-        peer_urls(Vec::new()).unwrap_err();
+        peer_urls(Vec::new(), false).unwrap_err();
     }
 }
