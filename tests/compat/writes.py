@@ -235,7 +235,7 @@ class Writes:
         entries = [{"key": b64(key), "value": b64("2")}]
         number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
         self.v3("changesets/schedule", id=number, schedule={"at_unix_ms": int(time.time() + 10) * 1000})
-        eventually(lambda: self.v3("changesets/get", id=number)["change_set"].get("state") == "PUBLISHED", "the set time")
+        eventually(lambda: self.v3("changesets/get", id=number)["change_set"].get("state") == "PUBLISHED", "its time")
         self.expected[key] = "2"
 
 

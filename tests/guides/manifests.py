@@ -22,14 +22,12 @@ def process(container: dict, pod: str) -> tuple[list[str], dict[str, str]]:
         return re.sub(r"\$\((\w+)\)", lambda reference: env[reference[1]], text)
 
     for entry in container.get("env", []):
-        match entry.get("valueFrom"):
-            case {"fieldRef": {"fieldPath": path}}:
-                env[entry["name"]] = fields[path]
-            case {"secretKeyRef": {"name": secret, "key": key}}:
-                page = (ROOT / "docs/kubernetes.md").read_text()
-                (env[entry["name"]],) = re.findall(rf"generic {secret} --from-literal={key}=(\S+)", page)
-            case _:
-                env[entry["name"]] = expand(entry["value"])
+        source = entry.get("valueFrom", {})
+        if secret := source.get("secretKeyRef"):
+            page = (ROOT / "docs/kubernetes.md").read_text()
+            (env[entry["name"]],) = re.findall(rf"generic {secret['name']} --from-literal={secret['key']}=(\S+)", page)
+        else:
+            env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])
     return [expand(word) for word in container.get("command", [])], env
 
 
