@@ -56,7 +56,7 @@ help:
 	@echo "make bench-php          Measures reads, requests and changes in PHP beside peers (about 4 minutes)."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary, Redis and flagd."
-	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see docs/benchmarks.md)."
+	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see scripts/bench/README.md)."
 	@echo "make bench-monitoring   Measures the CPU share of all monitoring on a busy member (needs root)."
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
 	@echo "make bench-discovery    Measures look-ups in PHP, and DNS and Consul's API beside Consul (needs micromamba)."

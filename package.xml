@@ -742,6 +742,8 @@
    <file name="core/local/src/sys.rs" role="src"/>
    <file name="core/mirror/Cargo.toml" role="src"/>
    <file name="core/mirror/benches/mirror.rs" role="src"/>
+   <file name="core/mirror/formats/mirror.md" role="src"/>
+   <file name="core/mirror/formats/workers.md" role="src"/>
    <file name="core/mirror/src/acl.rs" role="src"/>
    <file name="core/mirror/src/control.rs" role="src"/>
    <file name="core/mirror/src/directory.rs" role="src"/>
@@ -853,6 +855,9 @@
    <file name="core/replica/Cargo.toml" role="src"/>
    <file name="core/replica/benches/group_commit.rs" role="src"/>
    <file name="core/replica/benches/restart.rs" role="src"/>
+   <file name="core/replica/formats/checkpoint.md" role="src"/>
+   <file name="core/replica/formats/snapshot.md" role="src"/>
+   <file name="core/replica/formats/wal.md" role="src"/>
    <file name="core/replica/src/barrier.rs" role="src"/>
    <file name="core/replica/src/barrier/claim.rs" role="src"/>
    <file name="core/replica/src/barrier/witnesses.rs" role="src"/>

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Measures three members of cfgstored beside Debian's etcd, the newest etcd and ZooKeeper, and compares the ratios with
-# their targets. docs/benchmarks.md lists the sections and explains the method.
+# their targets. scripts/bench/README.md lists the sections and explains the method.
 # usage: bench-cluster.sh [smoke|short|full] [alone|baseline] [SECTION…]
 # CFGSTORE_BUILD_DIR is the directory with a release build of cfgstored (default: build/).
 set -euo pipefail

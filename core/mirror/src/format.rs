@@ -1,4 +1,4 @@
-//! Binary layout of a snapshot file, as specified in `docs/mirror-format.md`.
+//! Binary layout of a snapshot file, as specified in `core/mirror/formats/mirror.md`.
 
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 //!
 //! A mirror is a directory on tmpfs. Its [`Publisher`], the host agent, writes each *generation* as a file.
 //! Any number of [`Reader`]s, such as PHP workers, map the file and read it without system calls, locks or
-//! copies. `docs/mirror-format.md` specifies the format.
+//! copies. `core/mirror/formats/mirror.md` specifies the format.
 //!
 //! A published file never changes. The publisher writes it under a temporary name, renames it, and only then
 //! stores its generation in the control page. A reader validates the file once and sees one complete revision

@@ -1,5 +1,5 @@
 //! Copies of recent small generations in an append-only file, the *arena*. Readers keep the arena mapped, so
-//! they can switch to a new generation without a system call. `docs/mirror-format.md` explains why they never
+//! they can switch to a new generation without a system call. `core/mirror/formats/mirror.md` explains why they never
 //! see a torn or unpublished copy.
 //!
 //! Copies are only an optimization. If a copy is missing or invalid, the reader opens the generation file.

@@ -1,4 +1,4 @@
-/* A reader of the mirror written from docs/mirror-format.md alone: `reader <dir> get <key>...` prints each value or "(absent)",
+/* A reader of the mirror written from core/mirror/formats/mirror.md alone: `reader <dir> get <key>...` prints each value or "(absent)",
  * `reader <dir> list` prints all keys and values in order. Little-endian machines only, as the format's loads are written plainly. */
 #include <fcntl.h>
 #include <stdint.h>

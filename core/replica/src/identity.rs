@@ -1,4 +1,4 @@
-//! The member's identity, stored in the file `identity`. `docs/wal-format.md` describes the format.
+//! The member's identity, stored in the file `identity`. `core/replica/formats/wal.md` describes the format.
 //!
 //! A data directory is one incarnation of one member. The incarnation is recorded in the membership and sent
 //! with every peer call (`peer::handshake`). The other members therefore refuse a member that has lost its

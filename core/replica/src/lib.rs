@@ -24,7 +24,7 @@
 //! - No type of openraft or sled appears in the public API. Files use this crate's own encodings, and
 //!   protobuf is used only between members.
 //!
-//! `docs/wal-format.md`, `docs/checkpoint-format.md` and `docs/snapshot-format.md` describe the file formats.
+//! The pages in `core/replica/formats` describe the file formats.
 
 mod barrier;
 mod bootstrap;

@@ -1,5 +1,5 @@
 //! The progress file. Startup uses it to choose the fastest way to recover and to detect a log that has lost
-//! its end. `docs/checkpoint-format.md` describes the format.
+//! its end. `core/replica/formats/checkpoint.md` describes the format.
 
 use std::path::Path;
 

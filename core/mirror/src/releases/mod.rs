@@ -2,7 +2,7 @@
 //!
 //! Each worker locks one slot of the page with a [`Tally`], and is its only writer. The publisher reads the whole
 //! [`Page`]. Counters outlive their worker, and the next one continues them, so the publisher never frees a slot.
-//! `docs/workers-format.md` specifies the format.
+//! `core/mirror/formats/workers.md` specifies the format.
 
 mod format;
 mod host_steps;

@@ -2,7 +2,7 @@
 //!
 //! Each worker locks a [`Slot`] and is its only writer. The publisher reads the whole [`Page`].
 //! Counters outlive their worker, and the next worker of the same pool continues them, so the publisher
-//! neither frees slots nor misses a short-lived process. `docs/workers-format.md` specifies the format.
+//! neither frees slots nor misses a short-lived process. `core/mirror/formats/workers.md` specifies the format.
 
 mod format;
 mod page;

@@ -1,4 +1,4 @@
-//! Keys and values of the checkpoint's sled tree. `docs/checkpoint-format.md` is the specification.
+//! Keys and values of the checkpoint's sled tree. `core/replica/formats/checkpoint.md` is the specification.
 
 use bytes::{Buf, BufMut};
 

@@ -5,7 +5,7 @@
 //! while its member runs, so it may end a key late, but never early.
 //!
 //! An outdated record is thus still correct. The file is overwritten in place and never synced, and each record has its own
-//! checksum. `docs/checkpoint-format.md` describes the format.
+//! checksum. `core/replica/formats/checkpoint.md` describes the format.
 
 use std::collections::HashMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! Encodes entry payloads and memberships. `docs/wal-format.md` describes the format.
+//! Encodes entry payloads and memberships. `core/replica/formats/wal.md` describes the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

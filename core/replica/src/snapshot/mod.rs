@@ -1,5 +1,5 @@
 //! Snapshot files, each of which holds the whole state with checksums. A snapshot is written to a temporary
-//! file and then renamed. `docs/snapshot-format.md` describes the format.
+//! file and then renamed. `core/replica/formats/snapshot.md` describes the format.
 //!
 //! The log is purged only up to a snapshot. A snapshot that turns out to be damaged when another member needs
 //! it is quarantined and rewritten from the state.

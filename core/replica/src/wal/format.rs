@@ -1,4 +1,4 @@
-//! The bytes of a log segment. `docs/wal-format.md` is the specification; this file is its only
+//! The bytes of a log segment. `core/replica/formats/wal.md` is the specification; this file is its only
 //! implementation.
 //!
 //! All integers are little-endian. Nothing here performs I/O, and decoding never panics on any input.

@@ -1,4 +1,4 @@
-//! The write-ahead log: segment files that contain one frame per group commit. `docs/wal-format.md` describes
+//! The write-ahead log: segment files that contain one frame per group commit. `core/replica/formats/wal.md` describes
 //! the format.
 //!
 //! - [`mod@format`] encodes and decodes, without I/O.

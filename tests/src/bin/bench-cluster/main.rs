@@ -1,5 +1,5 @@
 //! `make bench-cluster`: measures three members of cfgstored beside etcd and ZooKeeper, and compares the
-//! ratios with their targets. `docs/benchmarks.md` explains the method.
+//! ratios with their targets. `scripts/bench/README.md` explains the method.
 
 mod bench;
 mod data;
