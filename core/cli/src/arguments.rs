@@ -136,6 +136,9 @@ pub struct Connection {
     pub data_dir: Option<PathBuf>,
     /// Seal (encrypt) and decrypt values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT…
     /// [default: none]
+    ///
+    /// A file must be closed to other users: mode 0600, or 0640 for a group. A command runs without a shell, its
+    /// arguments are split at white space, and it must print the keyring within 10 seconds.
     #[arg(
         long,
         env = "CFGSTORE_KEYRING",

@@ -2,6 +2,9 @@
 //!
 //! The format has no specification. A form that only one of the two accepts has that reader's meaning, and a
 //! form to which they give different meanings is refused. Nothing depends on the environment of the process.
+//!
+//! It reads `export`, quotes, values of several lines, and `${NAME}` of an earlier line. It refuses `a#b`, `$NAME`,
+//! `${NAME:-default}`, `"\t"`, `$(command)`, undefined names, and curly quotes or no-break spaces around a value.
 
 use indexmap::IndexMap;
 

@@ -1,4 +1,7 @@
 //! Writes `.env` files that phpdotenv, Symfony Dotenv and `sh` read alike.
+//!
+//! It refuses control characters other than tab and LF. In a value that has an apostrophe or LF, it also refuses a
+//! backtick, some backslashes and some forms of `$`.
 
 use crate::budget::Budget;
 use crate::env::{self, is_name_char, unclosed_for_phpdotenv};

@@ -1,6 +1,9 @@
 //! Java's `.properties` files, as `java.util.Properties.load(Reader)` reads them: flat names with strings.
 //!
 //! The `java-properties` crate is not used because it refuses the surrogate pairs that Java writes for emoji.
+//!
+//! Refused are a malformed `\u`, an invisible character in a name or before a value, and a name that is repeated
+//! after Spring's `#---`.
 
 use std::fmt::Write;
 

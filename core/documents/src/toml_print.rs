@@ -1,4 +1,6 @@
 //! Writes TOML 1.0, which older readers accept too, with the members in their order.
+//!
+//! It refuses a top level that is no object, null, `-0`, integers beyond 64 bits, and more than 80 levels.
 
 use std::borrow::Cow;
 use std::fmt::Write;

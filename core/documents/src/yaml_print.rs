@@ -1,4 +1,6 @@
 //! Prints YAML that versions 1.1 and 1.2 and Symfony Yaml all read as the same value.
+//!
+//! It refuses the name `<<`, names beyond 1,024 characters, and integers beyond 64 bits.
 
 use cfgstore_common::is_unprintable;
 

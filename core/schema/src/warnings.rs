@@ -1,4 +1,8 @@
 //! Finds the keywords of a schema that check nothing, although their author may expect them to.
+//!
+//! These are unknown keywords, those of another draft, checks beside `$ref` before 2019-09, a keyword without its
+//! partner (`then` without `if`), a check for a type that `type` excludes, and descriptions of content such as
+//! `format`.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -2,6 +2,9 @@
 //!
 //! The envelope is JSON because clients expect values to be JSON. Whitespace between tokens is allowed, so it
 //! survives reformatting.
+//!
+//! The associated data is `v1.`, the key id, a dot, and the bytes of the full stored key. Sealing n bytes gives about
+//! 4n/3 + 80 bytes.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -13,6 +13,10 @@ pub enum BrowseCommand {
     /// List the keys and folders of one level
     ///
     /// A folder is a part of a key up to a slash. Only the keys that you may read are listed and counted.
+    ///
+    /// Like `tree` and `search`, it omits `/_cfgstore/` unless the prefix names it, and prints bytes that are not
+    /// text as `\xff`. The top level of an empty store is not an error. A listing is read in pages of 10,000 entries,
+    /// each at the newest revision. Its time depends on its entries, and not on the keys inside its folders.
     Ls {
         /// A folder, with or without its last slash, or a key [default: the top level]
         #[arg(default_value = "", hide_default_value = true)]
@@ -22,6 +26,8 @@ pub enum BrowseCommand {
         long: bool,
     },
     /// Print the keys and folders of all levels as a tree
+    ///
+    /// An entry `.` stands for a key that ends with its folder's slash.
     Tree {
         /// A folder, with or without its last slash, or a key [default: all keys]
         #[arg(default_value = "", hide_default_value = true)]
@@ -35,8 +41,17 @@ pub enum BrowseCommand {
     ///
     /// Prints each key, and for a value the path and the text of its first match. The search also finds text that
     /// JSON stores escaped, such as a\/b. It never looks into sealed values. It exits with 1 if nothing is found.
+    ///
+    /// Escaped ASCII letters and digits are not found. A search reads one revision, and fails if that revision is
+    /// compacted meanwhile. A member admits 16 searches at a time, and refuses further ones. Against etcd, a search
+    /// transfers all the values that it examines.
     Search(Search),
     /// Print the script that completes commands, options and keys in a shell
+    ///
+    /// It also completes files and the ids of change sets and releases. Keys and ids come from the store that
+    /// the line selects with --endpoints, --data-dir and a login; in fish, these must precede the key.
+    /// Completion never starts a server or asks for a password, and gives up silently after 0.7 seconds. It
+    /// leaves out keys with control characters or bytes that are not UTF-8.
     ///
     /// The packages install these scripts. Otherwise, add one of these lines to the shell's startup file:
     ///

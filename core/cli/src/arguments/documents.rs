@@ -15,8 +15,23 @@ pub enum DocumentsCommand {
     /// Each .json, .yaml, .yml, .ini, .env, .php, .toml or .properties file is the value of one key:
     /// payment/limits.json sets payment/limits. Other files and hidden ones are skipped with a warning, except
     /// .env, which sets the key `env`. Only keys that differ are written.
+    ///
+    /// Extensions may be in any case. Hidden directories, and hidden files that are no documents, are ignored without
+    /// a warning. Two files for one key are an error, except that TOML, properties and upper-case extensions give way
+    /// to the other file. A symlink is followed to a file inside the directory, as Kubernetes mounts require; other
+    /// links are errors.
+    ///
+    /// A key with a lease becomes permanent if its file differs, with a warning. Without a keyring, sealed values are
+    /// written unchanged. With one, their plaintexts are compared. Aliases and variables may add 64 MiB in all files
+    /// together.
+    ///
+    /// Against etcd, the keys must fit in its --max-txn-ops, 128 by default, and no history or comment is recorded.
     Apply(Apply),
     /// Write keys to a directory, one file each, for `apply` to read
+    ///
+    /// Nothing is written if a file would exceed 16 MiB, if two keys differ only in case, or if a key is no valid
+    /// path. A valid path has no control character, and no part that is empty, begins with a dot or exceeds 255
+    /// bytes. The command never writes through a symlink. With a keyring, it writes sealed values in plaintext.
     Export(Export),
 }
 
@@ -29,9 +44,16 @@ pub struct Apply {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
     /// Accept a prefix that ends in a letter or digit, although /shop/prod also covers /shop/production/
+    ///
+    /// Without this option, such a prefix gets a warning, and --prune deletes nothing.
     #[arg(long, requires = "prefix")]
     pub exact_prefix: bool,
     /// Delete keys under the prefix that have no file
+    ///
+    /// It keeps the key of a skipped file, with or without its extensions: db.json.txt keeps db. It also keeps keys
+    /// with a lease, keys below a hidden directory, and the `not_promoted` lists of `promote`. The prefix must not
+    /// cover `/_cfgstore/`. If anything is deleted, all keys of the prefix count towards the members'
+    /// --max-request-bytes.
     #[arg(long, requires = "prefix")]
     pub prune: bool,
     /// Allow --prune to delete all existing keys under the prefix
@@ -55,6 +77,13 @@ pub struct Export {
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: String,
     /// File format
+    ///
+    /// JSON and PHP hold every document. `.env` and properties hold only objects of strings. INI holds only sections
+    /// and flat arrays, and TOML only objects without null. Rarer values that a format cannot hold, such as integers
+    /// beyond 64 bits, are refused with the reason.
+    ///
+    /// YAML reads back in `PyYAML` and, to a depth of 128, in Symfony Yaml. TOML reads back as version 1.0. `.env`
+    /// reads back in phpdotenv, Symfony Dotenv and sh, but names with a dot only in phpdotenv.
     #[arg(long, value_parser = format(), default_value = "json")]
     pub format: Format,
     /// Read at this revision [default: current]

@@ -9,17 +9,31 @@ pub enum HistoryCommand {
     /// Print a key's changes with their time, author and comment, newest first
     ///
     /// Names of unauthenticated clients are marked as unverified.
+    ///
+    /// Times are in UTC. With --json, each change is one object on one line. An unknown key gives a warning and the
+    /// exit code 0.
     History(History),
     /// Print the changes of all keys, the oldest first
+    ///
+    /// Times are in UTC. With --json, each change is one object on one line.
     Log(Log),
     /// Compare two revisions; exit with 1 if they differ, otherwise with 0
     Diff(Diff),
     /// Print the change that last modified each value in a document
+    ///
+    /// A `?` stands for a change that is no longer retained. List items are identified by their index.
     Blame {
         /// The key
         key: String,
     },
     /// Restore keys to an earlier revision, as one new revision
+    ///
+    /// The revision need not be one that changed the key. The command restores old values, deletes keys that were
+    /// created since, and leaves unchanged keys alone. It is atomic, however many keys it changes, and is validated
+    /// like any write. A dry run fails in the same cases. A prefix must not cover `/_cfgstore/`.
+    ///
+    /// A key that had a lease at that revision counts as absent. A key that has a lease now stays, unless it was
+    /// permanent then: it becomes permanent again, with a warning.
     Rollback(Rollback),
     /// Configure how much history is kept
     #[command(subcommand)]
@@ -66,6 +80,9 @@ pub struct Log {
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub to: Option<Time>,
     /// Keep printing new changes until stopped
+    ///
+    /// After a lost connection or blocked output, the command resumes after the last printed revision. It fails if
+    /// the history no longer reaches back that far.
     #[arg(long, conflicts_with = "to")]
     pub follow: bool,
 }
@@ -101,6 +118,10 @@ pub enum RetentionCommand {
     /// Print the rules
     List,
     /// Set the history limits for a prefix; history beyond them is deleted immediately
+    ///
+    /// Later writes prune gradually, so the history can exceed a rule for a while. An age counts the time that the
+    /// store has been running, so changes may be kept longer after downtime. There can be 1,000 rules. The whole
+    /// history is limited to 32 MiB, where a change counts as its key, its value and 280 bytes.
     Set {
         /// Key prefix, or empty for all keys; the rule with the longest matching prefix applies
         prefix: String,

@@ -9,6 +9,10 @@ pub enum KeyringCommand {
     ///
     /// The keyring is written to the --keyring file with mode 0600, or printed if that option is missing. An
     /// existing file is never overwritten.
+    ///
+    /// A keyring has at most 1 MiB, 64 keys, and 1,000 patterns of 4,096 bytes. An id has at most 64 characters. Keys
+    /// below `/_cfgstore/` are never sealed, except for the payloads of jobs. The other commands replace the file
+    /// atomically, and preserve its owner, group and mode.
     New {
         /// The key's id: letters, digits, - and _ [default: today's date]
         #[arg(long)]
@@ -41,6 +45,8 @@ pub enum KeyringCommand {
     ///
     /// Each value is written as a new version, without overwriting concurrent changes. The command can be
     /// interrupted and repeated safely. It leaves out the keys of open change sets, which would conflict.
+    ///
+    /// Leases are preserved. The keys of a running release are left out too, so publish or withdraw it first.
     Reseal {
         /// Create change sets for the protected keys; the other keys are still written
         #[arg(long, requires = "comment")]

@@ -12,6 +12,9 @@ pub enum KeysCommand {
     /// Print the value of a key or a path, or of every key with a prefix
     ///
     /// A name that is no key is a path into the longest key at its start, such as database.replicas.0.host.
+    ///
+    /// All reads happen at one revision, also with --layers. With --json, `key` and `revision` are those of the
+    /// document. To test whether a key itself exists, use --keys-only.
     Get {
         /// The key or path, or with --prefix a key prefix, which may be empty
         key: String,

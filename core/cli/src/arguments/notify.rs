@@ -16,6 +16,11 @@ pub enum NotifyCommand {
     /// A new rule starts at the next change, and a replaced rule keeps its progress. A rule contains
     /// references to secrets, which each member resolves: env:NAME is an environment variable of cfgstored
     /// that starts with CFGSTORE_SECRET_, and file:PATH is a file in its --notify-secrets-dir.
+    ///
+    /// Secrets are read for each message, and a symlink must not lead out of that directory. Passwords and Slack URLs
+    /// are sent only over TLS or to the local host. A URL has at most 2,048 bytes, and no user name or password. A
+    /// rule has at most 64 KiB. Logs and errors show no secrets, only the host of a URL, and of a response only the
+    /// HTTP status or the SMTP rejection.
     Set(Box<SetNotify>),
     /// Remove a rule and discard its pending notifications
     Remove {
@@ -25,12 +30,21 @@ pub enum NotifyCommand {
     /// Print the rules, their progress and, if the server is the leader, their last errors
     List,
     /// Print the notifications that could not be delivered
+    ///
+    /// A failed attempt is repeated after 1 second, then 2, 4 and so on up to 5 minutes, each shortened at random by
+    /// up to half. Retry-After is honoured up to one hour. A message becomes a dead letter after five rejections, or
+    /// after failing under one leader for its --notify-give-up-after.
+    ///
+    /// Rejections are redirects, SMTP 5xx replies, and HTTP 4xx statuses other than 408, 425 and 429. Each rule keeps
+    /// its newest 1,000 dead letters.
     DeadLetters {
         /// The rule [default: all]
         #[arg(default_value = "", hide_default_value = true)]
         name: String,
     },
     /// Resend dead letters and remove those that are delivered
+    ///
+    /// The messages are rebuilt from the history, and are sent outside the normal order.
     Retry {
         /// The rule
         name: String,
@@ -49,12 +63,22 @@ pub struct TargetArguments {
     #[arg(long, value_name = "URL")]
     pub webhook: Option<String>,
     /// POST in Slack's format to this URL, given directly or as a secret reference
+    ///
+    /// The text is one escaped code block without link previews, so keys and comments cannot mention users or use
+    /// Markdown. It has at most 4,000 characters, and 100 for each value.
     #[arg(long, value_name = "URL|env:NAME|file:PATH")]
     pub slack: Option<String>,
     /// Send e-mail through this server: smtps://HOST, smtp+starttls://HOST or unencrypted smtp://HOST
+    ///
+    /// The mail is plain text, with at most 500 characters for each value. Its Message-ID is `<DELIVERY@cfgstore>`,
+    /// with the id of the message.
     #[arg(long, value_name = "URL", requires = "from", requires = "to")]
     pub smtp: Option<String>,
     /// Send an event to the DogStatsD server that the leader's --dogstatsd-url names
+    ///
+    /// The title is "configuration changed" or names the step, and the text has the author, the comment and the
+    /// revision. The tags are `source:cfgstore`, `rule:NAME`, `change` and those of --metrics-tags. A comment cannot
+    /// notify anybody with @. The list of allowed targets does not apply.
     #[arg(long)]
     pub dogstatsd: bool,
 }
@@ -71,6 +95,15 @@ pub struct SetNotify {
     /// The steps of change sets are reported only if they are named: proposed, approved, rejected, scheduled,
     /// unscheduled, published and discarded, and of a release: released, advanced, paused, resumed and withdrawn. The
     /// kinds emergency, protection and missed are always reported.
+    ///
+    /// A message about a step has no proposed values. It lists the keys of a publication only if the rule also
+    /// reports put and delete. The description of a protection is its new rule, such as `approvals=2 role=leads` or
+    /// `approvals=2 release role=leads`, or `removed`. The author of missed is "the scheduler", and its comment is
+    /// the reason.
+    ///
+    /// The comment of released has the planned steps. That of advanced, published and withdrawn has the judge's
+    /// reason, or a user's reason for a withdrawal. In JSON, the judge is the client `judge`, without a user or an
+    /// address. A rule for the steps of a release needs feature level 5 on all members.
     #[arg(long, value_delimiter = ',', value_parser = kind, value_name = "KIND,…")]
     pub kinds: Vec<NotificationKind>,
     /// Include the old and new values, except sealed ones

@@ -13,6 +13,11 @@ use crate::hooks::{Hook, MAX_HOOKS};
 pub(super) struct NotificationFlags {
     /// Run a local command when keys with this prefix change. It receives the changes as JSON on standard
     /// input. May be repeated
+    ///
+    /// Its environment has `CFGSTORE_PREFIX`, `CFGSTORE_REVISION`, `CFGSTORE_CHANGES` (their number) and
+    /// `CFGSTORE_MISSED`. Up to 64 KiB of its output are logged. Each hook has one run at a time, starts with the
+    /// next change, and saves its position under hooks/ in the data directory. Hooks also work with etcd, and are not
+    /// told the author of a change.
     #[arg(long, value_name = "PREFIX=COMMAND ARG…", action = clap::ArgAction::Append)]
     on_change: Vec<String>,
     /// Time after which an --on-change command is killed
@@ -23,6 +28,11 @@ pub(super) struct NotificationFlags {
     notify_secrets_dir: PathBuf,
     /// Send notifications only to these names, addresses and networks, such as
     /// hooks.slack.com:443,*.example.com,10.1.0.0/16, or to "none" [default: any target]
+    ///
+    /// `*.example.com` does not cover example.com itself. Write IPv6 as `[fd00::/8]`. A URL with a name needs an
+    /// entry for the name, and also one for its address if that is loopback, private, link-local or otherwise
+    /// special. The list is checked when a rule is set and at each delivery; a refused delivery is retried. An empty
+    /// value in the environment or a file counts as absent.
     #[arg(long, value_name = "HOST[:PORT],…")]
     notify_allowed_targets: Option<AllowedTargets>,
     /// How long a notification is retried before it becomes a dead letter

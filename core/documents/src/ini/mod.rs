@@ -1,6 +1,10 @@
 //! INI files, as PHP's `parse_ini_file($file, true, INI_SCANNER_TYPED)` reads them.
 //!
 //! Where PHP would silently drop or change what was written, or where its versions disagree, the file is refused.
+//!
+//! That covers `${NAME}`, repeated names and sections, a name without `=`, a `#` line with `=` (which PHP reads as a
+//! setting), `#` after a quoted value, curly quotes or no-break spaces around a value, and numbers that PHP rewrites,
+//! such as `0660`. Other `#` lines are comments.
 
 mod print;
 #[cfg(test)]

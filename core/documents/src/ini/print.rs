@@ -1,4 +1,7 @@
 //! Prints a value as an INI file, or says why INI cannot hold it.
+//!
+//! It refuses nesting beyond sections and flat arrays, CR and zero bytes, negative floats, exponents, and integers
+//! beyond 64 bits.
 
 use super::value::{is_constant_keyword, is_number};
 use super::{is_name_character, misread_name};

@@ -2,6 +2,11 @@
 //!
 //! The parser computes each value as it reads it, and builds no tree. Nothing is called, included or repeated,
 //! so the value depends on the text alone. Everything else is refused by its name.
+//!
+//! A file has `return …;` or one assigned variable (`$CONFIG = […]`, `$cfg['a']['b'] = …`). It may use `namespace`,
+//! `use`, `const`, `Foo::class`, PHP's constants, operators, casts, heredoc, `...`, and a guard such as
+//! `defined('APP') or die();`. Refused are calls, closures, `new`, `__DIR__`, class constants, `if`, `require`,
+//! variables inside strings, and a key that is repeated in one literal.
 
 pub(crate) mod array;
 pub(crate) mod constants;

@@ -1,5 +1,13 @@
 //! YAML 1.2 with its core schema, and with the merge keys and numbers of Symfony Yaml. Only `true` and `false` are
 //! booleans: `yes`, `no`, `on` and `off` are strings.
+//!
+//! The value is that of Symfony Yaml, except where Symfony departs from YAML 1.2. An unquoted date is a string. `+5`,
+//! `-0` and very long integers are numbers. A quoted `'<<'`, `true` and `1.5` are ordinary names. In brackets, an
+//! anchored scalar keeps its type, and a name may contain spaces. A block scalar keeps its last line end after a
+//! header comment or `---`.
+//!
+//! Refused are tags other than the standard ones, a second document, `.inf` and `.nan`, a repeated name, scalars on
+//! which readers disagree (`010`, `0X1F`, `tRUE`), and a no-break space that changes the meaning.
 
 mod aliases;
 mod characters;

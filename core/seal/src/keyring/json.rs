@@ -1,4 +1,7 @@
 //! The JSON format of keyrings.
+//!
+//! An unknown field, a repeated id or a missing primary key is refused, because misreading a keyring could store
+//! secrets in plaintext.
 
 use std::collections::BTreeMap;
 use std::fmt;
