@@ -1,6 +1,6 @@
 """The situations that every feature with state must hold in, as operations on a site.
 
-A row of the table in docs/reliability.md is one file, named after its heading, with a cell for each of `COLUMNS`:
+A row of the table is one file, named after its heading in docs/situations.md, with a cell for each of `COLUMNS`:
 
     class ExpiringKeys(situations.Row):
         def test_restart(self):
@@ -15,7 +15,8 @@ A row of the table in docs/reliability.md is one file, named after its heading, 
 
         test_cloned_host = situations.does_not_apply("The reason, as a sentence.")
 
-The cells of a row that are not long take about 10 s together.
+scripts/generate/situations.py writes that page from the reasons and the docstrings' first paragraphs, so word them for
+users. The cells of a row that are not long take about 10 s together.
 """
 
 import base64

@@ -65,7 +65,7 @@ class ChangeSetsAndProtection(situations.Row):
         self.assert_publishes(site.host, number)
 
     def test_new_leader(self):
-        """Nothing is lost, and an author who repeats each step after a lost response changes the key once."""
+        """Nothing is lost. An author who repeats a step after a lost response changes the keys only once."""
         site = self.team(members=3)
         number = self.approved(site)
         site.new_leader()
@@ -89,7 +89,7 @@ class ChangeSetsAndProtection(situations.Row):
         self.assert_publishes(site.host, number)
 
     def test_full_store(self):
-        """Protection holds. Change sets can be closed and users replaced. Publications wait until there is room."""
+        """Protection holds. Change sets can be closed and erased, and users replaced. Other steps wait for room."""
         site = self.team()
         number, rejected, discarded = self.approved(site), self.propose(site.host, 2), self.propose(site.host, 3)
         site.fill()
@@ -119,7 +119,7 @@ class ChangeSetsAndProtection(situations.Row):
         self.assert_publishes(site.host, number)
 
     def test_cloned_host(self):
-        """The copy is bound by the rules, and is no second person who could approve the original's proposal."""
+        """The clone is bound by the rules. It is no second person, so it cannot approve its original's proposal."""
         site = self.team(members=1, agents=1)
         site.ctl("user", "grant-role", "author", "lead")
         site.host.ctl("put", KEY, 1, "--propose", "--comment", "why")
@@ -128,7 +128,7 @@ class ChangeSetsAndProtection(situations.Row):
         self.assertIn("the author", copy.try_ctl("change", "approve", 1).stderr)
 
     def test_lost_host(self):
-        """Its open change set blocks no key, and is published or discarded from another host."""
+        """Its open change sets block nothing, and any other host can publish or discard them."""
         site = self.team(members=1, agents=1)
         first, second = self.approved(site), self.propose(site.host, 2)
         site.lose(site.host)
@@ -136,7 +136,9 @@ class ChangeSetsAndProtection(situations.Row):
         site.ctl(*login("author"), "change", "discard", second)
 
     def test_changed_permission(self):
-        """A publication needs the rules and rights of its moment. A new user inherits no approval by its name."""
+        """The rules and rights at the moment of the publication decide. A new user with the name of an earlier one
+        inherits no approval.
+        """
         site, events = self.team(), []
 
         class Receiver(http.server.BaseHTTPRequestHandler):

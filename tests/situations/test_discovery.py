@@ -49,7 +49,7 @@ class Discovery(situations.Row):
 
     @pytest.mark.long
     def test_new_leader(self):
-        """The instances stay, and a failure is published."""
+        """The instances stay, and their failures are still published."""
         site = self.site(members=3)
         for name in "pay", "mail":
             register(site.host, name, check=PASSING)
@@ -77,7 +77,7 @@ class Discovery(situations.Row):
         self.expect(site.leader, "gone pay mail new", "new@web1 pay@web1")
 
     def test_full_store(self):
-        """Instances that fail, move or leave are removed, and working ones stay. The rest waits for space."""
+        """Instances that fail, move or leave are removed, and working ones stay. New ones wait for space."""
         site, names = self.site(), "fails leaves moves new off works"
         for name in "fails", "leaves", "moves", "off", "works":
             register(site.host, name, check=PASSING)
@@ -109,7 +109,9 @@ class Discovery(situations.Row):
         self.expect(site.leader, names, "added@web1")
 
     def test_cloned_host(self):
-        """The clone has its own lease, keys, health, mirror, hooks and row in the list of hosts."""
+        """The clone has its own lease, instances, health, mirror, hooks and row in the list of hosts. It leaves those
+        of its original alone.
+        """
         hook = self.world.dir / "hook"
         hook.write_text('echo "$CFGSTORE_REVISION" >>"$1"')
         site = self.site(agents=0)
@@ -137,7 +139,7 @@ class Discovery(situations.Row):
 
     @pytest.mark.long
     def test_lost_host(self):
-        """Its instances disappear after its TTL, and a replacement with its name then publishes its own."""
+        """Its instances disappear after its TTL. A replacement may have its name, and then publishes its own."""
         site = self.site(ttl="2s")
         for name in "pay", "mail":
             register(site.host, name)

@@ -39,7 +39,7 @@ class ExpiringKeys(situations.Row):
         self.assertGreaterEqual(found, WEEK - (time.monotonic() - self.began))
 
     def test_restart(self):
-        """A key keeps its remaining time, also through a crash."""
+        """A key keeps its remaining time, also through a crash. The time while the store is down does not count."""
         site = self.site()
         self.put_for_a_week(site)
         site.host.kill()
@@ -47,7 +47,10 @@ class ExpiringKeys(situations.Row):
         self.assert_time_went_on(site)
 
     def test_new_leader(self):
-        """A key keeps its remaining time, also under a member that has saved none."""
+        """A key keeps its remaining time.
+
+        That also holds under a leader that has saved no remaining time.
+        """
         site = self.site(members=3)
         self.put_for_a_week(site)
         followers = [member for member in site.members if member is not site.leader]
@@ -61,7 +64,7 @@ class ExpiringKeys(situations.Row):
 
     @pytest.mark.long
     def test_outage(self):
-        """Nothing expires, and a write says that the store is unreachable. Keys that are due end afterwards."""
+        """Nothing expires, and writes fail because the store is unreachable. Keys that are due end afterwards."""
         site = self.site(members=3, agents=1)
         self.put_for_a_week(site)
         site.host.ctl("put", "/short", "1", "--ttl", 8)
@@ -77,7 +80,10 @@ class ExpiringKeys(situations.Row):
         self.assertTrue(is_gone(site.host, "/late"))
 
     def test_full_store(self):
-        """Keys still end. A write is refused with all steps that end the alarm, which the status shows."""
+        """Keys still end, but writes fail. Expiring keys [cannot fill the store](expiring-keys.md#room) themselves.
+
+        A write is refused with all steps that end the alarm, which the status shows.
+        """
         site = self.site()
         site.host.ctl("put", "/code", "1", "--ttl", 2)
         site.fill()

@@ -41,7 +41,10 @@ class LocksAndRecipes(situations.Row):
                 client.transaction().if_held(lock).put("late", 1).commit()
 
     def test_restart(self):
-        """Holders keep their locks and jobs, nobody else gets them, and a release passes them on."""
+        """Holders keep their locks and jobs, if the [agent returns within `ttl`](agent.md#locks).
+
+        Nobody else gets them, and a release passes them on.
+        """
         site = self.site()
         client, php = python(self.world, site.host), Php(self.world, site.host)
         locks = self.hold_all(client, LONG)
@@ -75,7 +78,7 @@ class LocksAndRecipes(situations.Row):
 
     @pytest.mark.long
     def test_outage(self):
-        """Holders learn during the outage that their locks are lost. Afterwards others get them, and the job."""
+        """Holders learn during the outage that their locks are lost. Afterwards others get the locks and jobs."""
         site = self.site(members=3, agents=1)
         client = python(self.world, site.host)
         locks = self.hold_all(client, SHORT)
@@ -110,7 +113,9 @@ class LocksAndRecipes(situations.Row):
 
     @pytest.mark.long
     def test_restore(self):
-        """Every lock ends, also one that is in the backup. Tokens go on growing, and the backup's jobs run again."""
+        """Every lock ends, also one that is in the backup. Fencing tokens keep growing if you restore with
+        `--bump-revision`. The backup's jobs run again.
+        """
         site = self.site(members=1, agents=1)
         client, ttl = python(self.world, site.host), 15
         locks = self.hold_all(client, ttl)
@@ -152,7 +157,7 @@ class LocksAndRecipes(situations.Row):
 
     @pytest.mark.long
     def test_lost_host(self):
-        """After `ttl`, other hosts get its locks with greater tokens, and its job. A barrier stops waiting for it."""
+        """After `ttl`, other hosts get its jobs, and its locks with greater tokens. Barriers stop waiting for it."""
         site = self.site(members=1, agents=2)
         lost, other = (python(self.world, agent) for agent in site.agents)
         locks = self.hold_all(lost, SHORT)

@@ -130,7 +130,9 @@ class Notifications(situations.Row):
 
     @pytest.mark.long
     def test_restore(self):
-        """Rules go on from their position in the backup, and no new message has an old id. Commands get `missed`."""
+        """Messages that were pending in the backup are sent again, with new ids. The changes that the restore undid are
+        not reported. Commands run with `missed`.
+        """
         for bump in True, False:
             site = self.site_with_command(members=1)
             webhook = self.pending(site)
@@ -151,7 +153,7 @@ class Notifications(situations.Row):
             self.expect(site, webhook, *webhook.changes())
 
     def test_cloned_host(self):
-        """A rule still sends each message once, and the command runs on both hosts."""
+        """A rule still sends each message once. Commands run on both hosts."""
         site = self.site_with_command(members=1)
         webhook, clone = Webhook(site), site.clone(site.host)
         clone.ctl("put", "/shop/a", "1")

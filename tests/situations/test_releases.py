@@ -66,7 +66,9 @@ class Releases(situations.Row):
 
     @pytest.mark.long
     def test_outage(self):
-        """Hosts serve the stable values after 30 s. Afterwards, the failures from the outage withdraw the release."""
+        """Hosts serve the stable values after 30 s. The failures until then are judged afterwards, and can withdraw the
+        release.
+        """
         site, pool = self.shop(members=3, agents=1)
         release = self.start(site, "throw", wait_ms=1_000, min_requests=1)
         site.begin_outage()
@@ -76,7 +78,7 @@ class Releases(situations.Row):
         self.assert_withdrawn(release, pool, "requests with the change failed")
 
     def test_full_store(self):
-        """The judge and a person can withdraw. A passed step says why it waits, and ends once there is room."""
+        """The judge and a person can still withdraw a release. A step that has passed waits for room, and says so."""
         site, pool = self.shop()
         harmful = self.start(site, "throw")
         others = []
@@ -119,8 +121,9 @@ class Releases(situations.Row):
 
     @pytest.mark.long
     def test_lost_host(self):
-        """The status names the host and the remedy. After 300 s, the release goes on if the host had no candidates,
-        and is withdrawn if it had."""
+        """After 300 s, the release [goes on, or is withdrawn](releases.md#lost-and-cloned-hosts) if the host had
+        candidates. The status names the host and the remedy.
+        """
         sites = []
         for ring in "ring=kept", "ring=lost":
             site = self.site(members=1)
@@ -145,7 +148,7 @@ class Releases(situations.Row):
 
     @pytest.mark.long
     def test_changed_permission(self):
-        """A host that loses the permission for a key loses its candidate too, and a step does not wait for it."""
+        """A host that may no longer read a key loses its candidate too, and no longer counts in the release."""
         site, pool = self.shop(members=1, agents=1)
         site.enable_users({"shop": {"/shop/": "readwrite"}})
         release = self.start(site, "better", manual=True)

@@ -58,7 +58,7 @@ class Schemas(situations.Row):
         self.assert_maximum(site.host, 5)
 
     def test_full_store(self):
-        """A binding fails and leaves the old schema. Values can be checked, and schemas unbound."""
+        """Binding a schema fails, and the old one stays. You can still check values and unbind schemas."""
         site = self.shop()
         site.ctl("schema", "bind", "/old/*", "--sealed")
         site.fill()

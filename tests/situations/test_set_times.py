@@ -154,7 +154,7 @@ class SetTimes(situations.Row):
         self.assertIn("missed its time", site.ctl("change", "list"))
 
     def test_restart(self):
-        """The time stays. If it passes while the store is down, the change follows its start."""
+        """The set time stays. If it passes while the store is down, the change follows when the store starts."""
         site = self.scheduled(lambda site: site.members.kill())
         harness.eventually(lambda: time.time() > site.due)
         site.members.start()
@@ -172,7 +172,7 @@ class SetTimes(situations.Row):
 
     @pytest.mark.long
     def test_outage(self):
-        """After more than the grace, the time is removed, and no key changes."""
+        """If the outage lasts beyond the grace period, the set time is removed, and no key changes."""
         site = self.scheduled(lambda site: site.begin_outage(), options=("--grace", "2s"), members=3)
         harness.eventually(lambda: time.time() > site.due + 3)
         site.end_outage()
@@ -180,7 +180,7 @@ class SetTimes(situations.Row):
         self.assert_written(site, 0)
 
     def test_full_store(self):
-        """The change misses its time, and a user can still remove one."""
+        """The change misses its time. A user can still remove a set time."""
 
         def meanwhile(site):
             site.fill()
@@ -192,7 +192,7 @@ class SetTimes(situations.Row):
         self.assertEqual(ended(site, 2)["kind"], "unscheduled")
 
     def test_restore(self):
-        """Every time in the backup is removed, so a change is not published again, nor one that was called off."""
+        """Every set time in the backup is removed, so no change is published twice, or after it was called off."""
         backups = []
         site = self.scheduled(lambda site: backups.append(site.backup()))
         self.assert_published(site)
@@ -208,7 +208,9 @@ class SetTimes(situations.Row):
         self.assert_published(self.scheduled(lambda site: site.lose(site.host), members=1, agents=1))
 
     def test_changed_permission(self):
-        """The change needs the rights and approvals of its time. A new user of the same name inherits no time."""
+        """The rights and approvals at the set time decide. A new user with the name of an earlier one inherits no set
+        time.
+        """
 
         def recreate_author(site):
             site.ctl("user", "delete", "author")

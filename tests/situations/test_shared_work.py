@@ -78,7 +78,7 @@ class SharedWork(situations.Row):
         self.assert_greater(self.balance(PhpWorker(self.world, site.host)), tokens)
 
     def test_full_store(self):
-        """Workers go on with their parts, and can leave. None joins, and free parts wait until there is space."""
+        """Workers go on with their parts, and can leave. No worker can join, and free parts wait for space."""
         site = self.site()
         leaving, staying = PythonWorker(self.world, site.host), PhpWorker(self.world, site.host)
         self.balance(leaving, staying)
@@ -91,7 +91,7 @@ class SharedWork(situations.Row):
         self.assertLess(own.items(), self.balance(staying).items())
 
     def test_restore(self):
-        """Workers get `LockLost`, and never a part with a token of the backup. New workers get greater tokens."""
+        """Workers get `LockLost`. Those that join afterwards get greater tokens, and never a token of the backup."""
         site = self.site(members=1, agents=1)
         first = PhpWorker(self.world, site.host)
         self.balance(first)
@@ -104,7 +104,7 @@ class SharedWork(situations.Row):
         self.assert_greater(self.balance(PythonWorker(self.world, site.host)), tokens)
 
     def test_cloned_host(self):
-        """A worker on the clone is a further worker. It gets its share, and no part has two owners."""
+        """Workers on the clone count as further workers. They get their share, and no part has two owners."""
         site = self.site(members=1, agents=1)
         original = PhpWorker(self.world, site.host)
         tokens = self.balance(original)

@@ -1,7 +1,6 @@
-"""The rows in this directory are complete, and are those of docs/reliability.md."""
+"""The rows in this directory are complete, and are those of docs/situations.md."""
 
 import importlib
-import re
 import unittest
 from pathlib import Path
 
@@ -25,12 +24,6 @@ class Table(unittest.TestCase):
                     cell = getattr(row, name_for(column))
                     self.assertTrue(cell.__doc__ if callable(cell) else cell.statement, column)
 
-    def test_the_page_has_the_same_rows_and_columns(self):
-        page = (harness.ROOT / "docs/reliability.md").read_text()
-        section = page.partition("\n## Features in each situation\n")[2].partition("\n## ")[0]
-        rows = {name_for(part.partition("\n")[0]): part for part in section.split("\n### ")[1:]}
-        self.assertEqual(sorted(rows), ROWS)
+    def test_the_page_is_current(self):
         self.assertGreaterEqual(len(ROWS), 8)
-        for name in ROWS:
-            stated = re.findall(r"^\| ([a-z ]+) \| \S.* \|$", rows[name], re.MULTILINE)
-            self.assertEqual(stated, ["situation", *situations.COLUMNS], name)
+        harness.run(harness.ROOT / "scripts/generate/situations.py", "--check")
