@@ -9,12 +9,19 @@ pub(super) struct Logs {
     #[arg(long, default_value = "info", value_name = "LEVEL")]
     log_level: String,
     /// Log format: console, or json for one JSON object per line
+    ///
+    /// An object has timestamp (RFC 3339), level, target, message and the fields of the event. A line of the
+    /// audit log has event in place of message.
+    ///
+    /// If the call that caused a line is part of a trace, the line also has `trace_id` and `span_id` in
+    /// hexadecimal, and their lower 64 bits as the decimal strings `dd.trace_id` and `dd.span_id` for Datadog. If
+    /// the call has no span of its own, `span_id` is the caller's.
     #[arg(long, default_value = "console", value_parser = ["console", "json"], value_name = "FORMAT")]
     log_format: String,
     /// Accepted for compatibility with etcd: zap
     #[arg(long, default_value = "zap", hide = true)]
     logger: String,
-    /// Log output: stderr or stdout
+    /// Log output: stderr or stdout. One line of text on stdout always reports that the server is ready
     #[arg(long, default_value = "stderr", value_name = "OUTPUT")]
     log_outputs: String,
 }

@@ -8,6 +8,20 @@ use clap::Args;
 pub(super) struct MetricsFlags {
     /// Level of detail of the metrics: basic, or extensive (all gRPC methods with latency histograms, and no
     /// limit of 1,000 samples)
+    ///
+    /// With basic, `grpc_server_*` has an error code, or a method outside KV, Lease and Watch, only once it has
+    /// occurred. The messages of those other methods are not reported, unless they stream.
+    ///
+    /// With basic, the page of a member or an embedded store has at most 1,000 samples, and each PHP pool adds
+    /// 59. Pools that do not fit are combined as `pool="all:pools"`, one metric after another: exceptions,
+    /// memory, durations, reads and decodes, the gauges, and last requests and errors. Combining begins within
+    /// the --local-access rule that has the most pools, as `RULE/all:pools`.
+    ///
+    /// Sums stay exact. The combined revision is the lowest, and the combined age the highest. Many members,
+    /// notification rules, --metrics-prefixes or different gRPC errors can still exceed the limit.
+    ///
+    /// Nothing is combined with extensive, on an agent, or in pushed metrics. Pools then have up to 3,835
+    /// samples, plus 1,003 for each rule.
     #[arg(
         long,
         default_value = "basic",
@@ -16,9 +30,13 @@ pub(super) struct MetricsFlags {
     )]
     metrics: String,
     /// Push metrics to this DogStatsD server: udp://host:port, unix:///path, or "env" for $DD_DOGSTATSD_URL
+    ///
+    /// Counters are sent as increments. Histograms are sent as distributions, in which each observation has the
+    /// middle value of its bucket. Datagrams that cannot be sent within two seconds are dropped, and counted in
+    /// `cfgstore_export_dropped_total`.
     #[arg(long, value_name = "URL", help_heading = "Monitoring")]
     dogstatsd_url: Option<String>,
-    /// DogStatsD tags and OTLP resource attributes of this process, such as env=prod,dc=fra
+    /// DogStatsD tags and OTLP resource attributes of this process, such as env=prod,dc=fra (at most 512 bytes)
     #[arg(
         long,
         value_delimiter = ',',
@@ -27,6 +45,9 @@ pub(super) struct MetricsFlags {
     )]
     metrics_tags: Vec<String>,
     /// Up to 20 key prefixes for which a member counts keys, bytes and changes (comma-separated)
+    ///
+    /// The count of changes misses those that a member receives in a snapshot, and may miss those of the last
+    /// quarter of a second before a compaction.
     #[arg(
         long,
         value_delimiter = ',',
@@ -34,7 +55,7 @@ pub(super) struct MetricsFlags {
         help_heading = "Monitoring"
     )]
     metrics_prefixes: Vec<String>,
-    /// Interval at which metrics are pushed [default: 10s for DogStatsD, 60s for OTLP]
+    /// Interval at which metrics are pushed; a shutdown also pushes them [default: 10s for DogStatsD, 60s for OTLP]
     #[arg(long, value_name = "TIME", help_heading = "Monitoring")]
     metrics_push_interval: Option<String>,
 }

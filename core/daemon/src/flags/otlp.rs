@@ -22,10 +22,26 @@ const PAIRS: &str = "must be key=value,key=value with percent-encoded values";
 #[derive(Debug, Args)]
 pub(super) struct OtlpFlags {
     /// Send metrics and spans to this OpenTelemetry collector, such as http://localhost:4318; env takes the URL
-    /// from $OTEL_EXPORTER_OTLP_ENDPOINT
+    /// from $OTEL_EXPORTER_OTLP_ENDPOINT, and sends nothing if that is not set
+    ///
+    /// OpenTelemetry's variables apply only if a flag names a collector, and those with EXPORTER only to this
+    /// flag. An unusable value is ignored with a warning.
+    ///
+    /// `OTEL_EXPORTER_OTLP_PROTOCOL` is http/protobuf (the default) or grpc. `OTEL_EXPORTER_OTLP_HEADERS` adds
+    /// headers such as an API key, as name=value,… with percent-encoded values. `OTEL_EXPORTER_OTLP_CERTIFICATE`
+    /// replaces the system's authorities. `OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE` and
+    /// `OTEL_EXPORTER_OTLP_CLIENT_KEY` name a client certificate.
+    ///
+    /// `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` describe the process; flags such as --metrics-tags
+    /// override them. `OTEL_TRACES_EXPORTER=none` turns spans off, and `OTEL_METRICS_EXPORTER=none` metrics.
+    /// `OTEL_BSP_SCHEDULE_DELAY` (5000) and `OTEL_METRIC_EXPORT_INTERVAL` (60000) are the milliseconds between
+    /// requests with spans and with metrics.
+    ///
+    /// A failed request is not repeated. That loses its spans but no counts, because metrics are cumulative. At
+    /// most 16,384 spans wait in memory, and a shutdown waits up to two seconds for them.
     #[arg(long, value_name = "URL", help_heading = "Monitoring")]
     otlp_endpoint: Option<String>,
-    /// Send spans to --distributed-tracing-address by gRPC, as etcd does
+    /// Send spans to --distributed-tracing-address by gRPC without TLS, as etcd does
     #[arg(long, switch = false, help_heading = "Monitoring")]
     enable_distributed_tracing: bool,
     /// Collector for --enable-distributed-tracing

@@ -1,7 +1,7 @@
 //! Every metric of cfgstore, except those that imitate etcd.
 //!
 //! The values of a label must come from a closed or configured set. A key, a user, a process or a revision is
-//! never a label. After a change here, a test prints the new table for `docs/monitoring.md`.
+//! never a label. After a change here, a test prints the new table for `docs/metrics.md`.
 
 use super::metric::{Kind, Metric, Unit};
 
@@ -56,7 +56,8 @@ catalog! {
     WRITE_VISIBLE: Histogram<Seconds> "write.visible.duration" []
         "Time that a committed write of this host waits for the mirror. The wait ends after one second.";
     CHANGE_LAG: Histogram<Seconds> "change.lag" []
-        "Time from a change at the leader to its publication here. It is sampled, and depends on both clocks.";
+        "Time from a change at the leader to its publication here. It is sampled, and depends on both clocks. \
+         An agent samples it at most every 10 s, and not at all if its members are etcd.";
     UPSTREAM_CONNECTED: Gauge<Number> "upstream.connected" []
         "Whether the agent's watch on the members is open.";
     UPSTREAM_RECONNECTS: Counter<Number> "upstream.reconnects" []
@@ -81,10 +82,11 @@ catalog! {
     SERVICE_BAD_FILES: Gauge<Number> "services.bad_files" [] "Number of files in --services-dir that are not applied.";
 
     // PHP pools
-    PHP_PROCESSES: Gauge<Number> "php.processes" [pool] "Number of living processes that have read the store.";
+    PHP_PROCESSES: Gauge<Number> "php.processes" [pool]
+        "Number of living processes that have read the store. In a thread-safe PHP, each thread counts.";
     PHP_REQUESTS: Counter<Number> "php.requests" [pool] "Number of requests that have ended.";
     PHP_ERRORS: Counter<Number> "php.request.errors" [pool]
-        "Number of requests that ended with a fatal error or a status of 500 or more.";
+        "Number of requests that ended with a fatal error, with exit(255) or with a status of 500 or more.";
     PHP_DURATION: Histogram<Seconds> "php.request.duration" [pool] "Time that a request occupies its worker.";
     PHP_MEMORY: Histogram<Bytes> "php.request.memory.peak" [pool]
         "Peak memory of a request, as memory_get_peak_usage() reports it.";
@@ -96,9 +98,11 @@ catalog! {
     PHP_FLAG_ERRORS: Counter<Number> "php.flag.errors" [pool]
         "Number of evaluations that gave the default because of an error other than a missing flag.";
     PHP_REVISION: Gauge<Number> "php.revision" [pool]
-        "Lowest revision that a running request holds, or else the newest one that the pool has used.";
+        "Lowest revision that a running request holds, or else the newest one that the pool has used. \
+         It is 0 if all reads fail, and absent if the pool has no processes.";
     PHP_VIEW_AGE: Gauge<Seconds> "php.view.age" [pool]
-        "Time for which a running request has held a replaced revision, or 0.";
+        "Time for which a running request has held a replaced revision, or 0. It may be up to five seconds too \
+         low, and is absent if the pool has no processes.";
 
     // Members
     STORE_REVISION: Gauge<Number> "store.revision" [] "Revision of the store. Locks also increase it.";
@@ -181,12 +185,11 @@ mod tests {
             let (kind, labels, help) = (metric.kind.name(), metric.labels.join(", "), metric.help);
             table += &format!("| `{name}` | `{dotted}` | {kind} | {labels} | {help} |\n");
         }
-        table.push('\n');
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md");
         let reference = std::fs::read_to_string(path).unwrap();
         assert!(
-            reference.contains(&table),
-            "docs/monitoring.md needs this table:\n{table}"
+            reference.ends_with(&table),
+            "docs/metrics.md must end with this table:\n{table}"
         );
     }
 }

@@ -1,4 +1,8 @@
 //! OTLP's message for a span, with the attributes of OpenTelemetry's conventions for RPC.
+//!
+//! `rpc.system.name` is `grpc`, and `rpc.method` is the name of the span. `rpc.status_code` is the gRPC status,
+//! which is `CANCELLED` if the caller gave up, and `error.type` repeats it unless it is `OK`. `server.address` and
+//! `server.port` are the address that a gRPC client called. For a forwarded call, they name the member that responded.
 
 use prost::Message;
 use tonic::Code;
