@@ -1,4 +1,7 @@
 //! Checks an ID token as in section 3.1.3.7 of OpenID Connect Core, and reads who it names.
+//!
+//! The signature, issuer, nonce and expiry are checked. The client must be the only audience, and the `azp` if there is
+//! one. Unsigned and encrypted tokens are refused, and so is the HS family.
 
 use openidconnect::core::{
     CoreGenderClaim, CoreIdTokenVerifier, CoreJweContentEncryptionAlgorithm, CoreJwsSigningAlgorithm,

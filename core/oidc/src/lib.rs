@@ -2,6 +2,12 @@
 //!
 //! The browser keeps the secrets of a login between [`Provider::start`] and [`Provider::finish`], so any member can
 //! finish it.
+//!
+//! A member loads the provider's keys at the start of a login and for an unknown key. It sends the client's secret as
+//! `client_secret_basic`, or as `client_secret_post` if the provider does not offer that.
+//!
+//! The person's name is the claim `name`, or else `preferred_username` or `email`. The server keeps at most 64 letters,
+//! digits, spaces and `@.-_+'` of it, and writes it to the audit log as `local_user`.
 
 #![forbid(unsafe_code)]
 

@@ -2,6 +2,10 @@
 //!
 //! The lines go to the process's log with the target `audit`. Each kind of event has its own rate limit, so a
 //! flood of refusals cannot displace the record of an administrative call.
+//!
+//! `user`, `local_user` and `address` name the caller. For a failed login, `user` is the name that was tried, and the
+//! repetitions of a wrong password count as refusals. `object` is what an administrative call changes, or the keys of a
+//! refused get, put, delete, watch or lock. A call without valid credentials is refused before its keys are read.
 
 use std::sync::Mutex;
 use std::time::Duration;

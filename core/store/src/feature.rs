@@ -6,6 +6,45 @@
 //!
 //! The matches here name every variant, so a new command or alarm does not compile until it has a level. The
 //! same holds for the rules of a snapshot in `codec/rule_kind.rs`.
+//!
+//! # What raises the level
+//!
+//! 1. The first command that changes users, roles or the auth status, even if it fails. A write that is narrowed to
+//!    roles. A rollback of more than 10,000 keys, or of more than fits into a request. The first alarm for a full disk.
+//! 2. The first member that starts with `--listen-zookeeper-urls`, and the first job of a work queue.
+//! 3. Binding a schema with a `$schema` other than the https URI of 2020-12, a reference to a meta-schema, a text
+//!    above 64 KiB, a look-ahead, or an unescaped literal brace or hyphen (`${{`, `[\w-.]`). A dry run does not check
+//!    the level.
+//! 4. The first proposal or protected prefix, and the first notification rule that names a kind of event.
+//! 5. The start of the first release, and the first rule with `--require-release`. A rejection, a discard or the
+//!    return of a deleted approver's name during an alarm. A notification rule that names an event of releases.
+//! 6. The start of the first release with a step that follows users.
+//! 7. The first set time, and a notification rule that names `scheduled`, `unscheduled` or `missed`.
+//!
+//! Restoring a backup raises the level to that of the features which its store has had.
+//!
+//! The proposing member first asks every other member, including learners, but one that has never started need not
+//! respond. For a large rollback or a disk alarm, a majority of the voters is enough if the others are down, because
+//! both are needed in emergencies.
+//!
+//! # What a level changes
+//!
+//! From level 4 on, only the server writes below `/_cfgstore/canary/`, `/_cfgstore/change/`, `/_cfgstore/protect/` and
+//! `/_cfgstore/release/`. A put, deletion, rollback or apply within one of them fails with `FailedPrecondition`, also
+//! for root, and a wider range skips them. Raising the level deletes the keys that clients wrote there in one
+//! revision, which the history shows with a comment.
+//!
+//! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
+//! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.
+//!
+//! The level never decreases. Members refuse the calls of an older version, and it refuses theirs. An older `cfgctl`
+//! cannot restore a backup of the store, but etcd can.
+//!
+//! # Snapshots above the store's level
+//!
+//! Two events need no command, so no member can be asked beforehand. After a restore from a backup, snapshots need
+//! level 1 for ever. After a step of more than two days between the times of two log entries, they need it until the
+//! store has run for the excess. A release of level 0 writes no entries while it is idle, so it causes such steps.
 
 #![deny(clippy::wildcard_enum_match_arm)]
 

@@ -1,4 +1,7 @@
 //! When the certificates in use expire.
+//!
+//! `cfgctl status` also checks its own `--cert` and `--cacert`. At an agent's socket, it shows the warnings of the
+//! agent and of one member. Only root sees the warning about a certificate that a client has presented.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

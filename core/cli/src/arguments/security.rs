@@ -14,7 +14,8 @@ pub fn secret(text: &str) -> Result<Secret, Infallible> {
 
 #[derive(Clone, Debug, Args)]
 pub struct Security {
-    /// Log in as this user; a missing password is requested on the terminal [env: CFGSTORE_USER]
+    /// Log in as this user; a missing password is requested on the terminal. Only cfgctl accepts
+    /// NAME:PASSWORD, and only if no password is given beside it [env: CFGSTORE_USER]
     #[arg(id = "login", long = "user", global = true, help_heading = HEADING)]
     #[arg(value_parser = secret, value_name = "NAME[:PASSWORD]")]
     pub user: Option<Secret>,
@@ -47,7 +48,7 @@ pub struct Security {
 // The source of a migration has its own options, so that it never receives the target's password.
 #[derive(Debug, Args)]
 pub struct SourceSecurity {
-    /// Like --user, for the source
+    /// Like --user, for the source, which never receives the target's credentials
     #[arg(long, help_heading = "Source", value_parser = secret, value_name = "NAME[:PASSWORD]")]
     pub from_user: Option<Secret>,
     /// Like --password-file, for the source

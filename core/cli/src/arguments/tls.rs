@@ -11,6 +11,9 @@ pub enum TlsCommand {
     /// Writes ca.crt and ca.key, and NAME.crt and NAME.key for each member and client. A second CA in the
     /// subdirectory peer issues the certificates for the connections between members, so that no client can
     /// pose as a member. Run the command again to add certificates: it keeps the existing CAs.
+    ///
+    /// The CAs are valid for ten years. Only this command needs the two files ca.key, which are not encrypted,
+    /// so keep them away from the servers. It writes no revocation lists.
     Init(TlsInit),
 }
 

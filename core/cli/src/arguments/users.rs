@@ -26,6 +26,8 @@ pub enum AuthCommand {
         with_password: bool,
     },
     /// Require a user for calls; the user root must exist, and receives the role root
+    ///
+    /// Run it while all members are up. Open watches end, so that clients with credentials log in and resume.
     Enable,
     /// Accept calls without a user; users and roles are kept
     Disable,

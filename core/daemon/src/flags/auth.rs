@@ -8,6 +8,20 @@ use clap::Args;
 #[derive(Debug, Args)]
 pub(super) struct AuthFlags {
     /// Kind of token that a login returns: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
+    ///
+    /// Use the same value on all members. An empty value allows only certificates.
+    ///
+    /// A simple token is signed with a random secret that the members share and that backups omit. Each member
+    /// counts --auth-token-ttl from the login, or from the token's last use there since the member started, so
+    /// their clocks must agree to well within that time.
+    ///
+    /// A JWT has the claims username, revision and exp, and lasts for ttl (5m unless given). Any change of users
+    /// or roles outdates it for access to keys. sign-method is RS256, RS384, RS512, PS256, PS384, PS512, ES256,
+    /// ES384, `EdDSA`, HS256, HS384 or HS512.
+    ///
+    /// priv-key is a PEM private key (RSA: 2048 to 4096 bits), or for HS a file with the secret. Without it,
+    /// members only verify tokens that another system issues. pub-key is a PEM public key or certificate, and
+    /// is optional beside priv-key. Both files are read at startup.
     #[arg(long, default_value = "simple", value_name = "KIND", help_heading = "Users")]
     auth_token: String,
     /// Time without use after which a simple token expires, in seconds [default: 300]

@@ -6,15 +6,18 @@ use clap::Args;
 
 #[derive(Debug, Args)]
 pub(super) struct LimitFlags {
-    /// Maximum number of connections from one IP address [default: 8192, at most half of all connections, and
-    /// no limit for loopback]
+    /// Maximum number of connections from one IP address; further ones are closed [default: 8192, at most half
+    /// of all connections, and no limit for loopback]
     #[arg(long, value_name = "COUNT")]
     max_connections_per_address: Option<u32>,
-    /// Maximum number of concurrent calls and streams from one IP address [default: 65536, and no limit for
-    /// loopback]
+    /// Maximum number of concurrent calls and streams from one IP address; further ones fail with "too many
+    /// requests" (HTTP status 429) [default: 65536, and no limit for loopback]
     #[arg(long, value_name = "COUNT")]
     max_streams_per_address: Option<u32>,
     /// Time that a client has for its TLS handshake
+    ///
+    /// If handshakes time out when many clients reconnect after a restart, raise it, or use ECDSA keys, which
+    /// sign faster than RSA keys.
     #[arg(long, default_value = "10s", value_name = "TIME")]
     handshake_timeout: String,
     /// Time that a client has to send the headers of a request

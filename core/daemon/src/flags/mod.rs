@@ -82,17 +82,21 @@ pub struct Flags {
     /// loopback. Users log in with a password, and need no client certificate
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     listen_console_urls: Vec<String>,
-    /// Origins whose web pages may send requests, or * for all [default: none]
+    /// Origins whose web pages may send requests, or * for all. Other pages get status 403 and no CORS headers.
+    /// Following a link and programs such as curl are not affected [default: none]
     #[arg(long, value_delimiter = ',', value_name = "ORIGINS")]
     cors: Vec<String>,
-    /// Host names accepted in HTTP requests without TLS, or * for all [default: all, but no foreign domain
-    /// names on a loopback address]
+    /// Host names accepted in HTTP requests without TLS, or * for all. Others get status 421, which prevents DNS
+    /// rebinding. gRPC is exempt. Without the flag, a loopback address accepts IP addresses, names without a dot,
+    /// names below localhost and the hosts of --advertise-client-urls [default: all, but no foreign domain names on a
+    /// loopback address]
     #[arg(long, value_delimiter = ',', value_name = "HOSTS")]
     host_whitelist: Vec<String>,
     /// The host's unix socket [default: cfgstore.sock in the data directory]
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
-    /// Directory of the shared-memory mirror [default: a private directory under /dev/shm]
+    /// Directory of the shared-memory mirror. Mode 0750 at the start admits the server's group, and the mirrors of
+    /// --local-access are created next to it [default: a private directory under /dev/shm]
     #[arg(long, value_name = "DIR")]
     mirror_dir: Option<PathBuf>,
     /// File from `cfgctl mirror save` that an agent serves until it first reaches a member. It may come from
@@ -101,6 +105,14 @@ pub struct Flags {
     seed: Option<PathBuf>,
     /// Give roles to local processes: user:NAME=ROLES, group:NAME=ROLES or pool:NAME@USER=ROLES. Repeat the
     /// flag for more rules. Other users are then refused, except root and the user of cfgstored
+    ///
+    /// Users and groups are names or numeric ids, and roles are comma-separated. The file local-access in the
+    /// data directory adds one rule per line, and # starts a comment line. To remove the last rule, leave that
+    /// file empty.
+    ///
+    /// A process gets the rule of its pool, else of its user, else of its primary group, else of its
+    /// supplementary group with the lowest id. A pool is taken from the process title, so cfgstored must see the
+    /// worker in /proc. On a member, the history names the author as unix:NAME.
     #[arg(long, value_name = "RULE")]
     local_access: Vec<String>,
     /// Give this host a label, which the step label:NAME=VALUE of a release selects. Repeat the flag, or use
@@ -116,7 +128,7 @@ pub struct Flags {
     /// Maximum number of operations in a transaction
     #[arg(long, default_value_t = 128, value_name = "COUNT")]
     max_txn_ops: usize,
-    /// Maximum number of concurrent calls and streams per connection
+    /// Maximum number of concurrent calls and streams per connection; further ones wait
     #[arg(long, default_value_t = 16_384, value_name = "COUNT")]
     max_concurrent_streams: u32,
     #[command(flatten)]

@@ -21,21 +21,30 @@ const ROLE: &str = "--oidc-role";
 #[command(next_help_heading = "Single sign-on")]
 pub(super) struct OidcFlags {
     /// The OpenID Connect provider at which people log in to the console, exactly as it names itself
+    ///
+    /// Requests to it need https, except on loopback, and use no proxy or redirect. Its ID tokens must be
+    /// unencrypted, be signed with the RS or PS family, ES256, ES384 or `EdDSA`, and have the client as their only
+    /// audience.
     #[arg(long, value_name = "URL")]
     oidc_issuer: Option<String>,
     /// The console's client id at the provider
     #[arg(long, value_name = "ID")]
     oidc_client_id: Option<String>,
-    /// File with the client's secret [default: none, for a public client]
+    /// File with the client's secret, which is read at startup [default: none, for a public client]
     #[arg(long, value_name = "FILE")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// The address at which people open the console, as it is registered at the provider
+    /// The address at which people open the console, as it is registered at the provider. They must use this
+    /// host and port. A load balancer needs no sticky sessions
     #[arg(long, value_name = "URL")]
     oidc_redirect_url: Option<String>,
     /// Give a role to the people in a group. Repeat the flag, or use semicolons. Everybody else is refused
+    ///
+    /// A person who has lost all mapped groups loses the roles at that refused login. A role that does not exist
+    /// is left out, with a warning in the log.
     #[arg(long, value_delimiter = ';', value_name = "GROUP=ROLE")]
     oidc_role: Vec<String>,
-    /// The claim of the ID token that has the groups [default: groups]
+    /// The claim of the ID token that has the groups, as a list or one string. Use only a claim that people
+    /// cannot edit [default: groups]
     #[arg(long, value_name = "NAME")]
     oidc_groups_claim: Option<String>,
     /// Scopes to request besides openid. Dex and Okta also need groups [default: profile,email]

@@ -11,31 +11,38 @@ use super::values::{Switch, given, listed};
 #[derive(Debug, Args)]
 pub(super) struct TlsFlags {
     /// Certificate for the https and unixs URLs of clients and metrics. Changed TLS files are reloaded
+    ///
+    /// The file is PEM, with any intermediate certificates after the certificate. The server's names and
+    /// addresses must be subject alternative names. An address that is listed with both http and https serves both.
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     cert_file: Option<String>,
-    /// Private key of --cert-file
+    /// Private key of --cert-file, as unencrypted PEM: RSA with 2048, 3072 or 4096 bits, ECDSA P-256 or P-384,
+    /// or Ed25519
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     key_file: Option<String>,
-    /// Require client certificates from these authorities
+    /// Require client certificates from these authorities. Probes without one can use --listen-metrics-urls
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     trusted_ca_file: Option<String>,
     /// Treat the common name of a client's certificate as its user
     #[arg(long, switch = false, help_heading = "TLS")]
     client_cert_auth: bool,
-    /// List of revoked client certificates
+    /// List of revoked client certificates (version 2, DER or PEM). Only its serial numbers count
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     client_crl_file: Option<String>,
-    /// Accept only client certificates with one of these common names
+    /// Accept only client certificates with one of these common names; excludes --client-cert-allowed-hostname
     #[arg(long, value_delimiter = ',', value_name = "NAMES", help_heading = "TLS")]
     client_cert_allowed_cn: Vec<String>,
     /// Accept only client certificates that are valid for one of these hosts
     #[arg(long, value_delimiter = ',', value_name = "HOSTS", help_heading = "TLS")]
     client_cert_allowed_hostname: Vec<String>,
     /// Create a self-signed certificate if --cert-file is not set
+    ///
+    /// It is kept in the folder fixtures of the data directory, like that of --peer-auto-tls. To renew it, delete
+    /// that folder and restart the member.
     #[arg(long, switch = false, help_heading = "TLS")]
     auto_tls: bool,
 
-    /// Certificate for the connections between members
+    /// Certificate for the connections between members. It must allow both server and client authentication
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     peer_cert_file: Option<String>,
     /// Private key of --peer-cert-file
@@ -56,13 +63,17 @@ pub(super) struct TlsFlags {
     /// List of revoked member certificates
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
     peer_crl_file: Option<String>,
-    /// Accept only member certificates with one of these common names
+    /// Accept only member certificates with one of these common names; excludes --peer-cert-allowed-hostname
     #[arg(long, value_delimiter = ',', value_name = "NAMES", help_heading = "TLS")]
     peer_cert_allowed_cn: Vec<String>,
     /// Accept only member certificates that are valid for one of these hosts
     #[arg(long, value_delimiter = ',', value_name = "HOSTS", help_heading = "TLS")]
     peer_cert_allowed_hostname: Vec<String>,
     /// Accept a member that connects from an address that its certificate does not name
+    ///
+    /// Otherwise, if a certificate names hosts, the address must be in it, or a name in it must resolve to the
+    /// address, or the reverse lookup must match a name or a wildcard. Set this flag behind NAT, and for members
+    /// that share a machine without using loopback addresses.
     #[arg(long, switch = false, help_heading = "TLS")]
     peer_skip_client_san_verification: bool,
     /// Create a self-signed certificate and do not verify members, if --peer-cert-file is not set
@@ -72,13 +83,14 @@ pub(super) struct TlsFlags {
     /// Validity of self-signed certificates
     #[arg(long, default_value_t = 1, value_name = "YEARS", help_heading = "TLS")]
     self_signed_cert_validity: u32,
-    /// Cipher suites for TLS 1.2 [default: all ECDHE suites with AES-GCM or ChaCha20]
+    /// Cipher suites for TLS 1.2, with clients and members. Those with CBC, RC4, 3DES or RSA key exchange may be
+    /// listed, but are never used [default: all ECDHE suites with AES-GCM or ChaCha20]
     #[arg(long, value_delimiter = ',', value_name = "NAMES", help_heading = "TLS")]
     cipher_suites: Vec<String>,
-    /// Lowest version, TLS1.2 or TLS1.3 [default: TLS1.2]
+    /// Lowest version with clients and members, TLS1.2 or TLS1.3 [default: TLS1.2]
     #[arg(long, value_name = "VERSION", help_heading = "TLS")]
     tls_min_version: Option<String>,
-    /// Highest version, TLS1.2 or TLS1.3 [default: TLS1.3]
+    /// Highest version with clients and members, TLS1.2 or TLS1.3 [default: TLS1.3]
     #[arg(long, value_name = "VERSION", help_heading = "TLS")]
     tls_max_version: Option<String>,
 }

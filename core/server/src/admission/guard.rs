@@ -1,4 +1,9 @@
 //! Ends a long-running call when its caller loses the right that it needs.
+//!
+//! The check runs as soon as the member applies a change of users or roles. An affected watch is cancelled and gets
+//! no later event, while the other watches of its stream continue. Streams of ranges, changes, leaders and snapshots
+//! end with the error, and a stream of lease renewals ends at its next request. A call that waits for a lock or an
+//! election leaves the queue.
 
 use std::sync::Arc;
 

@@ -1,4 +1,14 @@
 //! Establishes the caller of a request from its token, certificate or unix user, and applies the RPC's [`Needs`].
+//!
+//! A token comes in the metadata `token` or `authorization`, with or without the prefix `Bearer`. An invalid one fails
+//! the call. Agents add two metadata keys, which any client may use:
+//!
+//! - `cfgstore-roles` restricts the call, also while authentication is disabled. The user must have each of the roles,
+//!   or the root role. A lease that such a call grants belongs to that set of roles: calls that are restricted to other
+//!   roles cannot use it, and a restricted call can use no other lease. It cannot report a host either.
+//! - `cfgstore-local-user` names the process behind the user, and makes the author `USER/NAME`.
+//!
+//! Between `auth disable` and an agent's learning of it, a call with a made-up token can bypass that agent's rules.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! Checks a password, and exchanges it for a token.
+//!
+//! The limits on logins treat a unix user on a socket like an IP address. Hashing uses at most half of the cores (1 to
+//! 8 threads), and addresses take turns. Requests without credentials have a memory budget of their own, which never
+//! refuses a request of up to 2 KiB, such as a login.
 
 use cfgstore_store::{AuthCommand, Caller, Command, Secret};
 use tonic::{Code, Status};

@@ -3,6 +3,16 @@
 //! A [`login`] checks a password and returns a token. For each call, the gate establishes the [`identity`] and
 //! applies the RPC's [`Needs`](crate::rpc::Needs). The store then decides what that caller may do: services ask it
 //! before they read, and it checks each command when it applies it. A [`Guard`] repeats the check while a call runs.
+//!
+//! While authentication is enabled, members report their auth revision in every call to each other. A member thus
+//! learns that its users are outdated before it receives the log. Until it has caught up, calls for keys and
+//! administration wait, anonymous watches receive no events, and the server's group gets no new data from the mirror.
+//! A member that no up-to-date member has reached serves serializable reads, watches and snapshots under the rights
+//! that applied to its data. Open watches and the mirrors of local rules follow the rights as the member replays them.
+//!
+//! A refusal has etcd's message and code: `InvalidArgument` for "user name is empty" and "revision of auth store is
+//! old", `Unauthenticated` for "invalid auth token", and `PermissionDenied`. As in etcd, the Lock and Election
+//! services use `Unknown`, and a watch reports the error as its cancel reason.
 
 pub(crate) mod closed;
 mod guard;

@@ -1,6 +1,7 @@
 //! Inflates the messages of a request. Responses are never compressed, which every client accepts.
 //!
-//! The work grows with the output, and also with the input, which may consist of empty blocks.
+//! The work grows with the output, and also with the input, which may consist of empty blocks. The limit on
+//! the size of a request applies to the inflated message, and large messages are inflated one at a time.
 
 use std::io::Read;
 use std::pin::Pin;

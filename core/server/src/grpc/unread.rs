@@ -6,6 +6,9 @@
 //! to a write is always sent.
 //!
 //! Endless streams such as watches may pause for any time. The HTTP/2 transport bounds their unread data.
+//! It adds up their unsent messages of 16 KiB or more, separately for local and for remote clients. Above 512 MiB, it
+//! resets every response whose client reads less than about 64 KiB in five seconds. Above 2 GiB, it resets a response
+//! instead of sending another such message.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};

@@ -2,6 +2,13 @@
 //!
 //! The lock then excludes nobody, so the next client starts a second server at the same path. The first one must
 //! no longer acknowledge writes or hold locks, and must leave that path alone.
+//!
+//! The same holds for `lock`, `wal` and its newest segment. The server then stops within about 0.1 seconds and exits
+//! with status 1, and a member reports its locks as lost. An `embedded:` member stops without ending its application,
+//! and starts again when the store is next opened.
+//!
+//! Other files are replaced within about a second. A socket is bound again, unless another program listens there or
+//! its directory is missing. A mirror is published again, and PHP's first read waits up to 3 seconds for that.
 
 use std::fs::{File, OpenOptions};
 use std::io;

@@ -2,6 +2,15 @@
 //!
 //! The mirrors of the rules are published first. A write that has waited for the main mirror is therefore
 //! visible in all of them.
+//!
+//! POSIX ACLs on a rule's mirror, the socket, its directory and the data directory admit the readers, which needs no
+//! privileges. The other files stay private. A new data directory has mode 0700 and the socket 0660, and a running
+//! server follows a changed mode of the socket's directory within about a second.
+//!
+//! When a permission is withdrawn, the affected mirrors are replaced and their old files removed, and pinned views
+//! move to the newest revision. An agent receives permissions and values on separate streams, possibly from different
+//! members, so a value can overtake a withdrawal. A view that is pinned on a mirror whose directory was deleted misses
+//! later withdrawals until it is refreshed, but receives no new values.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

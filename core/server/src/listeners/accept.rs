@@ -2,6 +2,9 @@
 //!
 //! The first bytes of a connection identify its protocol. HTTP/2 connections go to the gRPC server, and
 //! HTTP/1 connections to a separate server. Sharing the port therefore adds no cost to gRPC calls.
+//!
+//! An HTTP/2 client may cancel any number of calls, and send any number of small messages. Its connection is closed
+//! after 100 empty data frames or 1,024 protocol errors.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
