@@ -58,6 +58,8 @@ final class Connection
      * Its prefix is `state_prefix`. The default lies beside the configuration, so that watches, exports and
      * `cfgctl apply --prune` do not see it: `/shop/prod/` has `/shop/prod.state/`. Several layers have no default.
      *
+     * With an empty prefix, the default is `.state/`.
+     *
      * @param array<string, mixed> $options
      *
      * @throws Exception\ExceptionInterface See open().

@@ -16,6 +16,8 @@ use Cfgstore\Fake\FakeClient;
  * and lasts until the store deletes it. Only an integer that replaces an item looks like a count, and may end with
  * that item.
  *
+ * The second key is named `KEY#end`.
+ *
  * @internal
  */
 final class ExpiringKey

@@ -17,6 +17,9 @@ use Psr\SimpleCache\CacheInterface;
  * class in `$allowedClasses`. As PSR-16 demands, an error of the store is a miss or the result false.
  *
  * The parameters have no types, because version 1 of the interface has none.
+ *
+ * A key has at most 1,024 bytes, and a value 1.5 MiB. Items use the store's quota. A read does not move the request's
+ * revision, so a loop that waits for an item must call the client's refresh().
  */
 final class SimpleCache implements CacheInterface
 {
@@ -73,6 +76,9 @@ final class SimpleCache implements CacheInterface
         });
     }
 
+    /**
+     * Returns an array, or an ArrayIterator if an array would turn a key such as '123' into an integer.
+     */
     public function getMultiple(mixed $keys, #[\SensitiveParameter] mixed $default = null): iterable
     {
         $keys = self::keys($keys);

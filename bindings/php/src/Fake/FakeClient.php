@@ -17,7 +17,24 @@ use Cfgstore\Fake\Internal\Recipes;
 use Cfgstore\Fake\Internal\State;
 use Cfgstore\SubjectCookie;
 
-/** A client in plain PHP, for tests and development. Cfgstore\Client documents the methods. */
+/**
+ * A client in plain PHP, for tests and development. Cfgstore\Client documents the methods.
+ *
+ * It behaves like the real client, with these differences:
+ *
+ * - It has no history, schemas, sealed values, notifications, change sets, releases, shared work, permissions or
+ *   Subscription::stream().
+ * - services() has one host, in the data centre `dc1`. TTL checks follow the fake's clock. HTTP and TCP checks are not
+ *   run, and pass unless they name a `status`.
+ * - cacheKey() is the revision, and setSubject() has no effect.
+ * - A flag that is off or has no rule is evaluated as by the extension. Rules are neither checked nor evaluated: such a
+ *   flag gives the caller's default, and flagDetails() has the error GENERAL.
+ * - Reads see the newest revision, also under a web server, unless you call beginRequest(), pin() or view().
+ * - A call that waits takes real time. A watch can go back 1,000 revisions.
+ *
+ * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
+ * neither Client nor cfgstore_get(), so that a host without the extension fails and does not run on made-up values.
+ */
 final class FakeClient implements ClientInterface
 {
     use Reads;
@@ -45,6 +62,8 @@ final class FakeClient implements ClientInterface
 
     /**
      * Loads the JSON and PHP files of a directory, with the keys that `cfgctl apply -f` gives them.
+     *
+     * It runs no code in the files, and rejects YAML, TOML, INI, .properties and .env files.
      *
      * @param list<string>|null $layers
      *

@@ -14,6 +14,19 @@ use Illuminate\Support\Arr;
  * that one array, so a path and its parents always agree. `$items`, which all() returns, gets no stored value.
  *
  * The parameters have no types, because those of the parent have none. Config::shouldReceive() needs a subclass.
+ *
+ * The exact rules:
+ *
+ * - The keys `payment/limits` and `payment.limits` are both config('payment.limits'). If both exist, the slash wins.
+ * - config('shop') includes the file and the keys `shop`, `shop/*` and `shop.*`. The longer key is applied last,
+ *   whichever layer it is in.
+ * - A stored map is merged at every depth. A list, scalar or null replaces: `[]` empties a value, and `{}` changes
+ *   nothing.
+ * - set(), push() and config([...]) replace a path in this process, and store nothing. A worker keeps the value, so a
+ *   provider that copies a value this way copies it once.
+ * - The defaults of mergeConfigFrom() count as a file. So does what a provider sets before ours is registered.
+ * - A request's own writes and locks do not move the revision that it reads here.
+ * - A request draws its lot in a release at its first read of a section that has a released key.
  */
 class ConfigRepository extends Repository
 {

@@ -14,6 +14,9 @@ use Illuminate\Support\ServiceProvider;
  * Services and providers get the new object. Closures, readonly properties and other holders cannot be reached, so an
  * instance of this class takes the place of the old repository's array, and passes each access on.
  *
+ * For such a holder, all() returns this object in place of an array, and does not follow the store. The other methods
+ * do.
+ *
  * @internal
  *
  * @implements \ArrayAccess<array-key, mixed>

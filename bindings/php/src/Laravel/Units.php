@@ -18,6 +18,9 @@ use Symfony\Component\HttpFoundation\Request;
 /**
  * Makes each job of a queue worker, and each request, task and tick of Octane, a unit of work.
  *
+ * A synchronous job shares the revision of the unit around it, and elsewhere has one of its own. The cookie that
+ * cfgstore.subject_cookie names is read under Octane too.
+ *
  * @internal
  */
 final class Units

@@ -12,6 +12,8 @@ use Monolog\LogRecord;
  * Adds the revision of the configuration to each record of Monolog 2 or 3, as `cfgstore.revision` in `extra`.
  *
  * Monolog accepts any callable. Its ProcessorInterface differs between the two versions.
+ *
+ * If this host has no copy of the configuration, the record is written without it, after at most the client's timeout.
  */
 final class RevisionProcessor
 {

@@ -12,7 +12,11 @@ use OpenFeature\interfaces\flags\EvaluationContext as Context;
 use OpenFeature\interfaces\provider\ErrorCode;
 use OpenFeature\interfaces\provider\ResolutionDetails as Details;
 
-/** A provider for open-feature/sdk 2. */
+/**
+ * A provider for open-feature/sdk 2.
+ *
+ * It takes a client, a view, the fake or Symfony's Config. A rule sees a DateTime as Unix milliseconds.
+ */
 final class Provider extends AbstractProvider
 {
     protected static string $NAME = 'cfgstore';

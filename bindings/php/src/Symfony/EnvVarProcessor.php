@@ -15,6 +15,9 @@ use Symfony\Component\DependencyInjection\Exception\RuntimeException;
 /**
  * Resolves `%env(cfgstore:NAME)%`. Symfony allows no slash in NAME, and a dot or a dash only before a colon. So `:`
  * stands for a dot and `::` for a slash, and a final `:_` is dropped.
+ *
+ * In a worker, a service keeps its arguments, and a parameter keeps its value. A service that is built later gets newer
+ * values in Symfony 7.4, but not in 5.4 and 6.4.
  */
 final class EnvVarProcessor implements EnvVarProcessorInterface
 {

@@ -19,7 +19,14 @@ use Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent;
 use Symfony\Component\Messenger\Event\WorkerRunningEvent;
 use Symfony\Component\Messenger\Event\WorkerStoppedEvent;
 
-/** Makes each main request and each message of a worker a unit of work. Whatever runs inside one belongs to it. */
+/**
+ * Makes each main request and each message of a worker a unit of work. Whatever runs inside one belongs to it.
+ *
+ * A request lasts from kernel.request to kernel.terminate, also under FrankenPHP and RoadRunner, and includes its
+ * sub-requests and synchronous messages. A request that a console command handles ends at kernel.finish_request, so it
+ * needs no terminate(). A batch that the worker flushes between two messages also sees one revision. The cookie that
+ * cfgstore.subject_cookie names is read under RoadRunner and Swoole too.
+ */
 final class UnitListener implements EventSubscriberInterface
 {
     /** The unit surrounds the other listeners, including the profiler's. */

@@ -4,7 +4,12 @@ declare(strict_types=1);
 
 namespace Cfgstore\WordPress;
 
-/** Tools > cfgstore: lists what the store controls. */
+/**
+ * Tools > cfgstore: lists what the store controls.
+ *
+ * It never shows a sealed value or the value of a constant. In a network, the administrator of one site sees only the
+ * names and keys of that site's options.
+ */
 final class AdminPage
 {
     public const SLUG = 'cfgstore';

@@ -10,7 +10,12 @@ use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\Exception\SealedException;
 use Cfgstore\ReaderInterface;
 
-/** A site's keys at one revision. wp-config.php creates it before WordPress loads, so it uses nothing of WordPress. */
+/**
+ * A site's keys at one revision. wp-config.php creates it before WordPress loads, so it uses nothing of WordPress.
+ *
+ * view() reads any other key at the same revision, and `$client` has writes and locks. A request reads all constants,
+ * so it counts in a release of any of them.
+ */
 final class Config
 {
     private static ?self $current = null;

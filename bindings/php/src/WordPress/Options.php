@@ -6,7 +6,13 @@ namespace Cfgstore\WordPress;
 
 use Cfgstore\ReaderInterface;
 
-/** Answers get_option() and get_site_option() from the store, and refuses changes of those options. */
+/**
+ * Answers get_option() and get_site_option() from the store, and refuses changes of those options.
+ *
+ * A site's own options also apply after switch_to_blog(). Nothing is unserialised. A refused update_option() runs the
+ * action `cfgstore_option_refused` with the option's name. delete_option() removes only the hidden row in the database.
+ * On the command line, a new network option is noticed at the next get_option().
+ */
 final class Options
 {
     public const NETWORK = 'network/options/';

@@ -4,7 +4,11 @@ declare(strict_types=1);
 
 namespace Cfgstore\WordPress;
 
-/** The hooks of the must-use plugin. */
+/**
+ * The hooks of the must-use plugin.
+ *
+ * If wp-config.php does not call Config::load(), options come from the database, and administrators see a notice.
+ */
 final class Plugin
 {
     public static function register(Config $config): void

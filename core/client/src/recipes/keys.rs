@@ -1,6 +1,18 @@
 //! The names of a recipe's keys: `/_cfgstore/lock/<prefix><name>##<kind>/<set>/<entry>`.
 //!
 //! Below the prefix of locks, they are covered by the permissions on `<prefix><name>` and are never mirrored.
+//!
+//! The kind is `rwlock`, `semaphore`, `latch`, `barrier`, `queue` or `share`. The main keys are:
+//!
+//! - `participants/<lease>`: a caller.
+//! - `waiting/<lease>`: the caller waits for a permit, a job or other parties.
+//! - `working/<lease>`: the caller has a job that it has not completed.
+//! - `jobs/payloads/<id>`: a job.
+//! - `jobs/state/taken/<id>`: the version of this key is the job's number of attempts.
+//! - `jobs/state/claims/<id>`: a worker holds the job.
+//! - `state/workers/<lease>`: a worker of shared work, with its numbers of parts and standbys.
+//! - `state/parts/<part>-<lease>-<revision>`: a place in a part's queue. The oldest key is the owner, and its create
+//!   revision is the token. A value asks for the role of an older key.
 
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::RangeRequest;

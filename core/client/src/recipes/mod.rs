@@ -7,6 +7,16 @@
 //!
 //! No recipe needs to clean up. However a participant ends, its lease ends and removes it from all sets in one
 //! revision. The recipes use only etcd's API.
+//!
+//! With its release, a reader, writer or candidate costs 3 writes, a permit 4, and taking and completing a job 5. Each
+//! costs one more through an agent. Putting a job is one write. A waiter watches the caller ahead of it, so a release
+//! or a new job does not wake all waiters.
+//!
+//! A caller uses one connection to its agent for the lock and another one while it waits. The agent's metrics count it
+//! as a held lock from its arrival.
+//!
+//! The token of a writer, a leader or an attempt at a job is greater than those of all its predecessors. Readers,
+//! permits and parties have distinct tokens in order of arrival, and several of them are valid at once.
 
 mod barrier;
 mod keys;

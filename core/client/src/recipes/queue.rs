@@ -5,6 +5,10 @@
 //!
 //! The n-th waiting worker claims the n-th available job, and leaves [`WAITING`] in the same revision. This does
 //! not change the job of any other worker, so workers neither compete nor wait for each other.
+//!
+//! Handing on an abandoned job reads two keys for each job in progress. Taking a job is a write, which a full store
+//! refuses, so servers keep half of the quota free of new jobs. Jobs are in the members' memory but in no mirror, and
+//! an agent skips a backlog when it copies the store.
 
 use std::collections::HashSet;
 use std::time::Duration;

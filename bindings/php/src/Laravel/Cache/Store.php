@@ -17,6 +17,10 @@ use Illuminate\Contracts\Cache\Store as StoreContract;
  * limits need increment(), so both are atomic across hosts. PSR-16 has neither, so this does not use SimpleCache.
  *
  * The parameters have no types, because those of the contracts have none.
+ *
+ * A lock is a key that expires, and its owner can release it on any host. get() reads the newest copy on this host,
+ * which moves the reads of the facade and of other clients forward, but not those of config(). The store's `prefix`, or
+ * else `cache.prefix`, separates its values and locks from those of other stores.
  */
 final class Store implements StoreContract, LockProvider
 {

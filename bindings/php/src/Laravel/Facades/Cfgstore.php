@@ -37,7 +37,7 @@ final class Cfgstore extends Facade
         return $source->fake($values);
     }
 
-    /** See Cfgstore\Client::flag(). It reads the revision of config(). */
+    /** See Cfgstore\Client::flag(). It reads the revision of config(), and needs an extension that has flag(). */
     public static function flag(
         string $name,
         #[\SensitiveParameter] mixed $default = false,

@@ -13,7 +13,16 @@ use Cfgstore\Laravel\Source;
 use Illuminate\Console\Command;
 use Symfony\Component\Console\Output\OutputInterface;
 
-/** Copies the application's configuration into the store, with one document for each section. */
+/**
+ * Copies the application's configuration into the store, with one document for each section.
+ *
+ * It keeps members that only the store has, and shows no value of a sealed document. It fails if a document changes
+ * while it asks, or cannot be rewritten exactly. Up to 128 documents and 1 MiB are one transaction.
+ *
+ * It leaves out nulls, closures, objects, binary strings, paths inside the application, and values that would have no
+ * effect. Without --with-secrets, it also leaves out names such as `password`, `token` and `key`, bearer tokens,
+ * webhooks, and URLs with a login or a token. With that option, it copies them without showing them.
+ */
 final class ImportCommand extends Command
 {
     /** A transaction may have 128 writes and 1.5 MiB. */

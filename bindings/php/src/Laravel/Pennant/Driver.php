@@ -16,6 +16,13 @@ use Laravel\Pennant\FeatureManager;
 /**
  * Gives Pennant the flags of the request's view. It stores nothing for a scope.
  *
+ * A model whose class is named `User` has its key as its id. Another model has its class name in snake case and its
+ * key, such as `sales_team:7`. Null has no id, and any other scope has what Pennant makes of it. A `targetingKey` among
+ * the attributes replaces the id.
+ *
+ * A resolver's result is not stored, so a Lottery draws again in each request. Feature::all() includes the stored flags
+ * if Pennant has the interface DefinesFeaturesExternally.
+ *
  * @internal
  */
 class Driver implements Contracts\Driver, Contracts\CanListStoredFeatures

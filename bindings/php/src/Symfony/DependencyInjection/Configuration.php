@@ -7,7 +7,13 @@ namespace Cfgstore\Symfony\DependencyInjection;
 use Symfony\Component\Config\Definition\Builder\TreeBuilder;
 use Symfony\Component\Config\Definition\ConfigurationInterface;
 
-/** The bundle's settings, which are the options of Cfgstore\Connection. */
+/**
+ * The bundle's settings, which are the options of Cfgstore\Connection.
+ *
+ * `layers` is a list, or a string with commas. `require_endpoints` and `fake` default to the variables
+ * CFGSTORE_REQUIRE_ENDPOINTS and CFGSTORE_FAKE. Invalid settings fail cache:warmup, but one that comes from an
+ * environment variable is checked at its first use.
+ */
 final class Configuration implements ConfigurationInterface
 {
     public function getConfigTreeBuilder(): TreeBuilder

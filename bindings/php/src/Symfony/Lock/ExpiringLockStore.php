@@ -10,7 +10,11 @@ use Symfony\Component\Lock\Key;
 use Symfony\Component\Lock\PersistingStoreInterface;
 use Symfony\Component\Lock\Store\ExpiringStoreTrait;
 
-/** Exclusive locks that outlive their process and end with their TTL. Whoever has the serialised Key holds the lock. */
+/**
+ * Exclusive locks that outlive their process and end with their TTL. Whoever has the serialised Key holds the lock.
+ *
+ * A blocking acquire() polls, and acquireRead() is exclusive.
+ */
 final class ExpiringLockStore extends Store implements PersistingStoreInterface
 {
     use ExpiringStoreTrait;

@@ -14,6 +14,9 @@ use Symfony\Component\Lock\Key;
 /**
  * Exclusive and shared locks that belong to their process. The host's agent keeps them alive, so Symfony's TTL does not
  * apply. An exclusive lock is the write side of a reader-writer lock, because it must exclude readers.
+ *
+ * A holder can switch between reading and writing. If two readers both wait to become writers, one gets a
+ * LockConflictedException. Releasing a lock that was lost throws LockReleasingException. The Key cannot be serialised.
  */
 final class LockStore extends Store implements BlockingStoreInterface, BlockingSharedLockStoreInterface
 {

@@ -16,6 +16,8 @@ use Symfony\Component\Semaphore\PersistingStoreInterface;
  *
  * A claim is admitted if it fits into the limit together with all older claims. Those can only go away, so an admitted
  * claim stays admitted, and the admitted claims never exceed the limit.
+ *
+ * Each call reads all holders of its semaphore.
  */
 final class SemaphoreStore extends Store implements PersistingStoreInterface
 {

@@ -8,7 +8,11 @@ use Cfgstore\ClientInterface;
 use Symfony\Component\Lock;
 use Symfony\Component\Semaphore;
 
-/** Creates the stores of `framework.lock` and `framework.semaphore`. Other schemes go to Symfony's own factories. */
+/**
+ * Creates the stores of `framework.lock` and `framework.semaphore`. Other schemes go to Symfony's own factories.
+ *
+ * Both settings accept `cfgstore://`, also in a variable such as LOCK_DSN. Named locks may use different stores.
+ */
 final class StoreFactory
 {
     /** @param \Closure(): ClientInterface $state */

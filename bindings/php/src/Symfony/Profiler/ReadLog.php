@@ -4,7 +4,11 @@ declare(strict_types=1);
 
 namespace Cfgstore\Symfony\Profiler;
 
-/** The names that the current unit of work has read. It is never given a value. */
+/**
+ * The names that the current unit of work has read. It is never given a value.
+ *
+ * It lists the first 1,000 names that ReaderInterface and the `cfgstore:` variables read.
+ */
 final class ReadLog
 {
     public const MAX_NAMES = 1000;

@@ -6,6 +6,14 @@
 //!
 //! [`board`] reads the queues, [`rule`] decides which of its keys a worker changes, and [`worker`] turns that into
 //! transactions and results. None of them does I/O, so the simulation runs the same code as this module.
+//!
+//! When a primary ends, its oldest standby owns the part in the same revision, and some such parts then move again for
+//! balance. A worker becomes primary directly only if no standby is left. A part that is still free after a quarter of
+//! the time to live goes to any worker that calls, and moves again later. Standbys are spread about evenly.
+//!
+//! A call writes only when something moves, in transactions of up to 122 operations. A seeded simulation checks the
+//! guarantees against the store's state machine, with workers that are paused, killed and cut off, and with requests
+//! that commit late or twice.
 
 mod board;
 mod rule;
