@@ -17,6 +17,10 @@ use crate::store::{cfgstore_t, condition, key_argument, prefix_argument, read_on
 ///
 /// The item has the key and the revisions of the document. Its value is the JSON text at the path, so a string
 /// keeps its quotes. Fails with CFGSTORE_NOT_FOUND if there is no such key or path.
+///
+/// The document is scanned at each read, whereas a view does so once for each path. A read from the server costs one
+/// request for each key that it tries and each layer, all at one revision. A key that one layer has and another may not
+/// read fails with CFGSTORE_DENIED. A store keeps up to 4,096 merged documents, within 8 MiB.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn cfgstore_get_path(
     store: *const cfgstore_t,

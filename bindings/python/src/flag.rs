@@ -20,6 +20,10 @@ pub(crate) struct FlagDetails {
     /// "STATIC", "TARGETING_MATCH", "DEFAULT", "DISABLED" or "ERROR".
     reason: &'static str,
     /// "FLAG_NOT_FOUND", "PARSE_ERROR", "TYPE_MISMATCH", "INVALID_CONTEXT", "GENERAL" or None.
+    ///
+    /// "TYPE_MISMATCH": the variant has another type than the default; a float accepts an int. "INVALID_CONTEXT": the
+    /// rule reads more than 64 KiB of the context, or an object. "GENERAL": the key cannot be read, or the rule has
+    /// named an unknown variant or divided by zero.
     error: Option<&'static str>,
     /// What has gone wrong, or None.
     message: Option<String>,

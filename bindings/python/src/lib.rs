@@ -74,7 +74,7 @@ use crate::errors::{IntoPython, invalid};
 /// - seed is a file that a started agent serves until a member responds.
 /// - linearizable sends every read to the server instead of reading from shared memory.
 /// - max_staleness makes reads raise Unavailable once the mirror has not been known to be current for that
-///   long. The agent confirms it every second, so use at least 3.
+///   long. The agent confirms it every second, so use at least 3. The age is checked once a second.
 /// - release is whether reads from the mirror see the candidates of running releases: "off", "request" (each unit
 ///   of work draws a lot, and is counted), "host" (while the step includes this host) or "canary" (always).
 /// - user logs in with password, or with the first line of password_file. They default to $CFGSTORE_USER,
@@ -225,9 +225,21 @@ fn _end_members(py: Python<'_>) {
 ///     await config.aio.set("database.host", "db2")
 /// ```
 ///
-/// Cancelling such a call ends its wait, and releases a lock that it had just acquired. A write may still happen.
+/// Cancelling such a call ends its wait within 0.1 s, and releases a lock or job that it had just acquired. A write may
+/// still happen, and a watch loses no change. The cancellation of upgrade() or rebalance() arrives once the call has
+/// ended. After upgrade(), the caller still holds the lock, as a read lock unless the upgrade had just succeeded.
 ///
-/// Once gevent has patched the select module, every call that waits lets other greenlets run.
+/// Each call uses a thread, except that a watch waits in the event loop. A loop runs at most 32 calls at a time. Calls
+/// that take wait, and those that release or close something, do not count and start at once. A direct read after a
+/// write can block the loop for a second plus one request.
+///
+/// Once gevent has patched the select module, every call that waits lets other greenlets run. Each such call
+/// except a watch uses a thread and two descriptors. A call in gevent's hub, where signal handlers can run, blocks the
+/// process. So does closing the last user of a client, while it stops an "embedded:" member, or for at most a second
+/// while it releases a lock.
+///
+/// If the program exits while daemon threads are in a call, they stop where they are, and the exit status is the
+/// program's.
 #[pymodule]
 fn cfgstore(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();

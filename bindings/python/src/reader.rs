@@ -74,6 +74,13 @@ impl Reader {
     ///
     /// The value is a copy that the caller may modify. With frozen=True it is a shared read-only value, whose
     /// cost does not depend on its size: objects are types.MappingProxyType, and arrays are tuples.
+    ///
+    /// A frozen value is nested at most 256 deep. A value is decoded once, and cached until it changes. A client caches
+    /// at most 16,384 values and 16 MiB of JSON, whose objects take several times that much memory. A view or pinned
+    /// client keeps up to 4 MiB more alive. all(), tree() and entry() do not use the cache. A sealed value is decrypted
+    /// again at each read, so no plaintext is cached, and a released key is decoded at each read too.
+    ///
+    /// With layers, a key that one layer has and another may not read raises Denied.
     #[pyo3(
         signature = (key, default=Fallback::Raise, *, frozen=false, exact=false),
         text_signature = "($self, key, default=..., *, frozen=False, exact=False)"
@@ -233,7 +240,7 @@ impl Reader {
         FlagDetails::read(&self.0, name, default, context)
     }
 
-    /// Returns the revision that reads see.
+    /// Returns the revision that reads see. It does not identify the value of a key that is being released.
     fn revision(&self, py: Python<'_>) -> PyResult<i64> {
         self.0.revision(py)
     }

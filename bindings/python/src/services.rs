@@ -176,6 +176,9 @@ impl Services {
     }
 
     /// Returns one of the instances of find(), chosen at random by weight, or None if none is healthy.
+    ///
+    /// It is cheaper than find() for a large service, because each call copies what it returns. A client keeps the
+    /// results of 128 look-ups, within 8 MiB of JSON, until their instances change.
     #[pyo3(
         signature = (name, *, tags=Vec::new(), datacenter=String::new(), fallback=false),
         text_signature = "($self, name, *, tags=(), datacenter='', fallback=False)"

@@ -1,4 +1,6 @@
 //! Keeps other web pages from calling, embedding or scripting the console.
+//!
+//! The content security policy allows only the console's own files, and enforces Trusted Types.
 
 use std::net::IpAddr;
 

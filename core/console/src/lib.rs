@@ -3,6 +3,9 @@
 //! The page calls the JSON gateway at its own origin, with a token in the header `Authorization`. Neither cookies
 //! nor client certificates count, because a browser adds those to the requests of other pages too. An [`Entrance`]
 //! decides what a token permits. [`Local`] is the entrance of `cfgctl ui`, and the server has that of a member.
+//!
+//! The token is in the tab's `sessionStorage`. `cfgctl ui` passes its one-time address to the browser in a file with
+//! mode 0600, because the arguments of a process are public.
 
 #![forbid(unsafe_code)]
 

@@ -5,6 +5,10 @@
 //! evidence is the mean likelihood ratio of some larger `r` to the tolerated one. By Ville's inequality, a tolerated change
 //! reaches [`ENOUGH_EVIDENCE`] in at most 1 of 1,000 releases, however often the judge looks.
 //!
+//! The tolerated `r` is 1.25. Failed and slow requests are tested separately, and the evidence of the steps with a lot
+//! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
+//! cause another's.
+//!
 //! **The ceiling** covers the steps without a lot, and damage that reaches both groups.
 //!
 //! **A stall** needs its own rule. Each worker that hangs gives one count, so a small pool is full before the test has enough.

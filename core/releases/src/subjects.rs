@@ -2,6 +2,9 @@
 //!
 //! Workers report a [`Mark`] beside each count of a failed or slow request. A host counts each mark once, and lists its
 //! lowest ones. The judge's test sees only the union of these lists, which has no duplicates and is a fair sample.
+//!
+//! The ceiling uses the hosts' counts instead, so beyond that sample one subject may count on several hosts. The status
+//! counts every request.
 
 use std::collections::BTreeSet;
 

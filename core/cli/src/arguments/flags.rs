@@ -14,9 +14,13 @@ pub enum FlagCommand {
     /// Turn a flag on or off, or change who gets it
     ///
     /// The listed users get the flag, and so does the share of those who meet all conditions. A flag without users,
-    /// conditions and a share is on for everybody.
+    /// conditions and a share is on for everybody. Removing its last user or condition sets the share to 0%.
+    ///
+    /// Changing who gets a flag does not turn it on. The options never rewrite a rule that they cannot express.
     Set(FlagEdit),
     /// Print the flags of an application, and who gets each
+    ///
+    /// For a key that holds no valid flag, it names the place of the mistake.
     List {
         /// The application's prefix, such as /shop/
         #[arg(default_value = "", hide_default_value = true)]
@@ -37,6 +41,16 @@ pub enum FlagCommand {
         context: String,
     },
     /// Write the flags of a flagd file in one revision; other flags stay
+    ///
+    /// The command expands `$ref`, and gives each flag the file's metadata. Like --variant, it keeps an integer of 64
+    /// bits exact, and rounds a larger one.
+    ///
+    /// Shares and mixed types work as in `openfeature-flagd-core` 2.0, whose hash is `MurmurHash3` of CBOR. That hash
+    /// will never change here. Older versions of flagd choose other users.
+    ///
+    /// Unlike that evaluator, cfgstore refuses the loops (map, filter, reduce, all, some, none) and computed names of
+    /// attributes. It takes an integer `targetingKey` as text, and `var` takes no character from a text. It never finds
+    /// an object equal to another, or a list `==` to another, and does not hash an object.
     Import {
         /// The file, in JSON or as a .yaml file; - reads it from standard input
         file: PathBuf,
@@ -74,6 +88,9 @@ pub struct FlagEdit {
     #[arg(long, value_delimiter = ',', value_parser = user, value_name = "ID,…")]
     pub remove_user: Vec<String>,
     /// Add a condition, such as 'country in DE,AT', 'age >= 18' or 'app version>= 2.1'
+    ///
+    /// For a missing attribute, only `!=`, `= false` and `= 0` hold. In a comparison of numbers, false counts as 0. The
+    /// attribute `$flagd.timestamp` is the present Unix time.
     #[arg(long, value_name = "CONDITION")]
     pub when: Vec<Condition>,
     /// Remove the conditions on an attribute, before --when adds any; use both to replace one

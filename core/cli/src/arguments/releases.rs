@@ -12,6 +12,12 @@ pub enum ReleaseCommand {
     ///
     /// The command checks approvals, conflicts and schemas as `change publish` does. The judge then ends each step that
     /// passes, publishes the change set after the last one, and withdraws it if requests fail or become slow.
+    ///
+    /// You need the permission to write the keys, and whoever may read a key may read its candidate. No schema can be
+    /// bound over a frozen key. If the release loses an approval or no longer satisfies a rule, it is withdrawn at
+    /// once.
+    ///
+    /// While the release runs, the same command does nothing, so a pipeline can repeat it.
     Start {
         /// The change set
         id: i64,
@@ -21,6 +27,9 @@ pub enum ReleaseCommand {
         follow: Follow,
     },
     /// Print a release with its counts and the judge's verdict, or list the running ones
+    ///
+    /// You need the permission to read its keys. With --json, every `release` command prints the change set, whose
+    /// `release` has the `plan`, the number of the `step`, the counts of all `steps`, the `verdict` and its `reason`.
     #[command(alias = "list")]
     Status {
         /// The release, which has the id of its change set
@@ -30,6 +39,10 @@ pub enum ReleaseCommand {
         follow: Follow,
     },
     /// End the running step without waiting for the judge; after the last one, publish the change set
+    ///
+    /// It also ends a pause, and needs the permission to write the keys. It ends exactly the step that it finds
+    /// running, even if the judge decides at the same moment. A second command ends the next step, so a script that
+    /// retries should pass --step.
     Advance {
         /// The release
         id: i64,
@@ -38,6 +51,9 @@ pub enum ReleaseCommand {
         step: Option<u32>,
     },
     /// Keep a release at its step; the judge may still withdraw it
+    ///
+    /// Whoever may write its keys or approve its change set may do so. `pause`, `resume` and `withdraw` are safe to
+    /// repeat.
     Pause {
         /// The release
         id: i64,
@@ -48,6 +64,9 @@ pub enum ReleaseCommand {
         id: i64,
     },
     /// Give all requests the stored values again, and close the change set
+    ///
+    /// Whoever may write its keys or approve its change set may do so, even in a full store. To try again, propose the
+    /// change again.
     Withdraw {
         /// The release
         id: i64,
@@ -67,6 +86,11 @@ pub enum ReleaseCommand {
 pub struct Plan {
     /// Who gets the change in each step: a share of the requests such as 10%, label:NAME=VALUE, or a share of the hosts
     /// such as hosts:10% [default: 1%,10%,50%,100%]
+    ///
+    /// A release has at most 16 steps. Each stands alone: after label:ring=0, the step 1% also gives those hosts 1%.
+    ///
+    /// A share of the hosts has at least one, and a restart keeps a host's place in it. It counts the live hosts with
+    /// PHP that may read the keys, even those of other applications; use a label to exclude them.
     #[arg(long, value_delimiter = ',', value_name = "STEP,…")]
     steps: Vec<String>,
     /// Give each share to users instead of requests, so that nobody changes sides; 10% then means users:10%
@@ -74,7 +98,7 @@ pub struct Plan {
     /// PHP must know the user: set cfgstore.subject_cookie, or call setSubject(). Other requests get the stable values.
     #[arg(long)]
     sticky: bool,
-    /// The least time of each step, such as 30s or 2h [default: 5m]
+    /// The least time of each step, such as 30s or 2h, up to 30 days [default: 5m]
     #[arg(long, value_parser = duration_ms, value_name = "DURATION")]
     every: Option<u64>,
     /// End steps only with `release advance`; the judge may still withdraw the release
@@ -88,6 +112,9 @@ pub struct Plan {
     slow: Option<u64>,
     /// Withdraw if, with or without the change, at least 20 requests and more than this share fail in a minute
     /// [default: 5%]
+    ///
+    /// Nor does a step pass while more than this share of its requests with the change have failed. It waits, and is
+    /// withdrawn at 20 failures.
     #[arg(long, value_parser = share, value_name = "SHARE")]
     max_errors: Option<f64>,
 }
@@ -96,10 +123,14 @@ pub struct Plan {
 pub struct Follow {
     /// Print each step and verdict until the end; exit with 0 after the publication, and with 11 after a withdrawal
     ///
-    /// An interruption ends only this command, and the release goes on.
+    /// An interruption ends only this command, with 128 plus the signal's number. The release goes on, so a cancelled
+    /// pipeline should run `release withdraw`. A closed output does not end the command.
+    ///
+    /// It waits without a limit for a release that is paused, manual or without traffic. With --json, it prints one
+    /// line for each change.
     #[arg(id = "follow", long)]
     pub is_set: bool,
-    /// Exit with 3 if the store cannot be reached for this long
+    /// Exit with 3 if the store cannot be reached for this long; the release may still run
     #[arg(long = "give-up-after", requires = "follow", default_value = "2m")]
     #[arg(value_parser = duration_ms, value_name = "DURATION")]
     pub give_up_after_ms: u64,

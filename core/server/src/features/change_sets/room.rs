@@ -24,6 +24,7 @@ pub enum Author<'a> {
 }
 
 /// Checks the limits of the open change sets, and returns the deletions of those that were closed longest ago.
+/// Root may exceed the limits by a quarter.
 pub fn make(
     state: &State,
     existing: Vec<pb::ChangeSet>,

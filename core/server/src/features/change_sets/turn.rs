@@ -2,6 +2,10 @@
 //!
 //! Each is checked before it is proposed, so two that overlap could together expose a value. The members of a cluster
 //! exclude each other with one lease, which changes no revision and needs no feature level.
+//!
+//! If a step stalls for longer than `MAX_WAIT`, or the store is full, two steps at different members can still both
+//! succeed. The judge then withdraws an exposed release, and the role can read the proposed values until root erases
+//! the change set and compacts the store.
 
 use std::time::Duration;
 

@@ -2,6 +2,15 @@
 //!
 //! The *roster* is the recent part of a member's table. A member sends it to the others and saves it in a file.
 //! It includes what the member has received from others, so a new member learns everything.
+//!
+//! It has the reports of the last hour, and is sent and saved every 5 seconds and at a shutdown. A newly connected
+//! agent is announced at once. A host is therefore unknown only if it has never reached a member, or if each member
+//! that knew it crashed before that. A client that cannot reach a member sees its hosts up to 10 seconds late, and they
+//! can count as lost that much earlier.
+//!
+//! While a release runs, a host also reports about 200 ms after a failed or slow request, at most five times a second.
+//! Its member passes such reports on in one message every 100 ms, so that any leader can judge. The same happens when a
+//! host gets its first PHP pool.
 
 use std::collections::HashSet;
 use std::io::Write;

@@ -1,4 +1,9 @@
 //! The last report of each agent that this member knows.
+//!
+//! No user can replace the report of another. A full table first drops the reports that are older than an hour, and
+//! then refuses or evicts hosts of the user with the most reports. `--wait` then fails for the keys that this user may
+//! read: for 30 seconds after a refusal, and for up to an hour after an eviction. Without authentication, all hosts
+//! count as one user's.
 
 use std::collections::HashMap;
 use std::sync::Arc;

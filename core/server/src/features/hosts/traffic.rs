@@ -1,4 +1,11 @@
 //! Adds up the requests that hosts report. Each member does that for the whole cluster.
+//!
+//! The sums are only in memory, so a restart begins them again. A host assigns requests to steps by its own clock. Its
+//! report covers 20 seconds, so a host that reaches no member for longer loses the requests before that. Pools after
+//! the first 64, and those with names of over 128 bytes, are combined as `other`.
+//!
+//! A member shares the traffic of 4 MiB of reports, and beyond that the sums of the other members are too low. Any user
+//! can report invented requests. `/v3/hosts/list` returns the sums as `traffic`, which ends at most 20 seconds ago.
 
 use std::collections::HashMap;
 
