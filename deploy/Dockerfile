@@ -2,7 +2,8 @@
 #
 #   docker build -f deploy/Dockerfile --build-arg CFGSTORE_COMMIT="$(git rev-parse --short HEAD)" -t cfgstore .
 #
-# With `--build-context programs=DIR`, it takes both programs from DIR and compiles nothing.
+# With `--build-context programs=DIR`, it takes both programs from DIR and compiles nothing. The release workflow
+# attaches the image to each release, as an archive for `docker load --input`. SIGTERM stops the server cleanly.
 
 # The glibc of RUST_IMAGE must not be newer than that of BASE_IMAGE.
 ARG RUST_IMAGE=rust:1-bookworm
@@ -40,5 +41,6 @@ ENV CFGSTORE_DATA_DIR=/var/lib/cfgstore
 VOLUME /var/lib/cfgstore
 EXPOSE 2379 2380
 # The check uses the socket in the data directory, so it needs neither a certificate nor a password.
+# It fails without a majority and during an alarm. Podman and buildah keep it only with `--format docker`.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["cfgctl", "--no-start", "endpoint", "health"]
 CMD ["cfgstored", "--listen-client-urls", "http://0.0.0.0:2379", "--auto-compaction-retention", "24h"]

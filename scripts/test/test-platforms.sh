@@ -1,6 +1,11 @@
 #!/usr/bin/env bash
 # Checks the mirror's order of memory accesses, builds the packages for each platform, and tests their files with a PHP
-# for that platform. qemu runs the programs of another processor.
+# for that platform. qemu runs the programs of another processor. Emulation does not show ARM's order of memory
+# accesses, which is why a model checker tries that for the mirror.
+# For musl, the tests use Debian's musl, with PHP 8.2 and php-fpm, the table of cases for PHP, C and Python, and a
+# cluster with TLS. For ARM64 with glibc, they use Debian's PHP 8.2 and php-fpm, the C library and such a cluster.
+# Only built are musl's extension for PHP 8.4, Python's module for ARM64, and ARM64 with musl. No build runs on a
+# machine with musl or ARM.
 # usage: test-platforms.sh [PLATFORM…]    default: musl on this processor, and aarch64-gnu
 set -euo pipefail
 cd "$(dirname "$0")/../.."

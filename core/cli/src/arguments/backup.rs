@@ -9,6 +9,14 @@ use super::SourceSecurity;
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
     /// Save the whole store to a file in etcd's snapshot format
+    ///
+    /// Any member can serve it. The file shows a single revision, however long the transfer takes, and gets its
+    /// name only after it was verified and synced. For a large store, raise --timeout, which limits how long the
+    /// server may send nothing.
+    ///
+    /// The file has the keys with their uncompacted revisions, the leases, and the users with their roles and
+    /// password hashes. It lacks the members, the locks that agents hold, and alarms, which return if their
+    /// cause persists.
     Save {
         /// The file; it must not exist
         file: PathBuf,
@@ -25,7 +33,12 @@ pub enum SnapshotCommand {
     ///
     /// Run this for each member, with the same file and --initial-cluster and the member's own --name. Then
     /// start cfgstored with the same settings. Without --initial-cluster, the result is a standalone store,
-    /// such as the embedded one.
+    /// such as the embedded one. Members that were restored from different files, or with different bumps,
+    /// reject each other.
+    ///
+    /// The restored store has a new id and names its predecessor, which is how clients detect the restore. The
+    /// command prints that id, which is `cluster_id` in responses. The members' logs use the id of the Raft
+    /// group, which is `group_id` in the output of --json.
     Restore(Restore),
 }
 
@@ -55,6 +68,9 @@ pub struct Restore {
     pub skip_hash_check: bool,
     /// Raise the revision by this amount, which should exceed the number of writes since the snapshot, so that
     /// no client sees the revision fall. Requires --mark-compacted. Use the same amount for all members
+    ///
+    /// Include the bumps of earlier restores since the snapshot. A billion covers a week of 1,600 writes per
+    /// second. Keys keep their own revisions.
     #[arg(long, default_value_t = 0, value_name = "REVISIONS")]
     pub bump_revision: u64,
     /// Compact the store at the raised revision, so that watches that resume fail and their clients read again
@@ -77,9 +93,15 @@ pub struct Migrate {
     #[arg(long)]
     pub dry_run: bool,
     /// Copy even if the target has keys with the prefix; keys that exist only at the target are kept
+    ///
+    /// Only keys that differ are written, so this also finishes an interrupted copy. Confirm the result with
+    /// --dry-run.
     #[arg(long)]
     pub force: bool,
     /// Keep copying changes until stopped, and renew leases while they exist at the source
+    ///
+    /// A change to more than 100 keys arrives in several parts. Without this flag, leases are renewed only while
+    /// the copy runs. They keep their ids where those are free.
     #[arg(long)]
     pub follow: bool,
 }

@@ -11,6 +11,17 @@ pub enum ClusterCommand {
     /// Writes the files of `tls init` for the members and the user root, NAME.env with the settings of each
     /// member, and cfgctl.sh with those of cfgctl. Start the members, and then run `cfgctl auth init` on the
     /// host of one. The command is safe to repeat, because it keeps every file that exists.
+    ///
+    /// The settings include `--secure`. A member then refuses to start if a port for clients beyond loopback
+    /// lacks TLS, or if a peer port, even on loopback, does not verify members. DNS has no TLS and is exempt.
+    ///
+    /// While authentication is off, the members are closed, also on loopback. They refuse gRPC, the JSON
+    /// gateway, the console, Consul's API and DNS, and end open watches and sessions. ZooKeeper connections are
+    /// closed, and the four-letter words report no figures.
+    ///
+    /// The host's socket, the peer port, /health, /livez, /readyz, /version, /debug/vars and gRPC's health
+    /// service still work. So does /metrics, which has no value, and no key except the prefixes of
+    /// `--metrics-prefixes`.
     Init(ClusterInit),
 }
 

@@ -1,4 +1,6 @@
 //! Delays the next start after a failed one, so that a caller's retry loop does not spawn a process per iteration.
+//!
+//! From the third failure on, the delay also applies to new clients of the same process.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

@@ -14,7 +14,19 @@
 //! The server stays in the client's control group. If the client is a systemd service, stopping it also stops
 //! the server until the next client starts it. A separate unit (see `deploy/`) avoids this, and
 //! clients then leave the start to it.
-//! `docs/autostart.md` lists what else the server inherits.
+//! The sign of that unit is its directory `/run/cfgstored`: while it exists, no client starts a server in
+//! `/var/lib/cfgstore`, and a call waits until its timeout.
+//!
+//! The server also keeps the client's namespaces, root directory, seccomp filter and security label, which a
+//! process cannot leave. `docs/autostart.md` lists the variables that it inherits. The rest is reset:
+//!
+//! - Signals have their default actions, an empty mask and no parent-death signal.
+//! - The working directory is `/`, and the umask is 027.
+//! - The limits on CPU time, memory, file size, threads and open files rise to the hard limits. Root also lifts
+//!   the hard limits on the first three.
+//! - It has the normal scheduling policy and I/O priority, on all cores. The nice value and a positive
+//!   `oom_score_adj` return to 0 if the kernel allows it, so an unprivileged client passes on a positive nice
+//!   value.
 
 mod backoff;
 mod binary;

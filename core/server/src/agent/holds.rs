@@ -1,5 +1,9 @@
 //! The `cfgstore.v1.Agent` service of an agent: its status, and locks at remote members that are bound to a
 //! stream.
+//!
+//! The agent tells the holder how long the lease is valid, and the holder trusts its lock no longer than that.
+//! After a clean stop, the holder hands the lock to the next agent, and starts one if autostart is on. A member
+//! inside a C or Python program instead releases that program's own locks when it stops.
 
 use std::path::PathBuf;
 use std::sync::Arc;

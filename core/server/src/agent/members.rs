@@ -1,6 +1,10 @@
 //! Follows the member list, and remembers it for the agent's next start.
 //!
 //! The file has two lines of URLs: the agent's endpoints, and the members that they led to.
+//!
+//! The agent asks every three seconds. It takes at most 16 addresses of voters, with the scheme of its endpoints,
+//! and none if the list lacks the URL by which it reached the member. A listed `http://` address gets the agent's
+//! password only after it has named the right cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;

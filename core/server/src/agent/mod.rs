@@ -12,6 +12,20 @@
 //! treats members of another cluster as unreachable. Only a cluster that was restored from a backup of the
 //! current one can replace it, and the agent then reloads the whole store. A seed does not bind the agent to
 //! any cluster.
+//!
+//! A running agent accepts an etcd with a new cluster id if that has the oldest key of the agent's copy, created
+//! at the same revision. So it refuses an empty etcd and a backup from before that key, but accepts an unrelated
+//! etcd that began with the same write. A refusal of the agent's login by another cluster, even a restored one,
+//! leaves the data in place.
+//!
+//! The data directory has these files:
+//!
+//! - `cfgstore.sock`, with mode 0660, and the links `mirror` and `mirror-for-*` to the mirrors' directories.
+//! - `last.snap`, the last copy. Saving it takes at most 5% of the time, so it is older on a slow disk.
+//! - `last.rights`, the permissions that the members last reported. They apply to the last copy and to a seed.
+//! - `last.members`, the members that the cluster last listed.
+//! - `lock` and `autostart.lock`, which the running agent and the client that starts it lock.
+//! - `local-access`, `cfgstored.yaml` and `cfgstored.log`: the rules, and the flags and log after an autostart.
 
 mod backlog;
 mod callers;

@@ -1,4 +1,7 @@
 //! Forwards the calls of local processes to the members without decoding the requests.
+//!
+//! A call that reached no member fails with `Unavailable`, and says that nothing was sent. A call is repeated on
+//! another member only if it is a read or certainly had no effect.
 
 use std::sync::Arc;
 

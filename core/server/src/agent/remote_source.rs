@@ -7,6 +7,11 @@
 //!
 //! Nothing is received while the agent's [`rights`] are unconfirmed, so that new values are not
 //! published under old permissions.
+//!
+//! If the agent may read only a part of the store, each change takes one more round trip, in which the member
+//! confirms that all ranges are complete. Older releases of etcd can confirm a revision too early. The mirror then
+//! lacks changes of that revision until the late events arrive and cause a new load. The first release of a store
+//! also causes one. An agent that follows etcd has no candidates of releases.
 
 use std::collections::HashSet;
 use std::io;

@@ -1,4 +1,7 @@
 //! Follows what the agent and the roles of its rules may read.
+//!
+//! With etcd, the ranges are derived from the roles of the agent's user. Withdrawn permissions are checked twice a
+//! second, and new ones every 30 seconds.
 
 use std::io;
 use std::path::Path;
