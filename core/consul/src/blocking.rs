@@ -1,4 +1,8 @@
 //! Blocking queries: `?index=N&wait=T` delays a read until its result has another index.
+//!
+//! As in Consul, a random sixteenth is added to the wait. When the server stops, each query gets the present result. An
+//! index is a revision: a key has its `ModifyIndex`, a prefix that of the last write or deletion below it, and a
+//! service that of the last change or removal of an instance or a check.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,6 +2,18 @@
 //!
 //! A connection turns HTTP into a request with a known caller, and the router hands it to one part of the API. Whatever
 //! a part does not support is refused with the reason, because ignoring it could send traffic to the wrong instances.
+//!
+//! # Limits on slow and large clients
+//!
+//! - All TCP ports together take nearly half of `ulimit -Hn` as connections, and on an agent at most 16,384. Further
+//!   ones are closed after at most 5 s.
+//! - Blocking queries take at most seven eighths of the connections, so that heartbeats find room. Further ones get
+//!   429, and their connection is closed.
+//! - The head of a request has at most 16 KiB (431) and 128 parameters (400). It must arrive within `--header-timeout`,
+//!   which also ends an idle connection.
+//! - A body has 10 s to arrive (408), and a response 10 s to be read.
+//! - The bodies above 4 KiB that are in transit share 32 MiB for requests and 64 MiB for responses (429).
+//! - A write whose keys keep changing is tried for 7 s, and a read waits 30 s behind other reads of keys (429).
 
 mod blocking;
 mod budget;

@@ -1,4 +1,7 @@
 //! Registers the instances that the files of `--services-dir` define, and follows the changes of that folder.
+//!
+//! A file with a mistake is counted in `cfgstore_services_bad_files`, and its instances stay as they were. Only its
+//! removal from the file deregisters a file's instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

@@ -3,6 +3,13 @@
 //! An instance is a key below `/services/` that is attached to its host's lease. The *registry* holds the host's own
 //! instances and runs their checks, and the *publisher* writes those that differ from the store. A [`Catalogue`] holds
 //! the instances of all hosts of a data centre, for DNS and for Consul's API. Programs read them from the mirror.
+//!
+//! In the key `/services/NAME/ID@HOST`, the name is in lower case, and unusual characters are percent-encoded. Other
+//! keys below `/services/` are ignored. Names and tags match without regard to ASCII case. A caller's permissions come
+//! from the members, and are remembered for 1 s, or for as long as no member responds.
+//!
+//! A host follows another data centre from the first question on, and keeps its last copy only in memory. An agent uses
+//! its own certificates and login there, and a member has none.
 
 mod caller;
 mod catalogue;

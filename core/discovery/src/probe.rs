@@ -1,5 +1,8 @@
 //! Runs HTTP, TCP and command checks. A check connects only to its instance's address or to loopback, and only within
 //! the allowed networks. It keeps nothing of a response but the status, so it cannot be used to read a service.
+//!
+//! An HTTP check has no body. By default it is a GET with `Accept: text/plain, text/*, */*`. The head of its response
+//! may have 2,048 headers and 256 KiB. A command's output is discarded, and its children end with it.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

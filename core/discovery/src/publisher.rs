@@ -1,6 +1,13 @@
 //! Keeps the store equal to the registry: it renews the host's lease, and writes the keys that differ.
 //!
 //! Machines may share a name, so a key belongs to the host on whose lease it is, and each write is conditional.
+//!
+//! The second of two hosts with one name waits until the first leaves, and logs the clash. If both also have one
+//! address, the second looks like the first after a reboot, and is listed for a moment.
+//!
+//! An election and the end of an outage give every lease its full TTL, and the host then writes only what has changed.
+//! So does a restart within the TTL, unless the machine has rebooted; TTL checks start their time again. After a
+//! restore, the instances on a lease that no host has any more end with its TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

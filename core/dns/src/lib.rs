@@ -2,6 +2,40 @@
 //!
 //! The server is authoritative for its domains, and forwards nothing. It answers from the catalogue's table, which the
 //! host keeps while no member responds.
+//!
+//! # Names
+//!
+//! Names match without regard to case. A tag may contain dots, and a service's name may not. Besides the names in
+//! docs/dns.md, there are these:
+//!
+//! - `_NAME._TAG.DOMAIN`, without `service`.
+//! - `7f000002.addr[.DC].DOMAIN` is an address in hexadecimal, with 32 digits for IPv6. It is the SRV target of an
+//!   instance with an address of its own. The others have their `HOST.node`.
+//! - `DOMAIN` has SOA and NS records for `ns.DOMAIN`, which has `--service-address`.
+//! - An address in `in-addr.arpa` or `ip6.arpa` has a PTR to its node, or else to its service, in the first domain.
+//!
+//! A and AAAA give each address once. SRV has priority 1 and the weight of the instance's present state. The targets'
+//! addresses are additional records, which are dropped first and without the flag TC. EDNS with 1,232 bytes holds about
+//! 74 A or 26 SRV records, and with 8,192 bytes more than 100 of either. A reply follows up to 8 CNAMEs within the
+//! domains, and the client's resolver must follow others.
+//!
+//! # Errors
+//!
+//! A name without a record of the asked type is NOERROR. An unknown data centre and a loop of CNAMEs are SERVFAIL. A
+//! zone transfer and another class than IN are REFUSED. A malformed or signed question is FORMERR, and a question has
+//! one name. Missing rights and missing tables are logged once a minute. `transport` has the limits on size and time,
+//! and a client over TCP also counts against the server's limits on connections.
+//!
+//! # Differences from Consul 1.7.3
+//!
+//! - A reply is filled, and has TC if it is cut, because a client must know that it saw a part. Consul gives 3 answers
+//!   over plain UDP, without the flag.
+//! - TXT of a service, and AAAA of an IPv4 `addr` name, have no answer, because an answer must have the type that was
+//!   asked. Consul gives an A record.
+//! - `service.DOMAIN` and other names with names below them are NOERROR, because a resolver may take Consul's NXDOMAIN
+//!   as final for all names below.
+//! - There are no recursors, because the host's resolver forwards other names. Every TTL is 0, also for a missing name,
+//!   because an answer from the local copy needs no cache.
 
 mod name;
 mod reply;

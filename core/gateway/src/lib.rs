@@ -5,6 +5,19 @@
 //! plus the `code` field of 3.6. 64-bit numbers are strings, bytes are base64, and default values are omitted.
 //!
 //! It knows nothing of the server, and checks neither `Host` nor `Origin`: whoever listens must do that.
+//!
+//! Requests may also have numbers for 64-bit integers and enums, and field names in camel case. The calls of
+//! `cfgstore.v1` refuse unknown fields, so that a misspelt `dry_run` cannot cause a write. A request that reaches no
+//! call gets plain text, such as 404 for an unknown path or 405 for a GET. A message that is too large gets 413 and one
+//! that is too slow 408, or an error within a stream.
+//!
+//! A stream of requests is a sequence of JSON objects in one body, so `agent/hold` keeps its lock only while that body
+//! is open. A watch ignores a request without `create_request`.
+//!
+//! The token is in `Authorization` or `Token`, with or without `Bearer`. `Grpc-Timeout` has gRPC's format, such as `5S`
+//! or `200m` (milliseconds). `Grpc-Metadata-NAME` carries any other metadata. The server treats a request over HTTP/2
+//! with `Cfgstore-Native` and without `Origin` like gRPC, which also exempts it from `--host-whitelist`. Any other
+//! request with a named client certificate must be a login or have a token; etcd refuses even those.
 
 mod codec;
 mod discard;

@@ -26,9 +26,16 @@ fn pair(text: &str) -> Result<(String, String), String> {
 pub enum ServiceCommand {
     /// Add an instance to this host, or replace the one with the same id
     ///
-    /// The host's agent keeps the instance, also through its own restart, and runs its check. An instance with a
-    /// check is critical until the first result or heartbeat. If --endpoints names members, the command starts
-    /// an agent for them on this host and leaves it running. A TIME is a number of seconds, or text such as 1m30s.
+    /// The host's agent keeps the instance, also through its own restart, and runs its check. An instance with a check
+    /// is critical until the first result or heartbeat. A TIME is a number of seconds, or text such as 1m30s. A file
+    /// can hold all fields, and several checks.
+    ///
+    /// Like deregister, heartbeat, maintain and local, the command needs this host's agent. If --endpoints names
+    /// members, they all use the agent for those members, which only register starts and leaves running. If your agent
+    /// has a --data-dir of its own, name its socket in --endpoints, or a second agent starts.
+    ///
+    /// If the agent has recorded a change but cannot write it to the store yet, the command warns and exits with 0.
+    /// With --json, the field `pending` has the reason.
     Register(Box<Register>),
     /// Remove an instance of this host
     Deregister {
@@ -64,7 +71,9 @@ pub enum ServiceCommand {
     List,
     /// Print the healthy instances of a service
     ///
-    /// The command exits with 1 if it finds none. --datacenter and --fallback ask this host's agent.
+    /// The command exits with 1 if it finds none. Like list, it reads the keys below /services/, so it works with any
+    /// member. If no member responds within --timeout, it warns and prints the last answer that this host's agent
+    /// knows. --datacenter and --fallback always ask that agent.
     Find(Find),
     /// List the instances of this host, with the last output of their checks
     Local,

@@ -11,9 +11,16 @@ use super::security::SourceTls;
 pub enum ZookeeperCommand {
     /// Copy the nodes of a running ensemble with their data, ACLs, Stats and counters
     ///
-    /// The command succeeds only if the copy is in sync with the source. It is safe to repeat, because it
-    /// writes only nodes that differ. Sessions and ephemeral nodes are not copied, and container and TTL
-    /// nodes become persistent. The cluster must run with --listen-zookeeper-urls.
+    /// The command succeeds only if the copy is in sync with the source. It is safe to repeat, because it writes only
+    /// nodes that differ. Sessions and ephemeral nodes are not copied, and container and TTL nodes become persistent.
+    /// The cluster must run with --listen-zookeeper-urls. Until the copy is in sync, it may show a part of a multi.
+    ///
+    /// The ancestors of a subtree are not copied, and missing ones inherit the ACL of their parent in the cluster. With
+    /// --json, each report is an object whose `state` is `dry run`, `following` or `in sync`.
+    ///
+    /// The exit code is 1 if the path in --from does not exist, 2 if a node violates a schema or is too large, 3 or 6
+    /// if one side is unreachable, 4 if nodes collide with those of a client or of an earlier import, 5 if a node is
+    /// unreadable or a certificate is refused, and 8 if the source still changes.
     Import(Import),
 }
 
@@ -25,25 +32,27 @@ pub struct Import {
     /// Path of the copy [default: the same as at the source]
     #[arg(long, value_name = "PATH", value_parser = path)]
     pub to: Option<String>,
-    /// Leave out the subtree with this full path at the source; can be repeated
+    /// Ignore the subtree with this full path at the source, and its place in the copy; can be repeated
     #[arg(long, value_name = "PATH", value_parser = path)]
     pub exclude: Vec<String>,
     /// Write nothing, only count the differences and list the nodes that cannot be copied
     #[arg(long, conflicts_with = "follow")]
     pub dry_run: bool,
-    /// Replace keys that clients of the cluster have written, if the source has a node with their path
+    /// Replace keys that clients of the cluster have written, if the source has a node with their path; applies only to
+    /// the initial copy
     #[arg(long)]
     pub overwrite: bool,
     /// Remove nodes of an earlier import that the source no longer has, unless a client has changed them
     #[arg(long)]
     pub prune: bool,
-    /// Keep copying changes; Ctrl-C or SIGTERM starts the final comparison
+    /// Keep copying changes; Ctrl-C or SIGTERM starts the final comparison, and a second signal aborts
     #[arg(long)]
     pub follow: bool,
-    /// Pause between full comparisons, which find the changes that no watch reports
+    /// Pause between full comparisons, which find changed ACLs, and all changes at a ZooKeeper before 3.6
     #[arg(long, default_value = "60", value_parser = positive_seconds, value_name = "SECONDS")]
     pub rescan_interval: f64,
-    /// Log in with each line NAME:PASSWORD of this file, in the scheme `digest`
+    /// Log in with each line NAME:PASSWORD of this file, in the scheme `digest`. The import needs READ on every node,
+    /// and ADMIN on nodes with digest entries
     #[arg(long, help_heading = "Source", value_name = "FILE")]
     pub from_digest_file: Option<PathBuf>,
     /// Connect with TLS; each of the following options implies it

@@ -6,6 +6,9 @@
 //!
 //! `--follow` adds a recursive watch, which only shortens the last scan. Correctness cannot rest on it, because
 //! it reports neither changed ACLs nor unreadable nodes nor the changes between two connections.
+//!
+//! A scan also runs after each lost connection. It reads no unchanged data, and the last one lasts at least a second.
+//! The Stat of a parent counts its ephemeral children as deleted.
 
 mod copier;
 mod dialer;

@@ -2,6 +2,10 @@
 //!
 //! Consul's keys are the store's keys, and are read and written with the caller's rights. A side record holds what the
 //! store does not know of: flags, the lock index and the holder. Most keys need none.
+//!
+//! The record is `/_cfgstore/lock/KEY##consul/entry`, so only a permission on a prefix covers it. With a permission on
+//! one exact key, reads and writes work without flags and locks, and a read shows none. The permission to write alone
+//! allows a plain put, a deletion and a recursive deletion. A put of an equal value with equal flags makes no revision.
 
 mod barrier;
 pub(crate) mod calls;

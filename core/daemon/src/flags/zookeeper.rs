@@ -11,10 +11,12 @@ use super::values::given;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "ZooKeeper")]
 pub(super) struct ZooKeeperFlags {
-    /// Addresses that serve ZooKeeper's protocol: http://host:port without TLS, https://host:port with TLS
+    /// Addresses that serve ZooKeeper's protocol: http://host:port without TLS, https://host:port with TLS. An address
+    /// that is listed with both schemes serves both
     #[arg(long, value_delimiter = ',', value_name = "URLS")]
     pub listen_zookeeper_urls: Vec<String>,
-    /// Prefix that replaces the first / of a path to form its key; it cannot be changed later
+    /// Prefix that replaces the first / of a path to form its key. It is empty or ends in /, must be the same on all
+    /// members, and cannot be changed later
     #[arg(long, default_value = "/", value_name = "PREFIX")]
     zookeeper_prefix: String,
     /// Shortest timeout that a session gets
@@ -29,10 +31,10 @@ pub(super) struct ZooKeeperFlags {
     /// User of clients that do not log in [default: none, so they have no rights if authentication is enabled]
     #[arg(long, value_name = "NAME")]
     zookeeper_user: Option<String>,
-    /// Interval at which unused container and TTL nodes are deleted
+    /// Interval at which unused container and TTL nodes are deleted, like `znode.container.checkIntervalMs`
     #[arg(long, default_value = "1m", value_name = "TIME")]
     zookeeper_reap_interval: String,
-    /// Maximum size of a client's packet, up to --max-request-bytes [default: 1048575]
+    /// Maximum size of a client's packet, like `jute.maxbuffer`, up to --max-request-bytes [default: 1048575]
     #[arg(long, value_name = "BYTES")]
     zookeeper_max_packet_bytes: Option<usize>,
 }

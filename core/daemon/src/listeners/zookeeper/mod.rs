@@ -6,6 +6,51 @@
 //!
 //! The background work reaches each connection through its [`link`]. The [`hub`] matches the tree's events with
 //! the [`watches`], and [`sessions`] renews the leases. These two modules state the rules for order and expiry.
+//!
+//! # Limits
+//!
+//! docs/zookeeper.md has those that an application may reach. Beyond these, the connection is closed:
+//!
+//! - Connections take less than half of the limit on open files.
+//! - TLS and the first bytes must arrive within `--handshake-timeout`, and so must the rest of the first packet.
+//! - A packet of a client that must still log in has at most 8 KiB.
+//! - The buffers above 8 KiB of all connections share 256 MiB for input and 512 MiB for output.
+//! - A revision can have at least 175,000 events, of which a deletion causes two. If the member cannot report every
+//!   event, also after it has received a snapshot, it closes the connections with watches, and their clients set those
+//!   again.
+//! - A login exceeds the limits on logins, which also count wrong super digests. The client then tries again.
+//!
+//! These have an error code:
+//!
+//! - Beyond the limit on watches, a further 250,000 are reserved for connections with at most 1,000. Each 256 bytes of
+//!   a path count as a further watch. `QuotaExceeded` for `setWatches` also closes the connection.
+//! - A response has names and data of at most 2,000,000 nodes (`MarshallingError`).
+//! - A multi checks or expands at most 16 MiB of ACLs (`BadArguments`).
+//! - A connection has at most 32 ids and one user. A digest has at most 4,096 bytes, and its name 256 (`AuthFailed`).
+//! - A truncated request gets `MarshallingError`. An unknown one gets `Unimplemented`, and ends the connection.
+//!
+//! # What other clients see
+//!
+//! Null data is an empty value. Setting an ACL is a put of the unchanged value. The end of a session is one revision,
+//! and its id is that of its lease. Any key with a lease, such as a lock, is an ephemeral node. Keys below
+//! `/_cfgstore/` have no node. A put keeps the ACL of an existing node, and so does a deletion that leaves it implied
+//! by children.
+//!
+//! An implied node becomes a key when a ZooKeeper client writes to it, creates a child of it, or deletes its last
+//! child. If a schema applies to it or the client's roles do not cover it, it is pinned instead: it keeps its ACL and
+//! its counter of sequential names without a key, until it gets data. A change that writes no other key puts the empty
+//! key `/_cfgstore/tree`, which has no history, to get a revision.
+//!
+//! # Other details
+//!
+//! - A failed request or a new session does not increase the zxid, because a zxid is a revision.
+//! - A session ends one to two seconds late, because a lease counts whole seconds and is renewed in batches.
+//! - A client without a user can open a session, because the protocol sends credentials only afterwards.
+//! - TTL nodes need no `extendedTypesEnabled`, because the kind of a node is not encoded in its owner.
+//! - An unused container is deleted after five minutes, because it would otherwise stay forever.
+//! - A member with another prefix than the tree's does not start. If it learns of the difference only from the cluster,
+//!   it logs an error and refuses sessions.
+//! - The audit log names calls such as `zookeeper/auth` and `zookeeper/setData`.
 
 mod charge;
 mod connection;

@@ -2,6 +2,9 @@
 //!
 //! Tools parse these texts by position, so the lines have ZooKeeper's order and spelling. A word needs no login.
 //! No text contains a path or a session id, and the addresses of clients appear only while authentication is disabled.
+//!
+//! Words such as `dump` and `wchp` would reveal both, and are refused. `ruok` succeeds while the process runs, and
+//! `isro` says `rw` if the member accepts sessions. A learner has the mode `observer`. The minimum latency is always 0.
 
 use std::sync::atomic::Ordering::Relaxed;
 
