@@ -18,7 +18,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: console demo-console test-console test-sso bench-console screenshot
+.PHONY: docs console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -26,6 +26,7 @@ help:
 	@echo "make demo-stop          Stops the demo."
 	@echo "make build              Builds the programs, the PHP extension, the C library and the Python module in build/."
 	@echo "make console            Builds the web console's page for a later cargo build."
+	@echo "make docs               Builds the manual as a site in build/docs/."
 	@echo "make install            Copies that build below PREFIX (/usr/local) and DESTDIR; make uninstall removes it."
 	@echo "make packages           Builds Debian packages, RPMs, an archive and Python's wheel in dist/ (PLATFORM: see docs/platforms.md)."
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
@@ -76,6 +77,10 @@ build: setup
 console:
 	@scripts/setup.sh console
 	@scripts/build-console.sh --with-tools
+
+docs:
+	@scripts/setup.sh docs
+	@scripts/build/build-docs.py $(BUILD)/docs
 
 # It does not depend on build, because `sudo make install` has no Rust toolchain and must not leave root's files here.
 install:

@@ -259,11 +259,14 @@ def install(release: Release, tree: Path, prefix: str, libdir: str, *parts: str)
 
 
 def add_manual(release: Release, docs: Path) -> None:
+    """Adds the site, and the pages as text, because messages and alerts name those."""
+    run(ROOT / "scripts/build/build-docs.py", docs / "html")
     guide = (ROOT / "deploy/guide.md").read_text()
     write(docs / "guide.md", guide.replace("](../docs/", "](docs/").replace("](systemd/", "](examples/"))
     write(docs / "php-ext/README.md", ROOT / "php-ext/README.md")
     write(docs / "php-ext/cfgstore.stub.php", ROOT / "php-ext/cfgstore.stub.php")
-    write(docs / "docs/console.png", ROOT / "docs/console.png")
+    for picture in [ROOT / "docs/console.png", *ROOT.glob("docs/pictures/*")]:
+        write(docs / picture.relative_to(ROOT), picture)
     for page in ROOT.glob("docs/*.md"):
         write(docs / "docs" / page.name, page.read_text().replace("](../deploy/guide.md", "](../guide.md"))
     for file in [ROOT / "README.md", ROOT / "SECURITY.md", *release.build.glob("cfgstore.cdx.json")]:
@@ -326,7 +329,7 @@ def debian_documents(release: Release, package: Package, docs: Path) -> None:
         f"{holder}\n\ncfgstore is licensed under MIT or Apache-2.0, at your option. The second licence is in\n"
         "/usr/share/common-licenses/Apache-2.0. The libraries that are linked into it, and their licences, are\n"
         "listed in /usr/share/doc/cfgstore/cfgstore.cdx.json. The notices of the web console's libraries are in\n"
-        f"console-notices.txt beside it.\n\n{terms}"
+        f"console-notices.txt beside it, and those of the manual's site in html/notices.txt.\n\n{terms}"
     ))
     changelog = (
         f"cfgstore ({release.full_version}) stable; urgency=medium\n\n  * Package cfgstore {release.version}.\n\n"

@@ -2,7 +2,7 @@
 # Installs the missing Debian packages for a make target: by default, those that `make build` needs for all parts.
 # On a system without apt, it names what is missing. If nothing is missing, it prints nothing and returns at once.
 # --without-rust does not demand a Rust toolchain, because root may install the packages for another user who has it.
-# usage: setup.sh [--without-rust] [build PART… | console | demo | packages [PLATFORM] | test | test-frameworks | test-platforms | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
+# usage: setup.sh [--without-rust] [build PART… | console | docs | demo | packages [PLATFORM] | test | test-frameworks | test-platforms | lint | php-debug | php-source | bench-languages | bench-monitoring | llvm VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -10,7 +10,7 @@ without_rust=
 if [ "${1:-}" = --without-rust ]; then without_rust=1 && shift; fi
 parts=(server php c python)
 [ "${1:-}" != build ] || [ $# -eq 1 ] || parts=("${@:2}")
-if [ "${1:-}" = console ]; then parts=(server) without_rust=1; fi
+if [[ ${1:-} == @(console|docs) ]]; then parts=(server) without_rust=1; fi
 # apt cannot provide a Rust that is new enough.
 if ! problems=$(scripts/build/check-tools.sh "${parts[@]}" 2>&1) &&
     { [[ $problems == *"- Rust:"* && -z $without_rust ]] || ! command -v apt-get >/dev/null; }; then
@@ -21,7 +21,7 @@ mapfile -t missing < <(scripts/build/check-tools.sh --apt "${parts[@]}")
 
 # Each entry is a command or file, a colon, and the package that provides it.
 needed=()
-[ ${#parts[@]} -lt 4 ] || needed+=("python3:python3")
+[[ ${#parts[@]} -lt 4 && ${1:-} != docs ]] || needed+=("python3:python3")
 # A user without apt or sudo can still build everything but the console, and build-console.sh says so.
 if [[ ${1:-build} == @(build|console|demo|packages) && " ${parts[*]} " == *" server "* ]] && command -v apt-get >/dev/null; then
     needed+=("npm:npm")

@@ -9,6 +9,7 @@ mkdir -p "${1:?usage: foreign.sh FOLDER}"
 out=$(cd "$1" && pwd)
 
 tests/foreign/consul/fetch.sh "$out"
+CFGSTORE_FOREIGN_DIR=$out scripts/fetch/mdbook.sh >/dev/null
 
 for framework in laravel:trixie symfony:forky wordpress:trixie; do
     CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-framework.sh "${framework%:*}" "${framework#*:}" >/dev/null

@@ -1,0 +1,90 @@
+// The manual's site is no part of the console, but shares its browser. It is opened from the disk, as in the packages.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { promisify } from "node:util";
+import { temporaryDirectory, test } from "./harness";
+
+const ONCE = { only: "embedded" } as const;
+let built: Promise<string> | undefined;
+
+async function build(): Promise<string> {
+  const folder = temporaryDirectory();
+  await promisify(execFile)("../../../scripts/build/build-docs.py", [folder]);
+  return folder;
+}
+
+async function address(page: string): Promise<string> {
+  built ??= build();
+  return pathToFileURL(join(await built, page)).href;
+}
+
+function pagesIn(folder: string): string[] {
+  return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(folder, entry.name);
+    return entry.isDirectory() ? pagesIn(path) : path.endsWith(".html") ? [path] : [];
+  });
+}
+
+test("every link leads to a file and a heading, and nothing comes from elsewhere", ONCE, async () => {
+  const pages = new Map(pagesIn(fileURLToPath(await address(""))).map((path) => [path, readFileSync(path, "utf8")]));
+  const broken: string[] = [];
+  let count = 0;
+  for (const [path, html] of pages) {
+    for (const [, tag, link] of html.matchAll(/<(a|img|link|script|iframe)\b[^>]*? (?:href|src)="([^"]*)"/g)) {
+      const url = new URL(link, pathToFileURL(path));
+      const file = url.protocol === "file:" ? fileURLToPath(url) : undefined;
+      const anchor = decodeURIComponent(url.hash.slice(1));
+      const exists = file && (anchor ? pages.get(file)?.includes(` id="${anchor}"`) : existsSync(file));
+      if (file ? !exists : tag !== "a") broken.push(`${path}: ${link}`);
+      count++;
+    }
+  }
+  assert.deepEqual(broken, []);
+  assert.ok(count > pages.size);
+});
+
+test("a search finds the right page first", ONCE, async ({ blank }) => {
+  const page = await blank();
+  for (const [word, first] of Object.entries({ rollback: "history", Alpine: "platforms", expire: "expiring-keys" })) {
+    await page.goto(await address("index.html"));
+    await page.locator("#mdbook-search-toggle").click();
+    await page.getByRole("searchbox").fill(word);
+    await page.keyboard.press("End");
+    await page.locator("#mdbook-searchresults a").first().click();
+    await page.waitForURL((url) => !url.pathname.endsWith("/index.html"));
+    assert.equal(page.url().replace(/[?#].*/, ""), await address(`docs/${first}.html`), word);
+  }
+});
+
+test("it follows the dark theme, and has a menu on a phone", ONCE, async ({ blank }) => {
+  const page = await blank();
+  await page.setViewportSize({ width: 375, height: 740 });
+  const backgrounds = new Set<string>();
+  for (const colorScheme of ["light", "dark"] as const) {
+    await page.emulateMedia({ colorScheme });
+    await page.goto(await address("index.html"));
+    backgrounds.add(await page.evaluate(() => getComputedStyle(document.documentElement).backgroundColor));
+  }
+  assert.equal(backgrounds.size, 2);
+  await page.locator("#mdbook-sidebar-toggle").click();
+  await page.locator("#mdbook-sidebar").getByRole("link", { name: "Tutorial" }).click();
+  await page.getByRole("heading", { name: "Undo a change" }).waitFor();
+});
+
+test("each page of the index opens without an error, and fits a phone", { ...ONCE, slow: true }, async ({ blank }) => {
+  const page = await blank();
+  await page.setViewportSize({ width: 375, height: 740 });
+  await page.goto(await address("docs/README.html"));
+  const links = await page.locator("main li a").evaluateAll((all) => all.map((a) => (a as HTMLAnchorElement).href));
+  assert.ok(links.length > 50);
+  const wide: string[] = [];
+  for (const link of links) {
+    await page.goto(link);
+    if (await page.locator("#mdbook-content").evaluate((main) => main.scrollWidth > innerWidth)) wide.push(link);
+  }
+  assert.deepEqual(wide, []);
+});
