@@ -19,7 +19,6 @@ BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
 FLAGS = ROOT / "core/daemon/src/flags"
 MARKER = "<!-- scripts/generate/references.py writes the rest of this page. Change the help in the source. -->\n"
 ARGUMENT = re.compile(r"^ {2,6}([-<\[].*)\n((?: {10}.*\n|\n)*)", re.MULTILINE)
-NOTE = re.compile(r" ?\[(default|env|possible values|alias|aliases): (.*?)\](?= |$)")
 
 
 @dataclass(frozen=True)
@@ -48,8 +47,9 @@ def read_help(program: str, *command: str) -> Help:
     # The help shows the values of environment variables.
     text = subprocess.check_output([BUILD / program, *command, "--help"], env={}, encoding="utf-8")
     about, rest = text.split("\nUsage: ")
-    usage, *parts = re.split(r"^([A-Z][\w ]*):\n", rest, flags=re.MULTILINE)
-    return Help(prose(about), usage.strip().replace(" [OPTIONS]", ""), dict(zip(parts[::2], parts[1::2], strict=True)))
+    usage, *parts = re.split(r"^([A-Z][\w -]*):\n", rest, flags=re.MULTILINE)
+    paragraphs = "\n\n".join(sentence(prose(part)) for part in re.split(r"\n\n(?=\S)", about.strip()))
+    return Help(paragraphs, usage.strip().replace(" [OPTIONS]", ""), dict(zip(parts[::2], parts[1::2], strict=True)))
 
 
 def prose(text: str) -> str:
@@ -84,15 +84,13 @@ def cfgstored() -> Iterator[str]:
     program = read_help("cfgstored")
     (prefix,), without_variable = constant("sources.rs", "ENVIRONMENT_PREFIX"), constant("sources.rs", "AGENT_ONLY")
     for heading in program.sections:
-        rows = []
+        entries = []
         for flag in program.arguments(heading):
             name = re.findall(r"--([\w-]+)", flag.name)[0]
-            variable = "" if name in without_variable else f"`{prefix}{name.upper().replace('-', '_')}`"
-            notes = dict(NOTE.findall(flag.text))
-            text = sentence(NOTE.sub(lambda note: note[0] if note[1].startswith("alias") else "", flag.text))
-            rows.append(row(f"`{flag.name}`", variable, notes.get("default", ""), text))
+            variable = "" if name in without_variable else f" or `{prefix}{name.upper().replace('-', '_')}`"
+            entries.append(f"- `{flag.name}`{variable}: {flag.text}")
         yield f"## {'General' if heading == 'Options' else heading}"
-        yield table(["flag", "variable", "default", "meaning"], rows)
+        yield "\n".join(entries)
 
     yield "## Flags of etcd without effect"
     yield "cfgstored accepts these flags, and names them in a warning at its start."
@@ -118,7 +116,7 @@ def command(path: list[str], inherited: list[Argument]) -> Iterator[str]:
     """Describes a command and its subcommands, without the options that a parent has described."""
     described = read_help("cfgctl", *path)
     own = [argument for argument in described.arguments() if argument not in inherited]
-    yield sentence(described.about) if described.commands() else f"**`{described.usage}`**: {sentence(described.about)}"
+    yield described.about if described.commands() else f"**`{described.usage}`**: {described.about}"
     yield from listed(own)
     for name in described.commands():
         yield from command([*path, name], inherited + own)

@@ -100,6 +100,8 @@ namespace Cfgstore {
          * Turns a read lock into a write lock, once the other readers have left. It goes ahead of waiting writers, and
          * keeps its token. A write lock stays as it is.
          *
+         * It fails at once if another reader waits for this holder, by upgrading too or by queueing behind a writer.
+         *
          * @throws Exception\LockBusyException         Other readers remain after $wait seconds, or one of them waits
          *                                             for this holder. The read lock is still held.
          * @throws Exception\InvalidArgumentException  The lock is not from readLock() or writeLock().
@@ -714,6 +716,8 @@ namespace Cfgstore {
         /**
          * Waits until all parties have finished, and ends the lock.
          *
+         * A full store refuses this call. A party that then ends counts as having left.
+         *
          * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
          * @throws Exception\LockLostException  The others may not have waited for this party.
          */
@@ -757,6 +761,15 @@ namespace Cfgstore {
          *
          * A part that must move is first left out of the result. It stays held until the next call, or until its lock
          * is released. After an exception other than LockLostException, the previous result still holds.
+         *
+         * A new worker's first results can be empty, because a move takes two calls of the old owner and two of the new
+         * one. A call can outlast $wait while it competes with other workers' writes. It then stops asking for parts
+         * after five lost attempts, but completes the handovers that it owes. A waiting call throws LockLostException
+         * before another worker can get a part. Only one call may run at a time on one Share.
+         *
+         * Releasing a part's lock gives the part up, and a later call may return it with a new token. Destroying that
+         * lock has no effect, and keeping it does not keep the worker alive. A Share from before a unit of work keeps
+         * its parts when the unit ends, even if the unit has called this method.
          *
          * @return array<int, Lock> The lock of each part, by the part's number from 0, in ascending order.
          *
@@ -883,6 +896,8 @@ namespace Cfgstore {
         /**
          * Watches the result of find() in this data centre.
          *
+         * A slow watcher falls behind, and catches up from old revisions. No watch reports the candidates of a release.
+         *
          * @param list<string> $tags
          * @param float|null   $timeout The duration of each loop in seconds. Null never ends it.
          */
@@ -915,6 +930,10 @@ namespace Cfgstore {
 
     /**
      * The state of this host's mirror and agent.
+     *
+     * The mirror becomes stale while the agent is down, and also while it is alive but cannot confirm that the mirror
+     * is current: no member is reachable, the cluster has no leader, or the mirror's file system is full. Changing the
+     * host's time does not make it stale.
      */
     final class Status
     {
@@ -981,6 +1000,17 @@ namespace Cfgstore {
      *
      * Values are stored as JSON. Arrays, strings, integers, floats, booleans and null are returned unchanged, and
      * objects are returned as arrays. Stored bytes that are not JSON are returned as a string.
+     *
+     * `request` consistency is the default for php-fpm, CGI, Apache, LiteSpeed, FrankenPHP and the built-in web server.
+     * A script that php-cgi runs without an HTTP request gets `latest`.
+     *
+     * A read costs the same for an array of any size and for a missing key. Typed reads, paths and layers are resolved
+     * once for each revision. The first read of a request checks for changes without a system call, and unchanged
+     * documents stay cached when others change. Sealed values are opened before layers are merged.
+     *
+     * The embedded store is restarted by the next write, or by a read that finds the mirror unconfirmed for three
+     * seconds. Readers find a replaced mirror within one second. If a restarted agent serves a seed or an older copy
+     * from disk, a process that has read newer data keeps it until the agent reaches a member.
      */
     final class Client implements ClientInterface
     {
@@ -1139,6 +1169,8 @@ namespace Cfgstore {
          * so `tree('mail/')` returns the key `mail/smtp/host` as `['smtp' => ['host' => …]]`. Empty parts are skipped,
          * and so is a key that has no other. A key replaces what a shorter key has at its place.
          *
+         * Like all(), it builds a new array in each call.
+         *
          * @return array<mixed>
          *
          * @throws Exception\TooLargeException   A key has more than 64 parts.
@@ -1170,7 +1202,8 @@ namespace Cfgstore {
         public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
 
         /**
-         * Returns a client whose prefix is this client's prefix followed by $prefix. Everything else is shared.
+         * Returns a client whose prefix is this client's prefix followed by $prefix. Everything else is shared. With
+         * layers, $prefix is appended to each.
          *
          * @param string $prefix For example `payment/`.
          */
@@ -1178,6 +1211,9 @@ namespace Cfgstore {
 
         /**
          * Writes a value, as JSON. Returns once a majority of the members has it on disk.
+         *
+         * With $ttl, the key lasts at least that long from the start of the call. Such a write takes two requests, and
+         * a third removes the lease that it replaces.
          *
          * @param mixed    $value      An array, scalar, null or object, at most 512 levels deep. Objects are encoded
          *                             with jsonSerialize() if they are JsonSerializable, otherwise by their public
@@ -1635,6 +1671,10 @@ namespace Cfgstore {
          * The host agent keeps the lock alive. It is released by release(), when the object is destroyed, at the end of
          * the request, or when the process exits for any reason. Later reads include everything that earlier holders wrote.
          *
+         * A lock uses about 400 bytes of the store's quota. If a signal handler throws while the call waits, the caller
+         * gives up its position. The name may contain `##`, unless `rwlock`, `semaphore`, `latch`, `barrier` or `queue`
+         * follows.
+         *
          * @param string $name Name, relative to the client's prefix. Locks do not appear among the configuration keys.
          * @param float  $ttl  Seconds until the lock expires if its host fails. Rounded up; the minimum is 2.
          * @param float  $wait Seconds to wait while the lock is held. 0.0 does not wait; INF waits forever.
@@ -1670,6 +1710,9 @@ namespace Cfgstore {
         /**
          * Enters a barrier once $parties callers wait for it, or at once while another party is at work.
          *
+         * A caller whose $wait ends either enters with the others or does not count. Once all have left, the name can
+         * be used for the next round.
+         *
          * @throws Exception\TimeoutException  Too few parties arrived.
          */
         public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrier {}
@@ -1677,11 +1720,19 @@ namespace Cfgstore {
         /**
          * Appends a job to a queue and returns its id. The value is encoded as in put().
          *
+         * A job has the size limit of a value. No schema applies, and a rollback leaves it alone.
+         *
          * @throws Exception\ExceptionInterface  See put().
          */
         public function putJob(string $queue, #[\SensitiveParameter] mixed $value): string {}
 
-        /** Takes the oldest available job of a queue, or returns null after $wait seconds. */
+        /**
+         * Takes the oldest available job of a queue, or returns null after $wait seconds.
+         *
+         * A lost response is resolved without the caller's help. In `while ($job = $client->takeJob(...))`, the
+         * variable holds the previous job while the next call waits, so release a job that you skip. A worker that is
+         * stopped while it waits holds back one job, and delays the others by up to five seconds.
+         */
         public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?Job {}
 
         /** Returns the number of jobs that are not completed, including those that workers hold. */
@@ -1700,7 +1751,12 @@ namespace Cfgstore {
          */
         public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): Share {}
 
-        /** Returns the calls of service discovery. The fake has this method too, but ClientInterface lacks it. */
+        /**
+         * Returns the calls of service discovery. The fake has this method too, but ClientInterface lacks it.
+         *
+         * Each call creates an object, so keep it in a variable. The results of find() and pick() are cached like
+         * values: up to 1,024 look-ups for each store, within 8 MiB of JSON.
+         */
         public function services(): Services {}
 
         /**
@@ -1760,6 +1816,9 @@ namespace Cfgstore {
          *
          * Under php-fpm and other web servers, the request is the unit already, and this call and endRequest() do
          * nothing. See docs/workers.md.
+         *
+         * A unit applies to all clients of the process, or of the thread. The call also ends any pin(). The memory peak
+         * that the metrics report for a unit is that of the process.
          */
         public function beginRequest(): void {}
 

@@ -1,0 +1,40 @@
+"""Follows docs/tutorial.md on a new host with the packages, and compares each output with the page."""
+
+import re
+import shlex
+
+import pytest
+from guides.hosts import Hosts
+from guides.pages import blocks
+
+pytestmark = pytest.mark.isolated
+PAGE = "docs/tutorial.md"
+# What the text tells the reader to do with a block that is no command.
+SAVE = {"php": ">>index.php", "json": ">catalog.schema.json"}
+EXIT_CODES = {"cfgctl set /shop/catalog.per_pgae": 2, "cfgctl release start": 11}
+# A reader is slower than the server's start and the mirror. A write returns once the mirror shows it.
+WAITS = {"php -S": "retry curl -s 127.0.0.1:8000", "cfgctl release start": "cfgctl put /later 1"}
+
+
+def steady(output):
+    """Leaves out what differs between runs: times, and how many requests the judge has seen when it speaks."""
+    output = re.sub(r"^\S+  step 1 of 2 \(10%\): .*\n", "", output, flags=re.MULTILINE)
+    output = re.sub(r"(?<=was withdrawn: ).* failed.*", "requests failed", output)
+    return re.sub(r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME", output)
+
+
+def test_every_block(world):
+    hosts = Hosts(world, [])
+    hosts.run("apt install -y dist/*.deb; retry cfgctl status; cd")
+    found = [(language, text) for _, language, text in blocks(PAGE)]
+    assert {language for language, _ in found} == {"sh", "text", *SAVE}
+    for (language, text), (next_language, next_text) in zip(found, [*found[1:], ("", "")]):
+        if language in SAVE:
+            hosts.run(f"printf %s {shlex.quote(text)} {SAVE[language]}")
+        elif language == "sh":
+            codes = [code for command, code in EXIT_CODES.items() if command in text]
+            printed = hosts.run(f"set +e\n{text}code=$?; set -e; [ $code = {codes[0]} ]" if codes else text)
+            if next_language == "text":
+                assert steady(printed) == steady(next_text), text
+            hosts.run("\n".join(wait for command, wait in WAITS.items() if command in text))
+    hosts.run("cfgctl tree /shop/ 2>/dev/null || true", "")
