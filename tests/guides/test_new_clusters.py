@@ -1,11 +1,12 @@
 """Starts a cluster as docs/cluster.md says, and with the commands of compose.yaml. A host is a container."""
 
+import functools
 import shlex
 
 import pytest
 import yaml  # Debian's python3-yaml
 from guides.hosts import Hosts
-from guides.pages import ROOT, section
+from guides.pages import ROOT, blocks, section
 
 # Each test has a class, and so a network of its own.
 pytestmark = pytest.mark.isolated
@@ -39,6 +40,33 @@ class TestPage:
         hosts.run(section("docs/cluster.md", "Move a host")[0])
         hosts.run(". tls/cfgctl.sh; cfgctl --timeout 60 get greeting", "1")
         hosts.run("cfgctl --timeout 60 doctor | grep -e 'member a answers' -e --secure", "ok … member a answers …")
+
+
+def add_a_second_host(world, *, edits=()) -> None:
+    """Follows the numbered steps. `edits` are the replacements that the page asks for without a third machine."""
+    hosts = Hosts(world, MEMBERS)
+    for member in MEMBERS:
+        hosts.run(f"apt install -y {hosts.scratch}/source/dist/*.deb; systemctl restart php8.2-fpm", on=member)
+    hosts.run("cd; ssh root@a cfgctl --timeout 60 put /shop/old 7")
+    *steps, check, output = (text for heading, _, text in blocks("docs/cluster.md") if heading[0].isdigit())
+    for step in steps:
+        hosts.run(functools.reduce(lambda text, pair: text.replace(*pair), edits, step))
+    for host in "a", "b":
+        hosts.run("""runuser -u www-data php <<<'<?php echo cfgstore_get("/shop/old");'""", "7", on=host)
+    # The check counts the hosts, and an agent reports a moment after its start.
+    hosts.run("retry sh -c 'cfgctl hosts | grep -c current | grep -x 2'")
+    hosts.run(check, output)
+
+
+class TestSecondHost:
+    def test_three_members(self, world) -> None:
+        add_a_second_host(world)
+
+
+class TestSecondHostOfTwo:
+    def test_one_member(self, world) -> None:
+        others = " --member b=10.0.0.2 --member c=10.0.0.3", ",https://10.0.0.2:2379,https://10.0.0.3:2379"
+        add_a_second_host(world, edits=[("in a b c", "in a"), *((text, "") for text in others)])
 
 
 def compose(hosts: Hosts) -> None:
