@@ -8,9 +8,10 @@ use super::positive_seconds;
 pub struct Wait {
     /// Wait until every live host that may read the change shows it, or else name the others and exit with 8
     ///
-    /// You must be allowed to write the key or the whole prefix, or the command fails before it writes. With --json, a
-    /// second line has `revision`, `confirmed`, `complete` (no host can be missing), `current` (a number of hosts), and
-    /// the lists `behind` and `not_awaited`, with entries as in `hosts --json` but without pools.
+    /// The command fails before it writes if the server is etcd, or if you may not write the key or the whole prefix.
+    ///
+    /// With --json, a second line has `revision`, `confirmed`, `complete` (no host can be missing), `current` (a number
+    /// of hosts), and the lists `behind` and `not_awaited`, with entries as in `hosts --json` but without pools.
     #[arg(long, group = "now_or_later")]
     pub wait: bool,
     /// Seconds until --wait gives up
