@@ -1,4 +1,6 @@
 //! IP networks, and the distinction between public and internal addresses.
+//!
+//! Internal addresses are the loopback, private, link-local and other special-purpose ranges, including NAT64.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -8,7 +8,8 @@
 //! it reports neither changed ACLs nor unreadable nodes nor the changes between two connections.
 //!
 //! A scan also runs after each lost connection. It reads no unchanged data, and the last one lasts at least a second.
-//! The Stat of a parent counts its ephemeral children as deleted.
+//! The Stat of a parent counts its ephemeral children as deleted. The import keeps each node's path in memory, but not
+//! its data.
 
 mod copier;
 mod dialer;

@@ -6,6 +6,10 @@
 //! The record is `/_cfgstore/lock/KEY##consul/entry`, so only a permission on a prefix covers it. With a permission on
 //! one exact key, reads and writes work without flags and locks, and a read shows none. The permission to write alone
 //! allows a plain put, a deletion and a recursive deletion. A put of an equal value with equal flags makes no revision.
+//!
+//! Concurrent reads share one question to the members, and may wait 1 to 2 ms for each other. A host keeps up to 4 MiB
+//! of answers until their keys change, and `stale` gets those even while no member responds. If the agent's own user
+//! may not read what a blocking query asks for, the query reads again every second.
 
 mod barrier;
 pub(crate) mod calls;
