@@ -79,7 +79,7 @@ console:
 	@scripts/build-console.sh --with-tools
 
 docs:
-	@scripts/setup.sh docs
+	@command -v python3 >/dev/null || scripts/setup.sh docs
 	@scripts/build/build-docs.py $(BUILD)/docs
 
 # It does not depend on build, because `sudo make install` has no Rust toolchain and must not leave root's files here.
@@ -91,6 +91,7 @@ uninstall:
 
 packages:
 	@scripts/setup.sh packages $(PLATFORM)
+	@scripts/fetch/mdbook.sh >/dev/null
 	@CFGSTORE_PLATFORM=$(PLATFORM) scripts/build/build-portable.sh $(BUILD)/$(or $(PLATFORM),portable) $(if $(filter no,$(LTO)),,--lto)
 	@scripts/package.py --max-glibc 2.28 $(BUILD)/$(or $(PLATFORM),portable) dist$(PLATFORM:%=/%)
 

@@ -25,6 +25,10 @@ PICTURES = (".png", ".svg")
 LANGUAGES = {".h": "c", ".proto": "protobuf", ".env": "ini", ".conf": "ini", ".service": "ini"}
 # A link, or else code, in which a link is only text.
 LINK = re.compile(r"^ *(```+).*?^ *\1|`[^`\n]*`|\]\((?!\w+:)(?P<path>[^)\s#]+)", re.MULTILINE | re.DOTALL)
+COMMENT = re.compile(r" */\*\*(.*?)\*/\n", re.DOTALL)
+TAG = re.compile(r"^(@param .*?\$\w+|@throws +\S+|@\w+)(.*(?:\n +\S.*)*)", re.MULTILINE)
+LISTED = (".md", ".php", ".py", ".c", ".go", ".java", ".sh", ".json", ".yaml", ".proto")
+GENERATED = re.compile(r"/\.|/(vendor|var|cache|storage|node_modules)/")
 TYPE = re.compile(r"^ *(?:final |abstract )?(?:class|interface|typedef \w+) (\w+)", re.MULTILINE)
 FUNCTION = re.compile(r"^(?: *(?:public |static )*function |\w[\w *]*?\b(?=cfgstore_))(\w+)\(", re.MULTILINE)
 
@@ -41,6 +45,14 @@ def code(file: Path, text: str) -> str:
     return f"````{LANGUAGES.get(file.suffix, file.suffix[1:])}\n{text.rstrip()}\n````\n"
 
 
+def prose(comment: str) -> str:
+    """Turns a doc comment into Markdown. Its tags become a list, and its indented examples stay code."""
+    text = re.sub(r"(?m)^ *\* ?", "", comment).strip()
+    text = TAG.sub(lambda tag: " ".join(f"- `{tag[1]}`{tag[2]}".split()), text)
+    text = re.sub(r"(?m)(^    .*|`[^`]*`)|([\\*<\[])", lambda part: part[1] or f"\\{part[2]}", text)
+    return re.sub(r"docs/[\w-]+\.md", r"[\g<0>](../\g<0>)", text) + "\n"
+
+
 def reference(file: Path) -> Iterator[str]:
     """Gives each declaration of the stub or the header a heading, so that the search leads to it."""
     owner = ""
@@ -50,15 +62,15 @@ def reference(file: Path) -> Iterator[str]:
             yield f"## `{owner}`\n"
         elif found := FUNCTION.search(part):
             yield f"### `{owner}::{found[1]}()`\n" if "public " in found[0] else f"## `{found[1]}()`\n"
-        yield code(file, textwrap.dedent(part))
+        if comment := COMMENT.match(part):
+            yield prose(comment[1])
+        yield code(file, textwrap.dedent(part[comment.end() if comment else 0 :]))
 
 
 def files_in(folder: Path) -> list[Path]:
-    """Leaves out what a run of an example has written. A source archive has no such files, and git knows nothing of it."""
-    if not (ROOT / ".git").exists():
-        return sorted(file for file in folder.rglob("*") if file.is_file())
-    names = subprocess.check_output(["git", "-c", f"safe.directory={ROOT}", "ls-files", "-z"], cwd=folder, text=True)
-    return [folder / name for name in names.split("\0") if (folder / name).is_file()]
+    """Names no hidden or generated file, so that a run of an example leaves nothing in the site."""
+    listed = (file for file in folder.rglob("*") if file.is_file() and file.suffix in LISTED)
+    return sorted(file for file in listed if not GENERATED.search(f"/{file.relative_to(folder)}"))
 
 
 def markdown(file: Path, title: str | None) -> str:
@@ -133,8 +145,8 @@ def main() -> None:
     if len(sys.argv) != 2 or sys.argv[1].startswith("-"):
         sys.exit(__doc__)
     out = Path(sys.argv[1]).resolve()
-    if out.exists() and any(out.iterdir()) and not (out / "toc.html").exists():
-        sys.exit(f"docs: {out} has other files than a site, which the build would delete: name a new folder")
+    if out.is_file() or (any(out.glob("*")) and not (out / "toc.html").exists()):
+        sys.exit(f"docs: {out} holds something else than a site, which the build would delete: name a new folder")
     with tempfile.TemporaryDirectory(prefix="cfgstore-docs-") as directory:
         try:
             build(Path(directory) / "book", out)

@@ -48,6 +48,7 @@ def add_a_second_host(world, *, edits=()) -> None:
     for member in MEMBERS:
         hosts.run(f"apt install -y {hosts.scratch}/source/dist/*.deb; systemctl restart php8.2-fpm", on=member)
     hosts.run("cd; ssh root@a cfgctl --timeout 60 put /shop/old 7")
+    hosts.run("""cfgctl schema bind /shop/old - <<<'{"type": "integer"}'""", on="a")
     *steps, check, output = (text for heading, _, text in blocks("docs/cluster.md") if heading[0].isdigit())
     for step in steps:
         hosts.run(functools.reduce(lambda text, pair: text.replace(*pair), edits, step))
@@ -56,6 +57,7 @@ def add_a_second_host(world, *, edits=()) -> None:
     # The check counts the hosts, and an agent reports a moment after its start.
     hosts.run("retry sh -c 'cfgctl hosts | grep -c current | grep -x 2'")
     hosts.run(check, output)
+    hosts.run("cfgctl history /shop/old | grep -c ^revision; cfgctl put /shop/old true 2>&1 | grep -c schema", "1\n1")
 
 
 class TestSecondHost:

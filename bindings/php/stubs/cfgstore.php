@@ -896,8 +896,6 @@ namespace Cfgstore {
         /**
          * Watches the result of find() in this data centre.
          *
-         * A slow watcher falls behind, and catches up from old revisions. No watch reports the candidates of a release.
-         *
          * @param list<string> $tags
          * @param float|null   $timeout The duration of each loop in seconds. Null never ends it.
          */
@@ -1645,6 +1643,8 @@ namespace Cfgstore {
          * Watches the keys that begin with $prefix. Changes arrive in order, without gaps or duplicates, even across
          * agent restarts. If reads follow the newest revision, a read after a change sees that change or a later one.
          *
+         * A slow watcher falls behind, and catches up from old revisions. No watch reports the candidates of a release.
+         *
          * @param float|null $timeout      Seconds after which a loop over the watch ends, or null for no limit.
          * @param int|null   $fromRevision First revision to report. By default the watch starts after the revision that
          *                                 this request or script last read, so no change is missed between a read and
@@ -1834,7 +1834,7 @@ namespace Cfgstore {
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
          *
-         * @param bool $failed Whether the metrics count it as failed.
+         * @param bool $failed Whether the metrics and running releases count it as failed.
          */
         public function endRequest(bool $failed = false): void {}
 

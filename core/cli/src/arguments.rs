@@ -226,7 +226,8 @@ pub enum Command {
     /// Copy keys and leases from an etcd, or from a snapshot file, to the server
     ///
     /// Each copied key gets a new revision. The command is safe to repeat, because it writes only keys that
-    /// differ. Users, roles, protection, change sets and releases are not copied; `snapshot restore` preserves them.
+    /// differ. History, schemas, notification rules, users, roles, protection, change sets and releases are not
+    /// copied; `snapshot restore` preserves them.
     Migrate(Migrate),
     /// Move from a ZooKeeper ensemble
     #[command(subcommand)]

@@ -173,7 +173,7 @@ fn report(
         }
     }
     text += "; revisions, versions and history are not kept; users and roles are not copied, nor are protection \
-             and change sets";
+             and change sets, schemas and notification rules";
     let json = json!({
         "dry_run": migrate.dry_run,
         "copied": copied,

@@ -7,7 +7,7 @@ namespace Cfgstore\Fake\Internal;
 use Cfgstore\Exception\InvalidArgumentException;
 
 /**
- * Reads a directory by the rules of `cfgctl apply`, which docs/files.md states.
+ * Reads a directory by the rules of `cfgctl apply`, which its help states.
  *
  * @internal
  */
