@@ -29,7 +29,7 @@ COMMENT = re.compile(r" */\*\*(.*?)\*/\n", re.DOTALL)
 TAG = re.compile(r"^(@param .*?\$\w+|@throws +\S+|@\w+)(.*(?:\n +\S.*)*)", re.MULTILINE)
 LISTED = (".md", ".php", ".py", ".c", ".go", ".java", ".sh", ".json", ".yaml", ".proto")
 GENERATED = re.compile(r"/\.|/(vendor|var|cache|storage|node_modules)/")
-TYPE = re.compile(r"^ *(?:final |abstract )?(?:class|interface|typedef \w+) (\w+)", re.MULTILINE)
+TYPE = re.compile(r"^ *(?:final |abstract )?(?:class|interface|typedef \w+|^}) (\w+)", re.MULTILINE)
 FUNCTION = re.compile(r"^(?: *(?:public |static )*function |\w[\w *]*?\b(?=cfgstore_))(\w+)\(", re.MULTILINE)
 
 

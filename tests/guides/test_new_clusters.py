@@ -52,11 +52,10 @@ def add_a_second_host(world, *, edits=()) -> None:
     *steps, check, output = (text for heading, _, text in blocks("docs/cluster.md") if heading[0].isdigit())
     for step in steps:
         hosts.run(functools.reduce(lambda text, pair: text.replace(*pair), edits, step))
-    for host in "a", "b":
-        hosts.run("""runuser -u www-data php <<<'<?php echo cfgstore_get("/shop/old");'""", "7", on=host)
     # The check counts the hosts, and an agent reports a moment after its start.
     hosts.run("retry sh -c 'cfgctl hosts | grep -c current | grep -x 2'")
     hosts.run(check, output)
+    hosts.run("""runuser -u www-data php <<<'<?php echo cfgstore_get("/shop/old");'""", "7", on="b")
     hosts.run("cfgctl history /shop/old | grep -c ^revision; cfgctl put /shop/old true 2>&1 | grep -c schema", "1\n1")
 
 

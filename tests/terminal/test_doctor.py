@@ -324,8 +324,10 @@ def test_space(store):
 def test_a_frozen_server_and_its_stale_mirror(store):
     with new_host(store) as host:
         host.sh("cfgctl --timeout 60 put a 1; echo cfgstore.stale_after=0.001 | tee -a /etc/php/*/cli/conf.d/*.ini")
-        host.sh(f"kill -STOP {server_id(host)}")
-        expect(host.doctor(timeout=0.3), "problem server .* does not answer", "problem mirror .* is stale")
+        pid = server_id(host)
+        host.sh(f"kill -STOP {pid}")
+        frozen = f"problem server .* does not answer.*`kill -9 {pid}`"
+        expect(host.doctor(timeout=0.3), frozen, "problem mirror .* is stale")
 
 
 def test_members_alarms_and_the_leader(store):

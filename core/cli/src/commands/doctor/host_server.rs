@@ -50,7 +50,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
         );
         return false;
     }
-    match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
+    let pid = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
             report.problem(Check::Permissions, message, &explain_denial(&socket));
@@ -64,8 +64,12 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
             }
             return false;
         }
-        _ => {}
-    }
+        // The kernel names the process even if it hangs, and gives 0 for one in another namespace.
+        stream => stream
+            .ok()
+            .and_then(|stream| stream.peer_cred().ok()?.pid())
+            .filter(|pid| *pid > 0),
+    };
     let status = async {
         let address = Address::Unix(socket.clone());
         Client::new(Options {
@@ -105,7 +109,10 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
                 socket.display(),
                 error.message
             ),
-            &read_log(&paths),
+            &match pid {
+                Some(pid) => format!("{}; if it stays so, run `kill -9 {pid}`", read_log(&paths)),
+                None => read_log(&paths),
+            },
         ),
     }
     let agent = status.ok().flatten();
