@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Builds the manual as a site that needs no server. It replaces the content of OUT. usage: build-docs.py OUT
 
-docs/README.md gives the navigation. Each further file or folder that a page links to becomes a page too, so the site has
-the layout of the repository, and no link leaves it.
+docs/README.md gives the navigation. Each further file or folder that a page links to becomes a page too, so the site
+has the layout of the repository, and no link leaves it.
 """
 
 from __future__ import annotations
