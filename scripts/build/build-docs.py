@@ -13,24 +13,20 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import textwrap
 from collections.abc import Iterator
 from pathlib import Path
+
+from source_pages import code, reference
 
 ROOT = Path(__file__).resolve().parents[2]
 HOME, INDEX = ROOT / "README.md", ROOT / "docs/README.md"
 # The search leaves out this group of the index, and what the index does not list.
 FOR_MAINTAINERS = "Internals"
 PICTURES = (".png", ".svg")
-LANGUAGES = {".h": "c", ".proto": "protobuf", ".env": "ini", ".conf": "ini", ".service": "ini"}
 # A link, or else code, in which a link is only text.
 LINK = re.compile(r"^ *(```+).*?^ *\1|`[^`\n]*`|\]\((?!\w+:)(?P<path>[^)\s#]+)", re.MULTILINE | re.DOTALL)
-COMMENT = re.compile(r" */\*\*(.*?)\*/\n", re.DOTALL)
-TAG = re.compile(r"^(@param .*?\$\w+|@throws +\S+|@\w+)(.*(?:\n +\S.*)*)", re.MULTILINE)
 LISTED = (".md", ".php", ".py", ".c", ".go", ".java", ".sh", ".json", ".yaml", ".proto")
 GENERATED = re.compile(r"/\.|/(vendor|var|cache|storage|node_modules)/")
-TYPE = re.compile(r"^ *(?:final |abstract )?(?:class|interface|typedef \w+|^}) (\w+)", re.MULTILINE)
-FUNCTION = re.compile(r"^(?: *(?:public |static )*function |\w[\w *]*?\b(?=cfgstore_))(\w+)\(", re.MULTILINE)
 
 
 def page_of(file: Path) -> Path:
@@ -39,32 +35,6 @@ def page_of(file: Path) -> Path:
     if file.is_dir():
         return name / "folder.md"
     return name if file.suffix in (".md", *PICTURES) else name.with_name(f"{name.name}.md")
-
-
-def code(file: Path, text: str) -> str:
-    return f"````{LANGUAGES.get(file.suffix, file.suffix[1:])}\n{text.rstrip()}\n````\n"
-
-
-def prose(comment: str) -> str:
-    """Turns a doc comment into Markdown. Its tags become a list, and its indented examples stay code."""
-    text = re.sub(r"(?m)^ *\* ?", "", comment).strip()
-    text = TAG.sub(lambda tag: " ".join(f"- `{tag[1]}`{tag[2]}".split()), text)
-    text = re.sub(r"(?m)(^    .*|`[^`]*`)|([\\*<\[])", lambda part: part[1] or f"\\{part[2]}", text)
-    return re.sub(r"docs/[\w-]+\.md", r"[\g<0>](../\g<0>)", text) + "\n"
-
-
-def reference(file: Path) -> Iterator[str]:
-    """Gives each declaration of the stub or the header a heading, so that the search leads to it."""
-    owner = ""
-    for part in re.split(r"\n\n(?= */\*\*| *public )", file.read_text("utf-8")):
-        if found := TYPE.search(part):
-            owner = found[1]
-            yield f"## `{owner}`\n"
-        elif found := FUNCTION.search(part):
-            yield f"### `{owner}::{found[1]}()`\n" if "public " in found[0] else f"## `{found[1]}()`\n"
-        if comment := COMMENT.match(part):
-            yield prose(comment[1])
-        yield code(file, textwrap.dedent(part[comment.end() if comment else 0 :]))
 
 
 def files_in(folder: Path) -> list[Path]:
