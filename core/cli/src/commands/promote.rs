@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{ChangeSet, Client, Error, ErrorKind, Options, Range};
 use cfgstore_common::namespace::CANARY_PREFIX;
+use cfgstore_releases::Candidate;
 
 use crate::arguments::{Connection, Promote, PromoteCommand};
 use crate::failure::Failure;
@@ -78,12 +79,12 @@ async fn refuse_frozen(target: &Side, plan: &Plan<'_>) -> Result<(), Failure> {
         found => found?.kvs,
     };
     for key in plan.changed() {
-        if let Ok(at) = candidates.binary_search_by_key(&&key.key[..], |kv| &kv.key[CANARY_PREFIX.len()..]) {
-            let id = candidates[at].value.split(|&byte| byte == b' ').next();
+        let at = candidates.binary_search_by_key(&&key.key[..], |kv| &kv.key[CANARY_PREFIX.len()..]);
+        if let Some(candidate) = at.ok().and_then(|at| Candidate::decode(&candidates[at].value)) {
             let message = format!(
                 "nothing is proposed: key {} is frozen while release {} runs; wait for its end, or withdraw it",
                 to_line(&key.key),
-                to_line(id.unwrap_or_default())
+                candidate.release
             );
             return Err(Error::new(ErrorKind::Protected, message).into());
         }
