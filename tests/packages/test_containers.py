@@ -376,6 +376,8 @@ def test_pods():
     for pod in pods:
         pod.wait_for("cfgstored", "readiness")
     use_store(members[0], members[1])
+    for command in "auth init", "user add shop --no-password", "user grant-role shop root":
+        members[0].run("cfgctl", *command.split())
 
     shop.wait_for("cfgstore-agent", "startup")
     web = shop.start("php-fpm", php_image())
