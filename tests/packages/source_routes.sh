@@ -48,6 +48,8 @@ pip_clone() {
 pip_git() { pip_install "git+file://$source"; }
 
 cargo_git() {
+    # The routes share a cache, where the console's build script may have found the page that pip has built.
+    rm -rf "$CARGO_TARGET_DIR"/*/.fingerprint/cfgstore-console-*
     (cd / && cargo install --locked --git "file://$source" --profile "$CFGSTORE_PROFILE" --root "$work" \
         cfgstore-server cfgstore-cli)
     use_programs "$work/bin"
