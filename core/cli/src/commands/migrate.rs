@@ -172,8 +172,8 @@ fn report(
             text += &format!("; {count} {what}");
         }
     }
-    text += "; revisions, versions and history are not kept; users and roles are not copied, nor are schemas, \
-             rules and change sets";
+    text += "; revisions, versions and history are not kept; users and roles are not copied, nor are protection, \
+             schemas or change sets";
     let json = json!({
         "dry_run": migrate.dry_run,
         "copied": copied,
