@@ -50,7 +50,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
         );
         return false;
     }
-    let pid = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
+    let server = match UnixStream::connect(&socket).await.map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => {
             let message = format!("{name} may not use {}", socket.display());
             report.problem(Check::Permissions, message, &explain_denial(&socket));
@@ -64,11 +64,11 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
             }
             return false;
         }
-        // The kernel names the process even if it hangs, and gives 0 for one in another namespace.
+        // The kernel names the process even if it hangs. An application that runs a member must not be killed.
         stream => stream
             .ok()
-            .and_then(|stream| stream.peer_cred().ok()?.pid())
-            .filter(|pid| *pid > 0),
+            .and_then(|stream| Process::find(stream.peer_cred().ok()?.pid()?.try_into().ok()?))
+            .filter(is_server),
     };
     let status = async {
         let address = Address::Unix(socket.clone());
@@ -109,7 +109,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
                 socket.display(),
                 error.message
             ),
-            &match pid {
+            &match server.map(|server| server.id) {
                 Some(pid) => format!("{}; if it stays so, run `kill -9 {pid}`", read_log(&paths)),
                 None => read_log(&paths),
             },
