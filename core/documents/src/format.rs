@@ -91,20 +91,24 @@ impl Format {
             Format::Ini => ini::parse(text),
             Format::Env => env::parse(text, budget),
             Format::Toml => toml::parse(text),
-            Format::Properties => properties::parse(text),
+            // A fence is valid here, so it never explains an error.
+            Format::Properties => return properties::parse(text),
             Format::Php => php::parse(text, budget),
         };
-        // Java would take a fence for a name.
-        if parsed.is_ok() && self != Format::Properties {
-            return parsed;
-        }
         let may_be_in_string = matches!(self, Format::Ini | Format::Env | Format::Toml | Format::Php);
-        let line = parsed.as_ref().err().map_or(0, |error| error.line);
-        pasted::fence(text, may_be_in_string, line).map_or(parsed, Err)
+        parsed.map_err(|error| pasted::fence(text, may_be_in_string, error.line).unwrap_or(error))
     }
 
-    /// Returns a warning if a file that was read as `value` has no settings, or a part whose settings are all comments.
+    /// Returns a warning if a file that was read as `value` has no settings, a part whose settings are all comments, or
+    /// a Markdown fence that became a name.
     pub fn warning(self, bytes: &[u8], value: &Value) -> Option<String> {
+        if let (Format::Properties, Value::Object(members)) = (self, value)
+            && members.iter().any(|(name, _)| pasted::is_fence(name))
+        {
+            return Some(
+                "a Markdown fence (``` or ~~~) is read as a name, as in Java; remove that line".to_owned(),
+            );
+        }
         emptied::warning(self, &text::decode(bytes).ok()?, value)
     }
 

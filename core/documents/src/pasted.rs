@@ -22,26 +22,21 @@ pub(crate) fn invisible_in_value(c: char) -> String {
     )
 }
 
+pub(crate) fn is_fence(line: &str) -> bool {
+    let language = line.trim_start_matches(['`', '~']).trim();
+    (line.starts_with("```") || line.starts_with("~~~"))
+        && language.chars().all(|c| c.is_ascii_alphanumeric() || c == '.')
+}
+
 /// Returns the error for the fence of a Markdown code block, which was copied with the file. If a string of the format
 /// may have such a line, only the first and the last line count, and that of another error.
 pub(crate) fn fence(text: &str, may_be_in_string: bool, error_line: usize) -> Option<ParseError> {
-    let is_fence = |line: &str| {
-        let language = line.trim_start_matches(['`', '~']);
-        (line.starts_with("```") || line.starts_with("~~~"))
-            && language
-                .trim()
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || c == '.')
-    };
     let lines = || text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
-    let suspects = [
-        lines().next().map_or(0, |line| line.1),
-        lines().last().map_or(0, |line| line.1),
-        error_line,
-    ];
-    let (_, number) = lines().find(|(line, number)| match suspects.contains(number) {
+    let (first, last) = (lines().next()?.1, lines().last()?.1);
+    let (_, number) = lines().find(|&(line, number)| match number == first || number == error_line {
         true => is_fence(line.trim_start()),
-        false => !may_be_in_string && is_fence(line),
+        // An indented fence may end a code block inside a value.
+        false => (number == last || !may_be_in_string) && is_fence(line),
     })?;
     let message =
         "a Markdown fence (``` or ~~~) is not a part of the file; keep only the lines between the two fences";

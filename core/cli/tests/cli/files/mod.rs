@@ -420,7 +420,6 @@ fn a_markdown_fence_is_named_in_every_format() {
         ("env", "a=1"),
         ("php", "<?php return 1;"),
         ("toml", "a = 1"),
-        ("properties", "a=1"),
     ] {
         for (pasted, line) in [
             (format!("```{format}\n{text}\n```\n"), 1),
@@ -441,6 +440,16 @@ fn a_markdown_fence_is_named_in_every_format() {
         server.ok(&["put", "k", text, "--format", format]);
         let (_, said) = server.fails(&["put", "k", &format!("{text}b"), "--format", format]);
         assert!(!said.contains("fence"), "{said}");
+    }
+    let (_, said) = server.fails(&["put", "k", "a: 010\nb: |\n  ```\n", "--format", "yaml"]);
+    assert!(!said.contains("fence"), "{said}");
+    for (text, value, warns) in [
+        ("a=\\\n```\\\n  x\\\n  ```\n", r#"{"a":"```x```"}"#, false),
+        ("a=1\n~~~\n", r#"{"a":"1","~~~":""}"#, true),
+    ] {
+        let said = stderr(&server.run(&["put", "k", text, "--format", "properties"]));
+        assert_eq!(said.contains("a Markdown fence"), warns, "{said}");
+        assert_eq!(json(&server.ok(&["get", "k"])), json(value));
     }
 }
 
