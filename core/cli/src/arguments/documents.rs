@@ -89,6 +89,9 @@ pub struct Export {
     /// Read at this revision [default: current]
     #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
+    /// Also export keys with a TTL or lease, except service instances; applying their files creates permanent keys
+    #[arg(long)]
+    pub include_leased: bool,
     /// Allow a non-empty directory; files with the same names are replaced
     #[arg(long)]
     pub force: bool,

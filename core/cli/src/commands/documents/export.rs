@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use cfgstore_client::services::Instance;
 use cfgstore_client::{Client, KeyValue, Range};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
@@ -26,9 +27,16 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let progress = Progress::spinner(output, "Reading the store");
     let mut found = client.range(&range).await?;
     drop(progress);
-    // Applied again, such a key would never expire.
-    leased::warn("keys with a lease are not exported", &found.kvs, output);
-    found.kvs.retain(|kv| kv.lease == 0);
+    // Applied again, a key would never expire, and an instance would outlive its host.
+    let is_omitted = |kv: &mut KeyValue| {
+        kv.lease != 0 && (!arguments.include_leased || Instance::read(&kv.key, &kv.value).is_some())
+    };
+    let omitted = Vec::from_iter(found.kvs.extract_if(.., is_omitted));
+    let what = match arguments.include_leased {
+        true => "service instances are not exported",
+        false => "without --include-leased, keys with a lease are not exported",
+    };
+    leased::warn(what, &omitted, output);
     let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key, &kv.value);
     for list in found.kvs.extract_if(.., is_list) {
         let key = to_line(&list.key);
