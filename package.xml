@@ -11,20 +11,21 @@
   <email>cfgstore@example.org</email>
   <active>yes</active>
  </lead>
- <date>2026-12-26</date>
+ <date>2026-12-30</date>
  <version>
-  <release>0.2.0</release>
-  <api>0.2.0</api>
+  <release>0.3.0</release>
+  <api>0.3.0</api>
  </version>
  <stability>
   <release>beta</release>
   <api>beta</api>
  </stability>
  <license>MIT OR Apache-2.0</license>
- <notes>See docs/upgrade.md in the source.</notes>
+ <notes>See CHANGELOG.md in the source.</notes>
  <contents>
   <dir name="/">
    <file name=".cargo/config.toml" role="src"/>
+   <file name="CHANGELOG.md" role="src"/>
    <file name="Cargo.lock" role="src"/>
    <file name="Cargo.toml" role="src"/>
    <file name="LICENSE-APACHE" role="src"/>

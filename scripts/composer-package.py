@@ -22,6 +22,7 @@ def contents(version: str) -> dict[str, bytes]:
     files = {file.relative_to(PACKAGE).as_posix(): file.read_bytes() for file in sources if file.is_file()}
     readme = (PACKAGE / "README.md").read_text("utf-8")
     pages = [page for page in ROOT.glob("docs/*.md") if f"](../../docs/{page.name}" in readme]
+    pages.append(ROOT / "CHANGELOG.md")
     files |= {file.relative_to(ROOT).as_posix(): file.read_bytes() for file in [*ROOT.glob("LICENSE-*"), *pages]}
     files["README.md"] = readme.replace("](../../docs/", "](docs/").encode()
     # An artifact repository has no tags to take the version from.

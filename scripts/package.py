@@ -269,7 +269,8 @@ def add_manual(release: Release, docs: Path) -> None:
         write(docs / picture.relative_to(ROOT), picture)
     for page in ROOT.glob("docs/*.md"):
         write(docs / "docs" / page.name, page.read_text().replace("](../deploy/guide.md", "](../guide.md"))
-    for file in [ROOT / "README.md", ROOT / "SECURITY.md", *release.build.glob("cfgstore.cdx.json")]:
+    pages = [ROOT / name for name in ("README.md", "SECURITY.md", "CHANGELOG.md")]
+    for file in [*pages, *release.build.glob("cfgstore.cdx.json")]:
         write(docs / file.name, file)
     for file in ROOT.glob("deploy/systemd/*.env"):
         write(docs / "examples" / file.name, file)

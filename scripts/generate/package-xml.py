@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 # What scripts/build.sh and scripts/install.sh need for the parts php and server.
 SOURCES = [
-    *("Cargo.toml", "Cargo.lock", "LICENSE-*", ".cargo", "core", "patches"),
+    *("Cargo.toml", "Cargo.lock", "CHANGELOG.md", "LICENSE-*", ".cargo", "core", "patches"),
     *(f"php-ext/{name}" for name in ("Cargo.toml", "Makefile.frag", "build.rs", "c", "config.m4", "src")),
     *(f"scripts/{name}.sh" for name in ("build", "build-console", "build/check-tools", "build/rustc-lto", "install")),
     "scripts/build/npm-packages.mjs",
@@ -52,7 +52,7 @@ TEMPLATE = """\
   <api>beta</api>
  </stability>
  <license>MIT OR Apache-2.0</license>
- <notes>See docs/upgrade.md in the source.</notes>
+ <notes>See CHANGELOG.md in the source.</notes>
  <contents>
   <dir name="/">
 {files}
