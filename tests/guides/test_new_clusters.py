@@ -84,14 +84,14 @@ class TestSecondHostOfTwo:
         add_a_second_host(world, edits=edits)
 
 
-def compose(hosts: Hosts) -> None:
+def compose(hosts: Hosts, *settings: str) -> None:
     """Does what `docker compose up` does. The volume for the certificates is a copy on each host."""
     services = yaml.safe_load((ROOT / "deploy/compose.yaml").read_text())["services"]
     hosts.run(shlex.join(services["init"]["command"]))
     for member in MEMBERS:
         hosts.run("mkdir -p /etc/cfgstore/tls /var/lib/cfgstore", on=member)
         hosts.run(f"tar -C /var/lib/cfgstore -c . | ssh root@{member} tar -C /etc/cfgstore/tls -x")
-        variables = [f"{name}={value}" for name, value in services[member]["environment"].items()]
+        variables = [f"{name}={value}" for name, value in services[member]["environment"].items()] + list(settings)
         start(hosts, member, shlex.join(["env", *variables, *services[member]["command"]]).replace("$$", "$"))
     for member in MEMBERS:
         hosts.run(f"retry ssh root@{member} {shlex.join(services[member]['healthcheck']['test'][1:])}")
@@ -109,16 +109,15 @@ class TestCompose:
         hosts.run(section("docs/containers.md", "Three members with Compose")[0].partition(" exec a ")[2], on="a")
         hosts.run("cfgctl --timeout 60 put greeting 1")
         stop(hosts)
-        compose(hosts)
+        # The variable must not open a cluster that has TLS.
+        compose(hosts, "CFGSTORE_COMPOSE_TLS=off")
         hosts.run("cfgctl --timeout 60 get greeting", "1")
 
 
 class TestOlderVolumes:
     def test_compose_keeps_the_volumes_of_an_open_cluster(self, hosts: Hosts) -> None:
-        for member in MEMBERS:
-            start(hosts, member, f"""cfgstored --data-dir /var/lib/cfgstore --name {member} \\
-                --listen-peer-urls http://0.0.0.0:2380 --listen-client-urls http://0.0.0.0:2379 \\
-                --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380 --initial-cluster-token compose""")
+        # The members get the flags that they had before Compose used TLS.
+        compose(hosts, "CFGSTORE_COMPOSE_TLS=off")
         for member in MEMBERS:
             hosts.run(f"retry cfgctl --endpoints http://{member}:2379 put greeting 1")
         stop(hosts)
