@@ -76,14 +76,11 @@ final class SimpleCache implements CacheInterface
         });
     }
 
-    /**
-     * Returns an array, or an ArrayIterator if an array would turn a key such as '123' into an integer.
-     */
+    /** @return array<mixed> PHP turns a key such as '123' into an integer, so all methods accept integers. */
     public function getMultiple(mixed $keys, #[\SensitiveParameter] mixed $default = null): iterable
     {
         $keys = self::keys($keys);
-        $values = array_combine($keys, array_map(fn (string $key): mixed => $this->get($key, $default), $keys));
-        return array_filter(array_keys($values), is_int(...)) === [] ? $values : new StringKeys($values);
+        return array_combine($keys, array_map(fn (string $key): mixed => $this->get($key, $default), $keys));
     }
 
     public function setMultiple(#[\SensitiveParameter] mixed $values, mixed $ttl = null): bool
@@ -91,11 +88,10 @@ final class SimpleCache implements CacheInterface
         $seconds = $this->seconds($ttl);
         $items = [];
         foreach (self::iterable($values) as $key => $value) {
-            // PHP turns a numeric string into an integer when it is the key of an array.
-            $items[self::key(is_int($key) ? (string) $key : $key)] = $value;
+            $items[self::key($key)] = $value;
         }
         if ($seconds !== null && $seconds <= 0) {
-            return $this->deleteMultiple(array_map(strval(...), array_keys($items)));
+            return $this->deleteMultiple(array_keys($items));
         }
         $isStored = true;
         foreach ($items as $key => $value) {
@@ -175,6 +171,7 @@ final class SimpleCache implements CacheInterface
 
     private static function key(mixed $key): string
     {
+        $key = is_int($key) ? (string) $key : $key;
         if (!is_string($key) || $key === '' || strlen($key) > self::MAX_KEY_BYTES || strpbrk($key, '{}()/\\@:')) {
             throw new InvalidArgumentException('A cache key must be a string of 1 to 1024 bytes without {}()/\\@:');
         }

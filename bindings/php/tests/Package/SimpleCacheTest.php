@@ -32,7 +32,7 @@ final class SimpleCacheTest extends TestCase
 
         $keys = ['null', 'false', 'a.b', '7', 'array', 'array.b'];
         $found = $cache->getMultiple(new \ArrayIterator($keys), 'none');
-        $this->assertSame($values + ['array.b' => 'none'], iterator_to_array($found));
+        $this->assertSame($values + ['array.b' => 'none'], $found);
         $this->assertTrue($cache->has('null'));
         $this->assertEquals(new \ArrayObject([1]), $cache->get('object'));
         $this->assertLessThanOrEqual(3600, $client->ttl('cache/null') ?? INF);
@@ -71,13 +71,18 @@ final class SimpleCacheTest extends TestCase
         $this->assertFalse($cache->has('k'));
     }
 
-    public function testNumericKeysComeBackAsStrings(): void
+    public function testNumericKeysGiveAnArrayWhoseKeysAreAcceptedBack(): void
     {
-        $found = (new SimpleCache(new FakeClient()))->getMultiple(['123', 'a', '-1'], 'none');
+        $cache = new SimpleCache(new FakeClient());
+        $found = $cache->getMultiple(['123', 'a', '-1'], 'none');
+        $this->assertSame([123 => 'none', 'a' => 'none', -1 => 'none'], $found);
         foreach ($found as $key => $value) {
-            $keys[] = $key;
+            $this->assertTrue($cache->set($key, $value) && $cache->has($key));
+            $this->assertSame([$value, $value], [$cache->get($key), $cache->get("$key")]);
         }
-        $this->assertSame([['123', 'a', '-1'], 'none', 3], [$keys, $found['123'], count($found)]);
+        $this->assertSame($found, $cache->getMultiple(array_keys($found)));
+        $this->assertTrue($cache->delete(123) && $cache->deleteMultiple([-1]));
+        $this->assertFalse($cache->has('123') || $cache->has('-1'));
     }
 
     public function testForeignBytesAndForbiddenClassesAreMisses(): void
@@ -108,7 +113,7 @@ final class SimpleCacheTest extends TestCase
             fn () => $cache->getMultiple('k'),
             fn () => $cache->setMultiple(['valid' => 1, 'in:valid' => 2]),
         ];
-        foreach (['', 5, null, str_repeat('k', 1025), ...str_split('{}()/\\@:')] as $key) {
+        foreach (['', 5.5, null, str_repeat('k', 1025), ...str_split('{}()/\\@:')] as $key) {
             array_push($calls, fn () => $cache->get($key), fn () => $cache->set($key, 1));
             $calls[] = fn () => $cache->delete($key);
         }
