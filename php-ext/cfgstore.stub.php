@@ -26,10 +26,10 @@ namespace {
 namespace Cfgstore {
 
     /**
-     * What Client and View have in common. Client documents the methods.
+     * Reads values. Client documents the methods, and ExtendedReaderInterface adds flags.
      *
-     * The four interfaces exist so that an application can use the Composer package's fake, or a mock, in place of the
-     * extension. Later releases may add methods and optional parameters, so do not implement them by hand.
+     * The interfaces let an application use the Composer package's fake, or a mock, in place of the extension. They
+     * never change: new methods go into interfaces that extend them.
      */
     interface ReaderInterface
     {
@@ -64,7 +64,7 @@ namespace Cfgstore {
     }
 
     /**
-     * The calls of an application: Client without history, schemas, notifications, call() and status.
+     * Reads, writes, watches and locks. ExtendedClientInterface adds flags, services and shared work.
      */
     interface ClientInterface extends ReaderInterface, \ArrayAccess
     {
@@ -169,11 +169,162 @@ namespace Cfgstore {
         public function commit(): int;
     }
 
+    /** Everything that Client and View have in common. */
+    interface ExtendedReaderInterface extends ReaderInterface
+    {
+        public function cacheKey(): string;
+
+        public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed;
+
+        public function flagDetails(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): FlagDetails;
+    }
+
+    /**
+     * See Watch.
+     *
+     * @extends \Iterator<int, Change>
+     */
+    interface WatchInterface extends \Iterator
+    {
+        public function position(): int;
+    }
+
+    /** See Subscription. */
+    interface SubscriptionInterface
+    {
+        public function next(float $timeout = 0.0): ?Change;
+
+        /** @return resource */
+        public function stream();
+
+        public function position(): int;
+    }
+
+    /** See LeaderLatch. */
+    interface LeaderLatchInterface
+    {
+        public function awaitLeadership(float $wait = 0.0): ?LockInterface;
+
+        public function close(): void;
+    }
+
+    /**
+     * See DoubleBarrier.
+     *
+     * @property-read LockInterface $lock
+     */
+    interface DoubleBarrierInterface
+    {
+        public function leave(float $wait = 60.0): void;
+    }
+
+    /**
+     * See Job.
+     *
+     * @property-read string        $id
+     * @property-read int           $attempts
+     * @property-read LockInterface $lock
+     */
+    interface JobInterface
+    {
+        public function value(): mixed;
+
+        public function complete(): void;
+
+        public function release(): void;
+    }
+
+    /** See Share. */
+    interface ShareInterface
+    {
+        /** @return array<int, LockInterface> */
+        public function rebalance(float $wait = 0.0): array;
+
+        /** @return list<int> */
+        public function standbyParts(): array;
+
+        public function close(): void;
+    }
+
+    /**
+     * See Services.
+     *
+     * @phpstan-import-type Instance from Services
+     */
+    interface ServicesInterface
+    {
+        /**
+         * @param list<string> $tags
+         *
+         * @return list<Instance>
+         */
+        public function find(string $name, array $tags = [], bool $all = false, string $datacenter = '', bool $fallback = false): array;
+
+        /**
+         * @param list<string> $tags
+         *
+         * @return Instance|null
+         */
+        public function pick(string $name, array $tags = [], string $datacenter = '', bool $fallback = false): ?array;
+
+        /**
+         * @param list<string>                             $tags
+         * @param array<string, string>|null               $meta
+         * @param array{passing?: int, warning?: int}|null $weights
+         */
+        public function register(string $name, int $port = 0, array $tags = [], #[\SensitiveParameter] ?array $check = null, string $id = '', string $address = '', ?array $meta = null, ?array $weights = null): string;
+
+        public function deregister(string $id): void;
+
+        public function heartbeat(string $id, string $status = 'passing', string $note = '', string $checkId = ''): void;
+
+        public function maintain(string $id, ?string $reason): void;
+
+        public function pending(): ?string;
+
+        /** @return list<Instance> */
+        public function local(): array;
+
+        /**
+         * @param list<string> $tags
+         *
+         * @return \Iterator<int, list<Instance>>
+         */
+        public function watch(string $name, array $tags = [], bool $all = false, ?float $timeout = null): \Iterator;
+    }
+
+    /**
+     * Every call that an application makes. Only Client has those for administration: history, schemas, change sets,
+     * protection, notifications, call() and status().
+     */
+    interface ExtendedClientInterface extends ClientInterface, ExtendedReaderInterface
+    {
+        public function setSubject(\Stringable|string|int $subject): void;
+
+        public function services(): ServicesInterface;
+
+        public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): ShareInterface;
+
+        public function withPrefix(string $prefix): ExtendedClientInterface;
+
+        public function view(): ExtendedReaderInterface;
+
+        public function watch(string $prefix = '', ?float $timeout = null, ?int $fromRevision = null): WatchInterface;
+
+        public function subscribe(string $prefix = '', ?int $fromRevision = null): SubscriptionInterface;
+
+        public function leaderLatch(string $name, string $id = '', float $ttl = 10.0): LeaderLatchInterface;
+
+        public function doubleBarrier(string $name, int $parties, float $ttl = 10.0, float $wait = 60.0): DoubleBarrierInterface;
+
+        public function takeJob(string $queue, float $ttl = 10.0, float $wait = 0.0): ?JobInterface;
+    }
+
     /**
      * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
      * of this process is withdrawn, they throw AccessDeniedException.
      */
-    final class View implements ReaderInterface
+    final class View implements ExtendedReaderInterface
     {
         private function __construct() {}
 
@@ -346,7 +497,7 @@ namespace Cfgstore {
      * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
      * pcntl_async_signals(true), signal handlers run while it waits.
      */
-    final class Watch implements \Iterator
+    final class Watch implements WatchInterface
     {
         private function __construct() {}
 
@@ -366,6 +517,274 @@ namespace Cfgstore {
          * of that revision itself can be repeated.
          */
         public function position(): int {}
+    }
+
+    /**
+     * A source of changes for event loops.
+     */
+    final class Subscription implements SubscriptionInterface
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the next change, or null on timeout.
+         *
+         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
+         *
+         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
+         */
+        public function next(float $timeout = 0.0): ?Change {}
+
+        /**
+         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
+         * that returns null. The stream carries no data. After a fork, the child must call this method again.
+         *
+         * @return resource
+         *
+         * @throws Exception\UnavailableException  No file descriptor is available.
+         */
+        public function stream() {}
+
+        /** See Watch::position(). */
+        public function position(): int {}
+    }
+
+    /** A candidacy in an election. It ends like a Lock. */
+    final class LeaderLatch implements LeaderLatchInterface
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
+         * keeps its position. Releasing the lock closes the latch.
+         *
+         * @throws Exception\LockLostException  The candidacy has ended.
+         */
+        public function awaitLeadership(float $wait = 0.0): ?Lock {}
+
+        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
+        public function close(): void {}
+    }
+
+    /** A party that has entered a barrier. */
+    final class DoubleBarrier implements DoubleBarrierInterface
+    {
+        /** If this lock ends before leave(), the others do not wait for this party. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /**
+         * Waits until all parties have finished, and ends the lock.
+         *
+         * A full store refuses this call. A party that then ends counts as having left.
+         *
+         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
+         * @throws Exception\LockLostException  The others may not have waited for this party.
+         */
+        public function leave(float $wait = 60.0): void {}
+    }
+
+    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
+    final class Job implements JobInterface
+    {
+        /** The id that Client::putJob() returned. */
+        public readonly string $id;
+        /** How often the job has been taken, including this time. */
+        public readonly int $attempts;
+        /** The lock on this job. Its token is greater than that of every earlier attempt. */
+        public readonly Lock $lock;
+
+        private function __construct() {}
+
+        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
+        public function value(): mixed {}
+
+        /**
+         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
+         *
+         * @throws Exception\LockLostException  This worker no longer holds the job.
+         */
+        public function complete(): void {}
+
+        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
+        public function release(): void {}
+    }
+
+    /** One worker's place in shared work. Its parts end with this object, so keep it in a variable. */
+    final class Share implements ShareInterface
+    {
+        private function __construct() {}
+
+        /**
+         * Takes and hands over parts, and returns those on which this worker should work now. It returns as soon as
+         * these or standbyParts() differ from the previous call, and otherwise after $wait seconds.
+         *
+         * A part that must move is first left out of the result. It stays held until the next call, or until its lock
+         * is released. After an exception other than LockLostException, the previous result still holds.
+         *
+         * A new worker's first results can be empty, because a move takes two calls of the old owner and two of the new
+         * one. A call can outlast $wait while it competes with other workers' writes. It then stops asking for parts
+         * after five lost attempts, but completes the handovers that it owes. A waiting call throws LockLostException
+         * before another worker can get a part. Only one call may run at a time on one Share.
+         *
+         * Releasing a part's lock gives the part up, and a later call may return it with a new token. Destroying that
+         * lock has no effect, and keeping it does not keep the worker alive. A Share from before a unit of work keeps
+         * its parts when the unit ends, even if the unit has called this method.
+         *
+         * @return array<int, Lock> The lock of each part, by the part's number from 0, in ascending order.
+         *
+         * @throws Exception\LockLostException  The worker has ended. Stop all work, and call Client::share() again.
+         */
+        public function rebalance(float $wait = 0.0): array {}
+
+        /**
+         * Returns the parts of which this worker was a standby when rebalance() last returned.
+         *
+         * @return list<int>
+         *
+         * @throws Exception\LockLostException  The worker has ended.
+         */
+        public function standbyParts(): array {}
+
+        /** Gives up all parts at once, and ends the worker. See Lock::release(). */
+        public function close(): void {}
+    }
+
+    /**
+     * Yields the list of a service's instances: first the present one, and then each new one. The key is its revision.
+     * A second loop continues where the first ended. It reconnects and fails like a Watch.
+     *
+     * @phpstan-import-type Instance from Services
+     *
+     * @implements \Iterator<int, list<Instance>>
+     */
+    final class ServiceWatch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        /** @return list<Instance>|null */
+        public function current(): ?array {}
+
+        public function key(): ?int {}
+    }
+
+    /**
+     * Registers the instances of this host, and looks up those of all hosts. The client's prefix, layers and keyring do
+     * not apply. See docs/discovery.md.
+     *
+     * @phpstan-type Instance array{
+     *     service: string, id: string, host: string, address: string, port: int, status: 'passing'|'warning'|'critical',
+     *     tags: list<string>, meta: array<string>, weights: array{passing: int, warning: int},
+     *     checks: list<array{id: string, name?: string, kind: string, status: string, notes?: string, output?: string}>,
+     *     host_address: string, has_own_address: bool, datacenter?: string
+     * }
+     */
+    final class Services implements ServicesInterface
+    {
+        private function __construct() {}
+
+        /**
+         * Returns the healthy instances that have all the tags. Like get(), it reads shared memory at the request's
+         * revision, and works while no server responds. A result is decoded once, and kept until it changes.
+         *
+         * @param list<string> $tags
+         * @param bool         $all        Includes critical instances.
+         * @param string       $datacenter Asks the agent for that data centre. Its instances have `datacenter`.
+         * @param bool         $fallback   Asks the agent for the other data centres if the first has no instance.
+         *
+         * @return list<Instance>
+         *
+         * @throws Exception\AccessDeniedException  The process may not read all keys of the service.
+         * @throws Exception\KeyNotFoundException   The agent does not know the data centre.
+         */
+        public function find(string $name, array $tags = [], bool $all = false, string $datacenter = '', bool $fallback = false): array {}
+
+        /**
+         * Returns one of the instances of find(), chosen at random by weight, or null if none is healthy.
+         *
+         * @param list<string> $tags
+         *
+         * @return Instance|null
+         */
+        public function pick(string $name, array $tags = [], string $datacenter = '', bool $fallback = false): ?array {}
+
+        /**
+         * Adds an instance to this host, or replaces the one with the same id, and returns the id. The instance outlives
+         * this process, so give it a check. Later reads include the change, unless it is pending().
+         *
+         * @param list<string>                             $tags
+         * @param array<mixed>|null                        $check   Such as `['ttl' => 10]`, `['http' => '/health']` or
+         *                                                          `['tcp' => true]`, or a list of checks.
+         * @param string                                   $id      Unique on this host. The default is the name.
+         * @param string                                   $address The default is the address of this host.
+         * @param array<string, string>|null               $meta
+         * @param array{passing?: int, warning?: int}|null $weights Its share of pick() in each state. The default is 1.
+         *
+         * @throws Exception\InvalidArgumentException  A field is not valid, or the check runs a command.
+         */
+        public function register(
+            string $name,
+            int $port = 0,
+            array $tags = [],
+            #[\SensitiveParameter] ?array $check = null,
+            string $id = '',
+            string $address = '',
+            ?array $meta = null,
+            ?array $weights = null,
+        ): string {}
+
+        /**
+         * Removes an instance of this host.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function deregister(string $id): void {}
+
+        /**
+         * Sets the status of an instance's TTL checks, and restarts their time.
+         *
+         * @param string $status  `passing`, `warning` or `critical`.
+         * @param string $note    Stays on this host, as the check's output in local().
+         * @param string $checkId Selects one of several TTL checks.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function heartbeat(string $id, string $status = 'passing', string $note = '', string $checkId = ''): void {}
+
+        /**
+         * Takes an instance out of service for a reason, or with null puts it back.
+         *
+         * @throws Exception\KeyNotFoundException  This host has no such instance.
+         */
+        public function maintain(string $id, ?string $reason): void {}
+
+        /**
+         * Returns why the last change through this object had not reached the store when its call returned, or null if it
+         * had. The agent keeps such a change, and writes it as soon as it can.
+         */
+        public function pending(): ?string {}
+
+        /**
+         * Asks the agent for the instances of this host, whose checks also have their last output.
+         *
+         * @return list<Instance>
+         */
+        public function local(): array {}
+
+        /**
+         * Watches the result of find() in this data centre.
+         *
+         * @param list<string> $tags
+         * @param float|null   $timeout The duration of each loop in seconds. Null never ends it.
+         */
+        public function watch(string $name, array $tags = [], bool $all = false, ?float $timeout = null): ServiceWatch {}
     }
 
     /**
@@ -407,7 +826,7 @@ namespace Cfgstore {
      * seconds. Readers find a replaced mirror within one second. If a restarted agent serves a seed or an older copy
      * from disk, a process that has read newer data keeps it until the agent reaches a member.
      */
-    final class Client implements ClientInterface
+    final class Client implements ExtendedClientInterface
     {
         /**
          * Creates a client. It connects on first use.
@@ -1137,7 +1556,7 @@ namespace Cfgstore {
 
         /**
          * Becomes a worker of shared work, without waiting for other workers. Share::rebalance() returns its parts.
-         * ClientInterface and the fake lack this method. See docs/shared-work.md.
+         * The fake does not support it. See docs/shared-work.md.
          *
          * @param int $parts    The number of parts, from 1 to 1,024.
          * @param int $standbys How many workers stand by for each part besides its owner, from 0 to 4.
@@ -1149,7 +1568,7 @@ namespace Cfgstore {
         public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): Share {}
 
         /**
-         * Returns the calls of service discovery. The fake has this method too, but ClientInterface lacks it.
+         * Returns the calls of service discovery.
          *
          * Each call creates an object, so keep it in a variable. The results of find() and pick() are cached like
          * values: up to 1,024 look-ups for each store, within 8 MiB of JSON.
@@ -1172,8 +1591,7 @@ namespace Cfgstore {
          * Returns a text that identifies the values below the client's prefix, for caching what is derived from them.
          * It is the revision, followed by the releases whose candidates this request reads; see docs/releases.md.
          *
-         * The call draws the request's lots in the releases below the prefix, as a read of their keys does. The fake
-         * has this method too, but the interfaces lack it.
+         * The call draws the request's lots in the releases below the prefix, as a read of their keys does.
          *
          * @throws Exception\ExceptionInterface  See revision().
          */
@@ -1183,7 +1601,7 @@ namespace Cfgstore {
          * Returns the value of the flag in the key `flags/$name` of the first layer that has it; see docs/flags.md.
          *
          * It never throws. A flag that is missing, off, invalid, unreadable or of another type than $default gives
-         * $default. Null accepts every type. The fake has this method too, but the interfaces lack it.
+         * $default. Null accepts every type.
          *
          * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'.
          */
@@ -1222,11 +1640,11 @@ namespace Cfgstore {
         /**
          * Names the user of the running request or unit of work, for all clients, in place of `cfgstore.subject_cookie`.
          * A release with steps such as 'users:10%' gives all requests of one subject the same values. Call it before
-         * the first read of a released key, which decides for the request. The fake has it too, but the interfaces lack it.
+         * the first read of a released key, which decides for the request. 42 and '42' are the same subject.
          *
          * @throws Exception\TooLargeException  The subject has more than 4096 bytes.
          */
-        public function setSubject(string $subject): void {}
+        public function setSubject(\Stringable|string|int $subject): void {}
 
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
@@ -1788,274 +2206,6 @@ namespace Cfgstore {
         public readonly float $time;
 
         private function __construct() {}
-    }
-
-    /**
-     * A source of changes for event loops.
-     */
-    final class Subscription
-    {
-        private function __construct() {}
-
-        /**
-         * Returns the next change, or null on timeout.
-         *
-         * @param float $timeout Seconds to wait. With 0.0, only a change that has already arrived is returned.
-         *
-         * @throws Exception\ExceptionInterface  The same errors as iterating over Client::watch().
-         */
-        public function next(float $timeout = 0.0): ?Change {}
-
-        /**
-         * Returns a stream for stream_select(), Revolt, ReactPHP or Swoole. When it becomes readable, call next() until
-         * that returns null. The stream carries no data. After a fork, the child must call this method again.
-         *
-         * @return resource
-         *
-         * @throws Exception\UnavailableException  No file descriptor is available.
-         */
-        public function stream() {}
-
-        /** See Watch::position(). */
-        public function position(): int {}
-    }
-
-    /** A candidacy in an election. It ends like a Lock. */
-    final class LeaderLatch
-    {
-        private function __construct() {}
-
-        /**
-         * Returns the leader's lock once this candidate leads. After $wait seconds it returns null, and the candidate
-         * keeps its position. Releasing the lock closes the latch.
-         *
-         * @throws Exception\LockLostException  The candidacy has ended.
-         */
-        public function awaitLeadership(float $wait = 0.0): ?Lock {}
-
-        /** Ends the candidacy, and with it the leadership. See Lock::release(). */
-        public function close(): void {}
-    }
-
-    /** A party that has entered a barrier. */
-    final class DoubleBarrier
-    {
-        /** If this lock ends before leave(), the others do not wait for this party. */
-        public readonly Lock $lock;
-
-        private function __construct() {}
-
-        /**
-         * Waits until all parties have finished, and ends the lock.
-         *
-         * A full store refuses this call. A party that then ends counts as having left.
-         *
-         * @throws Exception\TimeoutException   Other parties are still at work. The call can be repeated.
-         * @throws Exception\LockLostException  The others may not have waited for this party.
-         */
-        public function leave(float $wait = 60.0): void {}
-    }
-
-    /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
-    final class Job
-    {
-        /** The id that Client::putJob() returned. */
-        public readonly string $id;
-        /** How often the job has been taken, including this time. */
-        public readonly int $attempts;
-        /** The lock on this job. Its token is greater than that of every earlier attempt. */
-        public readonly Lock $lock;
-
-        private function __construct() {}
-
-        /** Returns the payload. Like Client::get(), it throws if a sealed value cannot be opened. */
-        public function value(): mixed {}
-
-        /**
-         * Removes the job from its queue and ends the lock. The call can be repeated after a timeout or an outage.
-         *
-         * @throws Exception\LockLostException  This worker no longer holds the job.
-         */
-        public function complete(): void {}
-
-        /** Returns the job to its queue, unless it is completed. See Lock::release(). */
-        public function release(): void {}
-    }
-
-    /** One worker's place in shared work. Its parts end with this object, so keep it in a variable. */
-    final class Share
-    {
-        private function __construct() {}
-
-        /**
-         * Takes and hands over parts, and returns those on which this worker should work now. It returns as soon as
-         * these or standbyParts() differ from the previous call, and otherwise after $wait seconds.
-         *
-         * A part that must move is first left out of the result. It stays held until the next call, or until its lock
-         * is released. After an exception other than LockLostException, the previous result still holds.
-         *
-         * A new worker's first results can be empty, because a move takes two calls of the old owner and two of the new
-         * one. A call can outlast $wait while it competes with other workers' writes. It then stops asking for parts
-         * after five lost attempts, but completes the handovers that it owes. A waiting call throws LockLostException
-         * before another worker can get a part. Only one call may run at a time on one Share.
-         *
-         * Releasing a part's lock gives the part up, and a later call may return it with a new token. Destroying that
-         * lock has no effect, and keeping it does not keep the worker alive. A Share from before a unit of work keeps
-         * its parts when the unit ends, even if the unit has called this method.
-         *
-         * @return array<int, Lock> The lock of each part, by the part's number from 0, in ascending order.
-         *
-         * @throws Exception\LockLostException  The worker has ended. Stop all work, and call Client::share() again.
-         */
-        public function rebalance(float $wait = 0.0): array {}
-
-        /**
-         * Returns the parts of which this worker was a standby when rebalance() last returned.
-         *
-         * @return list<int>
-         *
-         * @throws Exception\LockLostException  The worker has ended.
-         */
-        public function standbyParts(): array {}
-
-        /** Gives up all parts at once, and ends the worker. See Lock::release(). */
-        public function close(): void {}
-    }
-
-    /**
-     * Registers the instances of this host, and looks up those of all hosts. The client's prefix, layers and keyring do
-     * not apply. See docs/discovery.md.
-     *
-     * @phpstan-type Instance array{
-     *     service: string, id: string, host: string, address: string, port: int, status: 'passing'|'warning'|'critical',
-     *     tags: list<string>, meta: array<string>, weights: array{passing: int, warning: int},
-     *     checks: list<array{id: string, name?: string, kind: string, status: string, notes?: string, output?: string}>,
-     *     host_address: string, has_own_address: bool, datacenter?: string
-     * }
-     */
-    final class Services
-    {
-        private function __construct() {}
-
-        /**
-         * Returns the healthy instances that have all the tags. Like get(), it reads shared memory at the request's
-         * revision, and works while no server responds. A result is decoded once, and kept until it changes.
-         *
-         * @param list<string> $tags
-         * @param bool         $all        Includes critical instances.
-         * @param string       $datacenter Asks the agent for that data centre. Its instances have `datacenter`.
-         * @param bool         $fallback   Asks the agent for the other data centres if the first has no instance.
-         *
-         * @return list<Instance>
-         *
-         * @throws Exception\AccessDeniedException  The process may not read all keys of the service.
-         * @throws Exception\KeyNotFoundException   The agent does not know the data centre.
-         */
-        public function find(string $name, array $tags = [], bool $all = false, string $datacenter = '', bool $fallback = false): array {}
-
-        /**
-         * Returns one of the instances of find(), chosen at random by weight, or null if none is healthy.
-         *
-         * @param list<string> $tags
-         *
-         * @return Instance|null
-         */
-        public function pick(string $name, array $tags = [], string $datacenter = '', bool $fallback = false): ?array {}
-
-        /**
-         * Adds an instance to this host, or replaces the one with the same id, and returns the id. The instance outlives
-         * this process, so give it a check. Later reads include the change, unless it is pending().
-         *
-         * @param list<string>                             $tags
-         * @param array<mixed>|null                        $check   Such as `['ttl' => 10]`, `['http' => '/health']` or
-         *                                                          `['tcp' => true]`, or a list of checks.
-         * @param string                                   $id      Unique on this host. The default is the name.
-         * @param string                                   $address The default is the address of this host.
-         * @param array<string, string>|null               $meta
-         * @param array{passing?: int, warning?: int}|null $weights Its share of pick() in each state. The default is 1.
-         *
-         * @throws Exception\InvalidArgumentException  A field is not valid, or the check runs a command.
-         */
-        public function register(
-            string $name,
-            int $port = 0,
-            array $tags = [],
-            #[\SensitiveParameter] ?array $check = null,
-            string $id = '',
-            string $address = '',
-            ?array $meta = null,
-            ?array $weights = null,
-        ): string {}
-
-        /**
-         * Removes an instance of this host.
-         *
-         * @throws Exception\KeyNotFoundException  This host has no such instance.
-         */
-        public function deregister(string $id): void {}
-
-        /**
-         * Sets the status of an instance's TTL checks, and restarts their time.
-         *
-         * @param string $status  `passing`, `warning` or `critical`.
-         * @param string $note    Stays on this host, as the check's output in local().
-         * @param string $checkId Selects one of several TTL checks.
-         *
-         * @throws Exception\KeyNotFoundException  This host has no such instance.
-         */
-        public function heartbeat(string $id, string $status = 'passing', string $note = '', string $checkId = ''): void {}
-
-        /**
-         * Takes an instance out of service for a reason, or with null puts it back.
-         *
-         * @throws Exception\KeyNotFoundException  This host has no such instance.
-         */
-        public function maintain(string $id, ?string $reason): void {}
-
-        /**
-         * Returns why the last change through this object had not reached the store when its call returned, or null if it
-         * had. The agent keeps such a change, and writes it as soon as it can.
-         */
-        public function pending(): ?string {}
-
-        /**
-         * Asks the agent for the instances of this host, whose checks also have their last output.
-         *
-         * @return list<Instance>
-         */
-        public function local(): array {}
-
-        /**
-         * Watches the result of find() in this data centre.
-         *
-         * @param list<string> $tags
-         * @param float|null   $timeout The duration of each loop in seconds. Null never ends it.
-         */
-        public function watch(string $name, array $tags = [], bool $all = false, ?float $timeout = null): ServiceWatch {}
-    }
-
-    /**
-     * Yields the list of a service's instances: first the present one, and then each new one. The key is its revision.
-     * A second loop continues where the first ended. It reconnects and fails like a Watch.
-     *
-     * @phpstan-import-type Instance from Services
-     *
-     * @implements \Iterator<int, list<Instance>>
-     */
-    final class ServiceWatch implements \Iterator
-    {
-        private function __construct() {}
-
-        public function rewind(): void {}
-
-        public function next(): void {}
-
-        public function valid(): bool {}
-
-        /** @return list<Instance>|null */
-        public function current(): ?array {}
-
-        public function key(): ?int {}
     }
 
     /**

@@ -48,8 +48,6 @@ def generate() -> dict[Path, str]:
             else:
                 others.append(found[0].replace("= UNKNOWN", "= null"))
         if others:
-            # The test that compares the stubs with the extension can load Client only after the classes it returns.
-            others.sort(key=lambda declaration: "final class Client " in declaration)
             stubs.append(f"namespace {namespace}".strip() + " {\n\n" + "\n".join(others) + "}\n")
     files[PACKAGE / "stubs/cfgstore.php"] = HEADER + "\n".join(stubs)
     return files

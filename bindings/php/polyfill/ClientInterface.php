@@ -6,7 +6,7 @@
 namespace Cfgstore;
 
 /**
- * The calls of an application: Client without history, schemas, notifications, call() and status.
+ * Reads, writes, watches and locks. ExtendedClientInterface adds flags, services and shared work.
  */
 interface ClientInterface extends ReaderInterface, \ArrayAccess
 {

@@ -6,10 +6,10 @@
 namespace Cfgstore;
 
 /**
- * What Client and View have in common. Client documents the methods.
+ * Reads values. Client documents the methods, and ExtendedReaderInterface adds flags.
  *
- * The four interfaces exist so that an application can use the Composer package's fake, or a mock, in place of the
- * extension. Later releases may add methods and optional parameters, so do not implement them by hand.
+ * The interfaces let an application use the Composer package's fake, or a mock, in place of the extension. They
+ * never change: new methods go into interfaces that extend them.
  */
 interface ReaderInterface
 {

@@ -32,6 +32,8 @@ final class Connection
      *
      * @param array<string, mixed> $options
      *
+     * @return ExtendedClientInterface The declared type is wider, so that extensions without this one work too.
+     *
      * @throws UnavailableException     The extension is not loaded, and there is no `fake`.
      * @throws InvalidArgumentException An option is invalid.
      */
@@ -61,6 +63,8 @@ final class Connection
      * With an empty prefix, the default is `.state/`.
      *
      * @param array<string, mixed> $options
+     *
+     * @return ExtendedClientInterface
      *
      * @throws Exception\ExceptionInterface See open().
      */
@@ -184,7 +188,7 @@ final class Connection
      *
      * @param array<string, mixed> $options The options of the view's client.
      *
-     * @return \Generator<string>
+     * @return \Generator<string, string> By the prefix of the layer.
      *
      * @internal
      */
@@ -193,11 +197,11 @@ final class Connection
         ReaderInterface $view,
         string $key,
     ): \Generator {
-        $layers = self::option($options, 'fake', 'array', 'string') === null ? self::prefixes($options) : [''];
-        foreach ($layers as $index => $layer) {
+        $isFake = self::option($options, 'fake', 'array', 'string') !== null;
+        foreach (array_slice(self::prefixes($options), 0, $isFake ? 1 : null) as $index => $layer) {
             $bytes = ($index === 0 ? $view : self::client($options, prefix: $layer))->getBytes($key, null);
             if ($bytes !== null) {
-                yield $bytes;
+                yield $layer => $bytes;
             }
         }
     }

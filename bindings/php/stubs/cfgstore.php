@@ -23,7 +23,7 @@ namespace Cfgstore {
      * A read-only view of one revision; see Client::view(). Its methods behave as those of the client. If a permission
      * of this process is withdrawn, they throw AccessDeniedException.
      */
-    final class View implements ReaderInterface
+    final class View implements ExtendedReaderInterface
     {
         private function __construct() {}
 
@@ -196,7 +196,7 @@ namespace Cfgstore {
      * Each loop continues where the previous one stopped, and runs for at most the watch's timeout. With
      * pcntl_async_signals(true), signal handlers run while it waits.
      */
-    final class Watch implements \Iterator
+    final class Watch implements WatchInterface
     {
         private function __construct() {}
 
@@ -219,449 +219,9 @@ namespace Cfgstore {
     }
 
     /**
-     * One change of one key, as recorded in the history.
-     */
-    final class HistoryEntry
-    {
-        public readonly ChangeType $type;
-        /** The key, without the client's prefix. */
-        public readonly string $key;
-        /** The new value; null for a delete. Not initialised if $error is set. */
-        public readonly mixed $value;
-        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
-        public readonly mixed $previous;
-        public readonly int $revision;
-        /** The error if the value is sealed and cannot be opened, otherwise null. */
-        public readonly ?Exception\SealedException $error;
-        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
-        public readonly float $time;
-        /** The authenticated user, or else the name that the client sent. May be empty. */
-        public readonly string $author;
-        /** Whether $author is an authenticated user. If false, the name was not checked. */
-        public readonly bool $verified;
-        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
-        public readonly string $client;
-        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
-        public readonly string $address;
-        /** The author's comment. May be empty. */
-        public readonly string $comment;
-
-        private function __construct() {}
-    }
-
-    enum DifferenceType: string
-    {
-        case Added = 'added';
-        case Changed = 'changed';
-        case Deleted = 'deleted';
-    }
-
-    /**
-     * One difference between two revisions.
-     */
-    final class Difference
-    {
-        public readonly DifferenceType $type;
-        /** The key, without the client's prefix. */
-        public readonly string $key;
-        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
-        public readonly string $path;
-        /** The old value, or null if it was absent. Not initialised if $error is set. */
-        public readonly mixed $before;
-        /**
-         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
-         * order.
-         */
-        public readonly mixed $after;
-        /** The error if a value is sealed and cannot be opened, otherwise null. */
-        public readonly ?Exception\SealedException $error;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A value in a document, with the change that set it.
-     */
-    final class BlamedValue
-    {
-        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
-        public readonly string $path;
-        public readonly mixed $value;
-        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
-        public readonly ?HistoryEntry $change;
-
-        private function __construct() {}
-    }
-
-    enum ChangeSetState: string
-    {
-        case Open = 'open';
-        case Published = 'published';
-        case Rejected = 'rejected';
-        case Discarded = 'discarded';
-        case Releasing = 'releasing';
-        case Withdrawn = 'withdrawn';
-    }
-
-    /** The judge's opinion of the running step of a release. */
-    enum ReleaseVerdict: string
-    {
-        case Ended = 'ended';
-        case WaitingForTraffic = 'waiting for traffic';
-        case WaitingForTime = 'waiting for time';
-        case WaitingForHosts = 'waiting for hosts';
-        case Passed = 'passed';
-        case Failed = 'failed';
-    }
-
-    /** A step of a change set, or a change of protection. `Emergency` is a publication without the approvals. */
-    enum EventType: string
-    {
-        case Proposed = 'proposed';
-        case Approved = 'approved';
-        case Rejected = 'rejected';
-        case Published = 'published';
-        case Discarded = 'discarded';
-        case Emergency = 'emergency';
-        case Protection = 'protection';
-        case Released = 'released';
-        case Advanced = 'advanced';
-        case Paused = 'paused';
-        case Resumed = 'resumed';
-        case Withdrawn = 'withdrawn';
-        case Scheduled = 'scheduled';
-        case Unscheduled = 'unscheduled';
-        case Missed = 'missed';
-    }
-
-    /**
-     * A proposal at the moment at which it was read; see docs/change-sets.md. The object never changes. Its keys and
-     * prefixes include the client's prefix, because a change set can reach beyond that. Repeating a step does nothing.
-     */
-    final class ChangeSet
-    {
-        public readonly int $id;
-        public readonly ChangeSetState $state;
-        public readonly string $description;
-        /** The authenticated user, or else the name that the client sent. */
-        public readonly string $author;
-        /** Whether $author is an authenticated user. */
-        public readonly bool $verified;
-        /** Unix time of the proposal in seconds. */
-        public readonly float $time;
-        /** Revision of the last step. For a published change set, it is that of its values. */
-        public readonly int $revision;
-        /** The longest prefix that its keys share. */
-        public readonly string $prefix;
-        /** Number of keys that have changed since the proposal. It is 0 unless the change set is open. */
-        public readonly int $conflicts;
-        /** @var list<Review> The steps after the proposal, oldest first. */
-        public readonly array $reviews;
-        /** @var list<Requirement> The rules that cover its keys. Empty unless it is open. */
-        public readonly array $requirements;
-        /** @var list<ProposedChange> Sorted by key. Not initialised by Client::changeSets(). */
-        public readonly array $differences;
-        /** @var list<array{key: string, path: string, message: string}> Not initialised by Client::changeSets(). Empty unless open. */
-        public readonly array $violations;
-        /** Null until a release starts. Client::changeSets() omits the counts and the verdict of a running step. */
-        public readonly ?Release $release;
-
-        private function __construct() {}
-
-        /**
-         * Approves the change set of another user, and returns it in its new state.
-         *
-         * @param string $comment One line of at most 1,024 bytes.
-         *
-         * @throws Exception\AccessDeniedException     The user is the author, or lacks the approvers' role.
-         * @throws Exception\InvalidArgumentException  The change set is closed, or the client is no authenticated user.
-         * @throws Exception\ExceptionInterface        See Client::put().
-         */
-        public function approve(string $comment = ''): ChangeSet {}
-
-        /** Like approve(), but closes the change set without publishing it. Root may always do so. */
-        public function reject(string $comment = ''): ChangeSet {}
-
-        /** Like reject(), for the author and for root. */
-        public function discard(string $comment = ''): ChangeSet {}
-
-        /**
-         * Writes all changes in one revision, which later reads include.
-         *
-         * @param ?string $emergency With a reason, root needs no approvals. The reason is recorded and notified.
-         *
-         * @return int The revision.
-         *
-         * @throws Exception\ProtectedException        Approvals are missing.
-         * @throws Exception\ConflictException         A key has changed since the proposal, so a retry cannot succeed.
-         *                                             Client::changeSet() returns the three values.
-         * @throws Exception\SchemaException           A value violates its current schema.
-         * @throws Exception\InvalidArgumentException  The change set was rejected or discarded, or the reason is empty.
-         * @throws Exception\ExceptionInterface        See Client::put().
-         */
-        public function publish(?string $emergency = null): int {}
-
-        /**
-         * Starts a release, which freezes the keys, tries the values in steps, and then publishes them. A judge
-         * withdraws it if requests fail or become slow; see docs/releases.md.
-         *
-         * This method and the four below return the change set in its new state, without $differences and $violations.
-         *
-         * @param list<string> $steps       Each is like '10%', 'users:10%', 'hosts:10%' or 'label:ring=0'.
-         *                                  By default 1%, 10%, 50%, 100%.
-         * @param ?float       $wait        The least seconds of each step. By default 300.
-         * @param bool         $manual      Whether only advance() ends a step. The judge still withdraws.
-         * @param ?int         $minRequests The least number of requests with the candidates in each step. By default 100.
-         * @param ?float       $slow        The seconds after which a request counts as slow. By default 1.
-         * @param ?float       $maxErrors   The share of requests that may fail in one minute. By default 0.05.
-         *
-         * @throws Exception\InvalidArgumentException  The plan is invalid, or the change set is closed.
-         * @throws Exception\ProtectedException        Approvals are missing, or another release has frozen a key.
-         * @throws Exception\ExceptionInterface        See publish().
-         */
-        public function release(
-            array $steps = [],
-            ?float $wait = null,
-            bool $manual = false,
-            ?int $minRequests = null,
-            ?float $slow = null,
-            ?float $maxErrors = null,
-        ): ChangeSet {}
-
-        /**
-         * Ends a step without waiting for the judge, and publishes the change set after the last one. It ends the step
-         * that $release shows, and does nothing if that is over. If $release is null, it ends the running step.
-         *
-         * @throws Exception\InvalidArgumentException  No release runs.
-         * @throws Exception\ExceptionInterface        See publish().
-         */
-        public function advance(): ChangeSet {}
-
-        /** Keeps the release at its step. The judge may still withdraw it. It throws like advance(). */
-        public function pause(): ChangeSet {}
-
-        /** Lets a paused release go on. It throws like advance(). */
-        public function resume(): ChangeSet {}
-
-        /**
-         * Takes the candidates back, and closes the change set. It needs no approval, and throws like advance().
-         *
-         * @param string $reason One line of at most 1,024 bytes.
-         */
-        public function withdraw(string $reason = ''): ChangeSet {}
-    }
-
-    /**
-     * The progress of a release at the moment at which its change set was read.
-     */
-    final class Release
-    {
-        /** @var list<string> All steps, such as '10%'. */
-        public readonly array $plan;
-        /** Number of the running or last step, from 1. */
-        public readonly int $step;
-        /** @var list<ReleaseStep> The steps that have begun, oldest first. */
-        public readonly array $steps;
-        public readonly bool $paused;
-        public readonly ReleaseVerdict $verdict;
-        /** The reason for the verdict, or why the release ended, as a sentence. */
-        public readonly string $reason;
-        /** Number of hosts that have counted requests in the running step. */
-        public readonly int $hosts;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A step of a release, with the requests that read one of its keys.
-     */
-    final class ReleaseStep
-    {
-        /** As in the plan. */
-        public readonly string $target;
-        /** Unix time of its start in seconds. */
-        public readonly float $time;
-        /** The requests that read the stored values. */
-        public readonly RequestCounts $stable;
-        /** The requests that read the candidates. */
-        public readonly RequestCounts $canary;
-
-        private function __construct() {}
-    }
-
-    /**
-     * The requests of one group in one step of a release.
-     */
-    final class RequestCounts
-    {
-        /** Those that have ended, or whose worker has died. */
-        public readonly int $requests;
-        public readonly int $failed;
-        /** A request counts as soon as it has taken too long, even if it has not ended. */
-        public readonly int $slow;
-
-        private function __construct() {}
-    }
-
-    /**
-     * The change of one key in a change set. A value is null if the key is absent, and not initialised if $error is set.
-     */
-    final class ProposedChange
-    {
-        public readonly DifferenceType $type;
-        /** The full key, including the client's prefix. */
-        public readonly string $key;
-        /** The value at the time of the proposal. */
-        public readonly mixed $base;
-        /** The present value if $conflict is true, otherwise the same as $base. */
-        public readonly mixed $current;
-        public readonly mixed $proposed;
-        /** Whether the key of an open change set has changed since the proposal. */
-        public readonly bool $conflict;
-        /** The error if a value is sealed and cannot be opened, otherwise null. */
-        public readonly ?Exception\SealedException $error;
-
-        private function __construct() {}
-    }
-
-    /**
-     * An approval, a step of a release, or the step that closed a change set.
-     */
-    final class Review
-    {
-        public readonly EventType $type;
-        /** The authenticated user, or else the name that the client sent. */
-        public readonly string $author;
-        /** Whether $author is an authenticated user. */
-        public readonly bool $verified;
-        /** Unix time in seconds. */
-        public readonly float $time;
-        /** The comment, or the reason for an emergency. May be empty. */
-        public readonly string $comment;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A protection rule that a change set must satisfy.
-     */
-    final class Requirement
-    {
-        /** The full prefix, including the client's prefix. */
-        public readonly string $prefix;
-        /** Number of users besides the author who must approve. */
-        public readonly int $approvals;
-        /** The role that they must have. */
-        public readonly string $role;
-        /** @var list<string> The users whose approvals count now. */
-        public readonly array $approvedBy;
-        /** Whether the change set must be released, and cannot be published at once. */
-        public readonly bool $requireRelease;
-
-        private function __construct() {}
-    }
-
-    /**
-     * The rule of a protected prefix.
-     */
-    final class Protection
-    {
-        /** Key prefix, without the client's prefix. */
-        public readonly string $prefix;
-        /** Number of users besides the author who must approve. */
-        public readonly int $approvals;
-        /** The role that they must have. */
-        public readonly string $role;
-        /** Whether a change set must be released, and cannot be published at once. */
-        public readonly bool $requireRelease;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A history retention rule.
-     */
-    final class Retention
-    {
-        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
-        public readonly string $prefix;
-        /** Maximum number of changes per key. 0 disables the history. */
-        public readonly int $count;
-        /** Maximum age of a change in seconds, or 0 for no limit. */
-        public readonly int $maxAge;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A schema that is bound to a pattern.
-     */
-    final class Schema
-    {
-        /** A key, or a prefix followed by "*", without the client's prefix. */
-        public readonly string $pattern;
-        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
-        public readonly array|bool|null $schema;
-        /** Whether the binding requires sealed values instead of a schema. */
-        public readonly bool $sealed;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A notification rule and its progress.
-     */
-    final class Notification
-    {
-        public readonly string $name;
-        /**
-         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
-         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
-         * then meaningless.
-         */
-        public readonly ?array $target;
-        /** The full key prefix, including the client's prefix. Empty matches all keys. */
-        public readonly string $prefix;
-        /** @var list<ChangeType|EventType> Empty means puts and deletes. */
-        public readonly array $kinds;
-        public readonly bool $values;
-        /** Every change up to this revision has been delivered, or has become a dead letter. */
-        public readonly int $doneThroughRevision;
-        /** Number of retained dead letters. */
-        public readonly int $deadLetters;
-        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
-        public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
-
-        private function __construct() {}
-    }
-
-    /**
-     * A notification that could not be delivered.
-     */
-    final class DeadLetter
-    {
-        /** Id, unique within the rule. */
-        public readonly int $id;
-        /** Name of the rule. */
-        public readonly string $name;
-        /** First revision that the notification covers. */
-        public readonly int $fromRevision;
-        /** Last revision that the notification covers. */
-        public readonly int $toRevision;
-        /** Why it could not be delivered. */
-        public readonly string $reason;
-        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
-        public readonly float $time;
-
-        private function __construct() {}
-    }
-
-    /**
      * A source of changes for event loops.
      */
-    final class Subscription
+    final class Subscription implements SubscriptionInterface
     {
         private function __construct() {}
 
@@ -689,7 +249,7 @@ namespace Cfgstore {
     }
 
     /** A candidacy in an election. It ends like a Lock. */
-    final class LeaderLatch
+    final class LeaderLatch implements LeaderLatchInterface
     {
         private function __construct() {}
 
@@ -706,7 +266,7 @@ namespace Cfgstore {
     }
 
     /** A party that has entered a barrier. */
-    final class DoubleBarrier
+    final class DoubleBarrier implements DoubleBarrierInterface
     {
         /** If this lock ends before leave(), the others do not wait for this party. */
         public readonly Lock $lock;
@@ -725,7 +285,7 @@ namespace Cfgstore {
     }
 
     /** One attempt at a job. If its lock ends before complete(), the job returns to the front of its queue. */
-    final class Job
+    final class Job implements JobInterface
     {
         /** The id that Client::putJob() returned. */
         public readonly string $id;
@@ -751,7 +311,7 @@ namespace Cfgstore {
     }
 
     /** One worker's place in shared work. Its parts end with this object, so keep it in a variable. */
-    final class Share
+    final class Share implements ShareInterface
     {
         private function __construct() {}
 
@@ -791,6 +351,30 @@ namespace Cfgstore {
     }
 
     /**
+     * Yields the list of a service's instances: first the present one, and then each new one. The key is its revision.
+     * A second loop continues where the first ended. It reconnects and fails like a Watch.
+     *
+     * @phpstan-import-type Instance from Services
+     *
+     * @implements \Iterator<int, list<Instance>>
+     */
+    final class ServiceWatch implements \Iterator
+    {
+        private function __construct() {}
+
+        public function rewind(): void {}
+
+        public function next(): void {}
+
+        public function valid(): bool {}
+
+        /** @return list<Instance>|null */
+        public function current(): ?array {}
+
+        public function key(): ?int {}
+    }
+
+    /**
      * Registers the instances of this host, and looks up those of all hosts. The client's prefix, layers and keyring do
      * not apply. See docs/discovery.md.
      *
@@ -801,7 +385,7 @@ namespace Cfgstore {
      *     host_address: string, has_own_address: bool, datacenter?: string
      * }
      */
-    final class Services
+    final class Services implements ServicesInterface
     {
         private function __construct() {}
 
@@ -903,75 +487,6 @@ namespace Cfgstore {
     }
 
     /**
-     * Yields the list of a service's instances: first the present one, and then each new one. The key is its revision.
-     * A second loop continues where the first ended. It reconnects and fails like a Watch.
-     *
-     * @phpstan-import-type Instance from Services
-     *
-     * @implements \Iterator<int, list<Instance>>
-     */
-    final class ServiceWatch implements \Iterator
-    {
-        private function __construct() {}
-
-        public function rewind(): void {}
-
-        public function next(): void {}
-
-        public function valid(): bool {}
-
-        /** @return list<Instance>|null */
-        public function current(): ?array {}
-
-        public function key(): ?int {}
-    }
-
-    /**
-     * The state of this host's mirror and agent.
-     *
-     * The mirror becomes stale while the agent is down, and also while it is alive but cannot confirm that the mirror
-     * is current: no member is reachable, the cluster has no leader, or the mirror's file system is full. Changing the
-     * host's time does not make it stale.
-     */
-    final class Status
-    {
-        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
-        public readonly bool $synced;
-        /** Revision that reads see. */
-        public readonly int $revision;
-        /** Generation of the mirror. It increases with every publish on this host. */
-        public readonly int $generation;
-        /** Number of keys in the mirror, across all prefixes. */
-        public readonly int $keys;
-        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
-        public readonly bool $restored;
-        /**
-         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
-         * mirror; see `$lastError`.
-         */
-        public readonly bool $agentAlive;
-        /** The process id that the agent reports, or 0 if unknown. */
-        public readonly int $agentPid;
-        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
-        public readonly ?float $silentSeconds;
-        public readonly string $dataDir;
-        public readonly ?string $mirrorDir;
-        /** `immutable` or `refcounted`. */
-        public readonly string $valueMode;
-        /** `request` or `latest`. */
-        public readonly string $consistency;
-        /**
-         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
-         * not be restarted. Null if there is no error.
-         */
-        public readonly ?string $lastError;
-        /** Another name for `$lastError`. */
-        public readonly ?string $trouble;
-
-        private function __construct() {}
-    }
-
-    /**
      * A client of the configuration store.
      *
      * Reads come from this host's shared memory, without network access, locking or copying. Under a web server, a
@@ -1010,7 +525,7 @@ namespace Cfgstore {
      * seconds. Readers find a replaced mirror within one second. If a restarted agent serves a seed or an older copy
      * from disk, a process that has read newer data keeps it until the agent reaches a member.
      */
-    final class Client implements ClientInterface
+    final class Client implements ExtendedClientInterface
     {
         /**
          * Creates a client. It connects on first use.
@@ -1740,7 +1255,7 @@ namespace Cfgstore {
 
         /**
          * Becomes a worker of shared work, without waiting for other workers. Share::rebalance() returns its parts.
-         * ClientInterface and the fake lack this method. See docs/shared-work.md.
+         * The fake does not support it. See docs/shared-work.md.
          *
          * @param int $parts    The number of parts, from 1 to 1,024.
          * @param int $standbys How many workers stand by for each part besides its owner, from 0 to 4.
@@ -1752,7 +1267,7 @@ namespace Cfgstore {
         public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): Share {}
 
         /**
-         * Returns the calls of service discovery. The fake has this method too, but ClientInterface lacks it.
+         * Returns the calls of service discovery.
          *
          * Each call creates an object, so keep it in a variable. The results of find() and pick() are cached like
          * values: up to 1,024 look-ups for each store, within 8 MiB of JSON.
@@ -1775,8 +1290,7 @@ namespace Cfgstore {
          * Returns a text that identifies the values below the client's prefix, for caching what is derived from them.
          * It is the revision, followed by the releases whose candidates this request reads; see docs/releases.md.
          *
-         * The call draws the request's lots in the releases below the prefix, as a read of their keys does. The fake
-         * has this method too, but the interfaces lack it.
+         * The call draws the request's lots in the releases below the prefix, as a read of their keys does.
          *
          * @throws Exception\ExceptionInterface  See revision().
          */
@@ -1786,7 +1300,7 @@ namespace Cfgstore {
          * Returns the value of the flag in the key `flags/$name` of the first layer that has it; see docs/flags.md.
          *
          * It never throws. A flag that is missing, off, invalid, unreadable or of another type than $default gives
-         * $default. Null accepts every type. The fake has this method too, but the interfaces lack it.
+         * $default. Null accepts every type.
          *
          * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'.
          */
@@ -1825,11 +1339,11 @@ namespace Cfgstore {
         /**
          * Names the user of the running request or unit of work, for all clients, in place of `cfgstore.subject_cookie`.
          * A release with steps such as 'users:10%' gives all requests of one subject the same values. Call it before
-         * the first read of a released key, which decides for the request. The fake has it too, but the interfaces lack it.
+         * the first read of a released key, which decides for the request. 42 and '42' are the same subject.
          *
          * @throws Exception\TooLargeException  The subject has more than 4096 bytes.
          */
-        public function setSubject(string $subject): void {}
+        public function setSubject(\Stringable|string|int $subject): void {}
 
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
@@ -1884,5 +1398,490 @@ namespace Cfgstore {
          * @param string|int $offset
          */
         public function offsetUnset(mixed $offset): void {}
+    }
+
+    /**
+     * One change of one key, as recorded in the history.
+     */
+    final class HistoryEntry
+    {
+        public readonly ChangeType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** The new value; null for a delete. Not initialised if $error is set. */
+        public readonly mixed $value;
+        /** The previous value. Null if it did not exist, is no longer retained, or is sealed with an unknown key. */
+        public readonly mixed $previous;
+        public readonly int $revision;
+        /** The error if the value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+        /** Unix time in seconds, with millisecond precision. It never decreases from one revision to the next. */
+        public readonly float $time;
+        /** The authenticated user, or else the name that the client sent. May be empty. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. If false, the name was not checked. */
+        public readonly bool $verified;
+        /** The name that the client sent (`cfgstore.client_name` in PHP). May be empty. */
+        public readonly string $client;
+        /** The client's address, or `unix:uid=33` for a process on the member's host. May be empty. */
+        public readonly string $address;
+        /** The author's comment. May be empty. */
+        public readonly string $comment;
+
+        private function __construct() {}
+    }
+
+    enum DifferenceType: string
+    {
+        case Added = 'added';
+        case Changed = 'changed';
+        case Deleted = 'deleted';
+    }
+
+    /**
+     * One difference between two revisions.
+     */
+    final class Difference
+    {
+        public readonly DifferenceType $type;
+        /** The key, without the client's prefix. */
+        public readonly string $key;
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        /** The old value, or null if it was absent. Not initialised if $error is set. */
+        public readonly mixed $before;
+        /**
+         * The new value, or null if it is absent. Not initialised if $error is set. Two arrays may differ only in
+         * order.
+         */
+        public readonly mixed $after;
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A value in a document, with the change that set it.
+     */
+    final class BlamedValue
+    {
+        /** Path in the document, as get() accepts it after the key and a dot. Empty for the whole value. */
+        public readonly string $path;
+        public readonly mixed $value;
+        /** The change that set the value, or null if it is no longer retained or cannot be opened. */
+        public readonly ?HistoryEntry $change;
+
+        private function __construct() {}
+    }
+
+    enum ChangeSetState: string
+    {
+        case Open = 'open';
+        case Published = 'published';
+        case Rejected = 'rejected';
+        case Discarded = 'discarded';
+        case Releasing = 'releasing';
+        case Withdrawn = 'withdrawn';
+    }
+
+    /** The judge's opinion of the running step of a release. */
+    enum ReleaseVerdict: string
+    {
+        case Ended = 'ended';
+        case WaitingForTraffic = 'waiting for traffic';
+        case WaitingForTime = 'waiting for time';
+        case WaitingForHosts = 'waiting for hosts';
+        case Passed = 'passed';
+        case Failed = 'failed';
+    }
+
+    /** A step of a change set, or a change of protection. `Emergency` is a publication without the approvals. */
+    enum EventType: string
+    {
+        case Proposed = 'proposed';
+        case Approved = 'approved';
+        case Rejected = 'rejected';
+        case Published = 'published';
+        case Discarded = 'discarded';
+        case Emergency = 'emergency';
+        case Protection = 'protection';
+        case Released = 'released';
+        case Advanced = 'advanced';
+        case Paused = 'paused';
+        case Resumed = 'resumed';
+        case Withdrawn = 'withdrawn';
+        case Scheduled = 'scheduled';
+        case Unscheduled = 'unscheduled';
+        case Missed = 'missed';
+    }
+
+    /**
+     * A proposal at the moment at which it was read; see docs/change-sets.md. The object never changes. Its keys and
+     * prefixes include the client's prefix, because a change set can reach beyond that. Repeating a step does nothing.
+     */
+    final class ChangeSet
+    {
+        public readonly int $id;
+        public readonly ChangeSetState $state;
+        public readonly string $description;
+        /** The authenticated user, or else the name that the client sent. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. */
+        public readonly bool $verified;
+        /** Unix time of the proposal in seconds. */
+        public readonly float $time;
+        /** Revision of the last step. For a published change set, it is that of its values. */
+        public readonly int $revision;
+        /** The longest prefix that its keys share. */
+        public readonly string $prefix;
+        /** Number of keys that have changed since the proposal. It is 0 unless the change set is open. */
+        public readonly int $conflicts;
+        /** @var list<Review> The steps after the proposal, oldest first. */
+        public readonly array $reviews;
+        /** @var list<Requirement> The rules that cover its keys. Empty unless it is open. */
+        public readonly array $requirements;
+        /** @var list<ProposedChange> Sorted by key. Not initialised by Client::changeSets(). */
+        public readonly array $differences;
+        /** @var list<array{key: string, path: string, message: string}> Not initialised by Client::changeSets(). Empty unless open. */
+        public readonly array $violations;
+        /** Null until a release starts. Client::changeSets() omits the counts and the verdict of a running step. */
+        public readonly ?Release $release;
+
+        private function __construct() {}
+
+        /**
+         * Approves the change set of another user, and returns it in its new state.
+         *
+         * @param string $comment One line of at most 1,024 bytes.
+         *
+         * @throws Exception\AccessDeniedException     The user is the author, or lacks the approvers' role.
+         * @throws Exception\InvalidArgumentException  The change set is closed, or the client is no authenticated user.
+         * @throws Exception\ExceptionInterface        See Client::put().
+         */
+        public function approve(string $comment = ''): ChangeSet {}
+
+        /** Like approve(), but closes the change set without publishing it. Root may always do so. */
+        public function reject(string $comment = ''): ChangeSet {}
+
+        /** Like reject(), for the author and for root. */
+        public function discard(string $comment = ''): ChangeSet {}
+
+        /**
+         * Writes all changes in one revision, which later reads include.
+         *
+         * @param ?string $emergency With a reason, root needs no approvals. The reason is recorded and notified.
+         *
+         * @return int The revision.
+         *
+         * @throws Exception\ProtectedException        Approvals are missing.
+         * @throws Exception\ConflictException         A key has changed since the proposal, so a retry cannot succeed.
+         *                                             Client::changeSet() returns the three values.
+         * @throws Exception\SchemaException           A value violates its current schema.
+         * @throws Exception\InvalidArgumentException  The change set was rejected or discarded, or the reason is empty.
+         * @throws Exception\ExceptionInterface        See Client::put().
+         */
+        public function publish(?string $emergency = null): int {}
+
+        /**
+         * Starts a release, which freezes the keys, tries the values in steps, and then publishes them. A judge
+         * withdraws it if requests fail or become slow; see docs/releases.md.
+         *
+         * This method and the four below return the change set in its new state, without $differences and $violations.
+         *
+         * @param list<string> $steps       Each is like '10%', 'users:10%', 'hosts:10%' or 'label:ring=0'.
+         *                                  By default 1%, 10%, 50%, 100%.
+         * @param ?float       $wait        The least seconds of each step. By default 300.
+         * @param bool         $manual      Whether only advance() ends a step. The judge still withdraws.
+         * @param ?int         $minRequests The least number of requests with the candidates in each step. By default 100.
+         * @param ?float       $slow        The seconds after which a request counts as slow. By default 1.
+         * @param ?float       $maxErrors   The share of requests that may fail in one minute. By default 0.05.
+         *
+         * @throws Exception\InvalidArgumentException  The plan is invalid, or the change set is closed.
+         * @throws Exception\ProtectedException        Approvals are missing, or another release has frozen a key.
+         * @throws Exception\ExceptionInterface        See publish().
+         */
+        public function release(
+            array $steps = [],
+            ?float $wait = null,
+            bool $manual = false,
+            ?int $minRequests = null,
+            ?float $slow = null,
+            ?float $maxErrors = null,
+        ): ChangeSet {}
+
+        /**
+         * Ends a step without waiting for the judge, and publishes the change set after the last one. It ends the step
+         * that $release shows, and does nothing if that is over. If $release is null, it ends the running step.
+         *
+         * @throws Exception\InvalidArgumentException  No release runs.
+         * @throws Exception\ExceptionInterface        See publish().
+         */
+        public function advance(): ChangeSet {}
+
+        /** Keeps the release at its step. The judge may still withdraw it. It throws like advance(). */
+        public function pause(): ChangeSet {}
+
+        /** Lets a paused release go on. It throws like advance(). */
+        public function resume(): ChangeSet {}
+
+        /**
+         * Takes the candidates back, and closes the change set. It needs no approval, and throws like advance().
+         *
+         * @param string $reason One line of at most 1,024 bytes.
+         */
+        public function withdraw(string $reason = ''): ChangeSet {}
+    }
+
+    /**
+     * The progress of a release at the moment at which its change set was read.
+     */
+    final class Release
+    {
+        /** @var list<string> All steps, such as '10%'. */
+        public readonly array $plan;
+        /** Number of the running or last step, from 1. */
+        public readonly int $step;
+        /** @var list<ReleaseStep> The steps that have begun, oldest first. */
+        public readonly array $steps;
+        public readonly bool $paused;
+        public readonly ReleaseVerdict $verdict;
+        /** The reason for the verdict, or why the release ended, as a sentence. */
+        public readonly string $reason;
+        /** Number of hosts that have counted requests in the running step. */
+        public readonly int $hosts;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A step of a release, with the requests that read one of its keys.
+     */
+    final class ReleaseStep
+    {
+        /** As in the plan. */
+        public readonly string $target;
+        /** Unix time of its start in seconds. */
+        public readonly float $time;
+        /** The requests that read the stored values. */
+        public readonly RequestCounts $stable;
+        /** The requests that read the candidates. */
+        public readonly RequestCounts $canary;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The requests of one group in one step of a release.
+     */
+    final class RequestCounts
+    {
+        /** Those that have ended, or whose worker has died. */
+        public readonly int $requests;
+        public readonly int $failed;
+        /** A request counts as soon as it has taken too long, even if it has not ended. */
+        public readonly int $slow;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The change of one key in a change set. A value is null if the key is absent, and not initialised if $error is set.
+     */
+    final class ProposedChange
+    {
+        public readonly DifferenceType $type;
+        /** The full key, including the client's prefix. */
+        public readonly string $key;
+        /** The value at the time of the proposal. */
+        public readonly mixed $base;
+        /** The present value if $conflict is true, otherwise the same as $base. */
+        public readonly mixed $current;
+        public readonly mixed $proposed;
+        /** Whether the key of an open change set has changed since the proposal. */
+        public readonly bool $conflict;
+        /** The error if a value is sealed and cannot be opened, otherwise null. */
+        public readonly ?Exception\SealedException $error;
+
+        private function __construct() {}
+    }
+
+    /**
+     * An approval, a step of a release, or the step that closed a change set.
+     */
+    final class Review
+    {
+        public readonly EventType $type;
+        /** The authenticated user, or else the name that the client sent. */
+        public readonly string $author;
+        /** Whether $author is an authenticated user. */
+        public readonly bool $verified;
+        /** Unix time in seconds. */
+        public readonly float $time;
+        /** The comment, or the reason for an emergency. May be empty. */
+        public readonly string $comment;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A protection rule that a change set must satisfy.
+     */
+    final class Requirement
+    {
+        /** The full prefix, including the client's prefix. */
+        public readonly string $prefix;
+        /** Number of users besides the author who must approve. */
+        public readonly int $approvals;
+        /** The role that they must have. */
+        public readonly string $role;
+        /** @var list<string> The users whose approvals count now. */
+        public readonly array $approvedBy;
+        /** Whether the change set must be released, and cannot be published at once. */
+        public readonly bool $requireRelease;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The rule of a protected prefix.
+     */
+    final class Protection
+    {
+        /** Key prefix, without the client's prefix. */
+        public readonly string $prefix;
+        /** Number of users besides the author who must approve. */
+        public readonly int $approvals;
+        /** The role that they must have. */
+        public readonly string $role;
+        /** Whether a change set must be released, and cannot be published at once. */
+        public readonly bool $requireRelease;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A history retention rule.
+     */
+    final class Retention
+    {
+        /** Key prefix, without the client's prefix. Empty matches all keys. The longest matching prefix applies. */
+        public readonly string $prefix;
+        /** Maximum number of changes per key. 0 disables the history. */
+        public readonly int $count;
+        /** Maximum age of a change in seconds, or 0 for no limit. */
+        public readonly int $maxAge;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A schema that is bound to a pattern.
+     */
+    final class Schema
+    {
+        /** A key, or a prefix followed by "*", without the client's prefix. */
+        public readonly string $pattern;
+        /** The schema, decoded like a value, so an empty object is `[]`. Null if $sealed is true. */
+        public readonly array|bool|null $schema;
+        /** Whether the binding requires sealed values instead of a schema. */
+        public readonly bool $sealed;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification rule and its progress.
+     */
+    final class Notification
+    {
+        public readonly string $name;
+        /**
+         * The target, in the form that Client::setNotification() takes. Slack URLs and webhook query strings are
+         * hidden. Null if a newer version wrote the rule and this one cannot read it; $prefix, $kinds and $values are
+         * then meaningless.
+         */
+        public readonly ?array $target;
+        /** The full key prefix, including the client's prefix. Empty matches all keys. */
+        public readonly string $prefix;
+        /** @var list<ChangeType|EventType> Empty means puts and deletes. */
+        public readonly array $kinds;
+        public readonly bool $values;
+        /** Every change up to this revision has been delivered, or has become a dead letter. */
+        public readonly int $doneThroughRevision;
+        /** Number of retained dead letters. */
+        public readonly int $deadLetters;
+        /** Error of the last delivery attempt. Null if it succeeded, or if the responding member is not the leader. */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
+    }
+
+    /**
+     * A notification that could not be delivered.
+     */
+    final class DeadLetter
+    {
+        /** Id, unique within the rule. */
+        public readonly int $id;
+        /** Name of the rule. */
+        public readonly string $name;
+        /** First revision that the notification covers. */
+        public readonly int $fromRevision;
+        /** Last revision that the notification covers. */
+        public readonly int $toRevision;
+        /** Why it could not be delivered. */
+        public readonly string $reason;
+        /** Unix time in seconds at which delivery was abandoned, with millisecond precision. */
+        public readonly float $time;
+
+        private function __construct() {}
+    }
+
+    /**
+     * The state of this host's mirror and agent.
+     *
+     * The mirror becomes stale while the agent is down, and also while it is alive but cannot confirm that the mirror
+     * is current: no member is reachable, the cluster has no leader, or the mirror's file system is full. Changing the
+     * host's time does not make it stale.
+     */
+    final class Status
+    {
+        /** Whether this host has a copy of the configuration. If false, the numbers below are 0. */
+        public readonly bool $synced;
+        /** Revision that reads see. */
+        public readonly int $revision;
+        /** Generation of the mirror. It increases with every publish on this host. */
+        public readonly int $generation;
+        /** Number of keys in the mirror, across all prefixes. */
+        public readonly int $keys;
+        /** Whether the data comes from the last copy on disk or from a seed, and no member has confirmed it yet. */
+        public readonly bool $restored;
+        /**
+         * Whether the agent sent a heartbeat in the last three seconds. A live agent may still be unable to update the
+         * mirror; see `$lastError`.
+         */
+        public readonly bool $agentAlive;
+        /** The process id that the agent reports, or 0 if unknown. */
+        public readonly int $agentPid;
+        /** Seconds since the agent's last heartbeat, or null if it has sent no heartbeat. */
+        public readonly ?float $silentSeconds;
+        public readonly string $dataDir;
+        public readonly ?string $mirrorDir;
+        /** `immutable` or `refcounted`. */
+        public readonly string $valueMode;
+        /** `request` or `latest`. */
+        public readonly string $consistency;
+        /**
+         * Why reads do not see the newest data (for example, the mirror's file system is full), or why the agent could
+         * not be restarted. Null if there is no error.
+         */
+        public readonly ?string $lastError;
+        /** Another name for `$lastError`. */
+        public readonly ?string $trouble;
+
+        private function __construct() {}
     }
 }

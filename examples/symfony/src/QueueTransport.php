@@ -4,7 +4,8 @@ declare(strict_types=1);
 
 namespace Shop;
 
-use Cfgstore\ClientInterface;
+use Cfgstore\ExtendedClientInterface;
+use Cfgstore\JobInterface;
 use Symfony\Component\Messenger\Envelope;
 use Symfony\Component\Messenger\Transport\Serialization\PhpSerializer;
 use Symfony\Component\Messenger\Transport\Serialization\SerializerInterface;
@@ -14,9 +15,9 @@ use Symfony\Component\Messenger\Transport\TransportInterface;
 /** A minimal transport on the store's work queue, so that the example needs no broker. Any other transport works too. */
 final class QueueTransport implements TransportInterface, TransportFactoryInterface
 {
-    private ?object $job = null;
+    private ?JobInterface $job = null;
 
-    public function __construct(private readonly ClientInterface $state)
+    public function __construct(private readonly ExtendedClientInterface $state)
     {
     }
 

@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace Shop;
 
-use Cfgstore\ReaderInterface;
+use Cfgstore\ExtendedReaderInterface;
 use Symfony\Component\HttpFoundation\JsonResponse;
 use Symfony\Component\HttpFoundation\Request;
 use Symfony\Component\Messenger\MessageBusInterface;
@@ -13,7 +13,7 @@ final class ShopController
 {
     public function __construct(
         private readonly string $name,
-        private readonly ReaderInterface $config,
+        private readonly ExtendedReaderInterface $config,
         private readonly MessageBusInterface $bus,
     ) {
     }

@@ -41,7 +41,7 @@ use super::status::Status;
 use super::transaction::Transaction;
 use super::view::View;
 use super::watch::{Subscription, Watch};
-use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, List, Nullable, Optional, Required, Text};
+use crate::engine::arguments::{Array, EMPTY, EMPTY_LIST, Id, List, Nullable, Optional, Required, Text};
 use crate::engine::class::{self, Class, Object};
 use crate::engine::convert::{self, Converted, Map, Return, Type, method};
 use crate::engine::json::{self, Stored};
@@ -74,6 +74,7 @@ fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
 pub fn register() -> ext_php_rs::error::Result<()> {
     let class = Class::register_native::<Client>(array_access::install)?;
     class.widen_parameter("__construct", 1, Type::ARRAY);
+    class.widen_parameter("setSubject", 0, Id::SCALARS);
     getters::complete(class);
     flags::complete(class);
     class::complete_function("cfgstore_get");
@@ -556,7 +557,7 @@ impl Client {
         })
     }
 
-    fn set_subject(&self, subject: Text) -> Return {
+    fn set_subject(&self, subject: Id) -> Return {
         method(|| {
             cfgstore_local::releases::check_subject(subject.0)?;
             globals().lottery.subject.replace(Some(subject.0.to_vec()));

@@ -1,16 +1,23 @@
 //! The interfaces through which an application can use a fake in place of the extension.
 //!
-//! Their methods are made from the signatures of the classes, so the two cannot differ.
+//! Their methods are made from the signatures of the classes, so the two cannot differ. A released interface never
+//! changes, because that would break the classes that implement it. New methods go into an interface that extends it.
+
+use std::iter::once;
 
 use ext_php_rs::builders::FunctionBuilder;
 use ext_php_rs::class::RegisteredClass;
 use ext_php_rs::error::Result;
 
 use super::client::Client;
-use super::getters;
 use super::lock::Lock;
+use super::recipes::{DoubleBarrier, Job, LeaderLatch, Share};
+use super::services::{self, Services};
 use super::transaction::Transaction;
 use super::view::View;
+use super::watch::{self, Subscription, Watch};
+use super::{flags, getters};
+use crate::engine::arguments::Id;
 use crate::engine::class::Class;
 use crate::engine::convert::Type;
 use crate::engine::interface::{self, Signatures};
@@ -19,8 +26,16 @@ const READER: &str = r"Cfgstore\ReaderInterface";
 const CLIENT: &str = r"Cfgstore\ClientInterface";
 pub const LOCK: &str = r"Cfgstore\LockInterface";
 const TRANSACTION: &str = r"Cfgstore\TransactionInterface";
+const EXTENDED_READER: &str = r"Cfgstore\ExtendedReaderInterface";
+const EXTENDED_CLIENT: &str = r"Cfgstore\ExtendedClientInterface";
+const WATCH: &str = r"Cfgstore\WatchInterface";
+const SUBSCRIPTION: &str = r"Cfgstore\SubscriptionInterface";
+const LEADER_LATCH: &str = r"Cfgstore\LeaderLatchInterface";
+const DOUBLE_BARRIER: &str = r"Cfgstore\DoubleBarrierInterface";
+const JOB: &str = r"Cfgstore\JobInterface";
+const SHARE: &str = r"Cfgstore\ShareInterface";
+const SERVICES: &str = r"Cfgstore\ServicesInterface";
 
-/// A further method, such as `cacheKey`, would break the classes with which applications implement the interface.
 const READER_METHODS: [&str; 12] = [
     "get",
     "getInt",
@@ -68,7 +83,32 @@ const CLIENT_METHODS: [(&str, Option<Type>); 28] = [
     ("endRequest", None),
 ];
 
-/// A further method, such as `propose`, would break the classes with which applications implement the interface.
+/// The methods that `ExtendedClientInterface` adds, and those whose return type it narrows.
+const EXTENDED_CLIENT_METHODS: [(&str, Option<Type>); 10] = [
+    ("setSubject", None),
+    ("services", Some(Type::class(SERVICES))),
+    ("share", Some(Type::class(SHARE))),
+    ("withPrefix", Some(Type::class(EXTENDED_CLIENT))),
+    ("view", Some(Type::class(EXTENDED_READER))),
+    ("watch", Some(Type::class(WATCH))),
+    ("subscribe", Some(Type::class(SUBSCRIPTION))),
+    ("leaderLatch", Some(Type::class(LEADER_LATCH))),
+    ("doubleBarrier", Some(Type::class(DOUBLE_BARRIER))),
+    ("takeJob", Some(nullable(JOB))),
+];
+
+const SERVICES_METHODS: [(&str, Option<Type>); 9] = [
+    ("find", None),
+    ("pick", None),
+    ("register", None),
+    ("deregister", None),
+    ("heartbeat", None),
+    ("maintain", None),
+    ("pending", None),
+    ("local", None),
+    ("watch", Some(Type::class("Iterator"))),
+];
+
 const TRANSACTION_METHODS: [(&str, Option<Type>); 9] = [
     ("ifRevision", None),
     ("ifExists", None),
@@ -86,6 +126,7 @@ pub fn register() -> Result<()> {
     let reads: Signatures = || {
         getters::signatures::<View>()
             .into_iter()
+            .chain(flags::signatures::<View>())
             .chain(methods::<View>())
             .collect()
     };
@@ -97,17 +138,55 @@ pub fn register() -> Result<()> {
     interface::register(LOCK, methods::<Lock>, None)?;
     interface::register(TRANSACTION, methods::<Transaction>, Some(&TRANSACTION_METHODS))?;
     interface::register(CLIENT, methods::<Client>, Some(&CLIENT_METHODS))?;
+    let added_reads = ["cacheKey", "flag", "flagDetails"].map(|name| (name, None));
+    flags::complete(interface::register(EXTENDED_READER, reads, Some(&added_reads))?);
+    let client = interface::register(EXTENDED_CLIENT, methods::<Client>, Some(&EXTENDED_CLIENT_METHODS))?;
+    client.widen_parameter("setSubject", 0, Id::SCALARS);
+    interface::register(WATCH, methods::<Watch>, Some(&[("position", None)]))?;
+    let subscription: Signatures = || {
+        once(watch::stream_method())
+            .chain(methods::<Subscription>())
+            .collect()
+    };
+    interface::register(SUBSCRIPTION, subscription, None)?;
+    let latch = [("awaitLeadership", Some(nullable(LOCK))), ("close", None)];
+    interface::register(LEADER_LATCH, methods::<LeaderLatch>, Some(&latch))?;
+    interface::register(DOUBLE_BARRIER, methods::<DoubleBarrier>, None)?;
+    interface::register(JOB, methods::<Job>, None)?;
+    interface::register(SHARE, methods::<Share>, None)?;
+    let services: Signatures = || services::raw_methods().chain(methods::<Services>()).collect();
+    interface::register(SERVICES, services, Some(&SERVICES_METHODS))?;
+    // The engine checks return types at once, so each type comes before those whose methods return it.
     for (class, parent) in [
         (CLIENT, READER),
         (CLIENT, "ArrayAccess"),
-        (View::CLASS_NAME, READER),
+        (WATCH, "Iterator"),
+        (EXTENDED_READER, READER),
+        (EXTENDED_CLIENT, CLIENT),
+        (EXTENDED_CLIENT, EXTENDED_READER),
+        (View::CLASS_NAME, EXTENDED_READER),
         (Lock::CLASS_NAME, LOCK),
         (Transaction::CLASS_NAME, TRANSACTION),
+        (Watch::CLASS_NAME, WATCH),
+        (Subscription::CLASS_NAME, SUBSCRIPTION),
+        (LeaderLatch::CLASS_NAME, LEADER_LATCH),
+        (DoubleBarrier::CLASS_NAME, DOUBLE_BARRIER),
+        (Job::CLASS_NAME, JOB),
+        (Share::CLASS_NAME, SHARE),
+        (Services::CLASS_NAME, SERVICES),
         (Client::CLASS_NAME, CLIENT),
+        (Client::CLASS_NAME, EXTENDED_CLIENT),
     ] {
         interface::implement(Class::named(class), Class::named(parent));
     }
     Ok(())
+}
+
+const fn nullable(class: &'static str) -> Type {
+    Type {
+        mask: Type::NULL,
+        class: Some(class),
+    }
 }
 
 fn methods<T: RegisteredClass>() -> Vec<FunctionBuilder<'static>> {

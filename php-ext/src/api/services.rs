@@ -46,16 +46,19 @@ pub struct Services {
     pending: RefCell<Option<String>>,
 }
 
-fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
+pub fn raw_methods() -> impl Iterator<Item = FunctionBuilder<'static>> {
     let maintain = FunctionBuilder::new("maintain", maintain)
         .arg(Arg::new("id", DataType::String))
         .arg(Arg::new("reason", DataType::String).allow_null())
         .not_required()
         .returns(DataType::Void, false, false);
-    (lookup::signatures().into_iter().chain([maintain]))
-        .fold(private_constructor(builder), |builder, method| {
-            builder.method(method, MethodFlags::Public)
-        })
+    lookup::signatures().into_iter().chain([maintain])
+}
+
+fn add_raw_methods(builder: ClassBuilder) -> ClassBuilder {
+    raw_methods().fold(private_constructor(builder), |builder, method| {
+        builder.method(method, MethodFlags::Public)
+    })
 }
 
 #[inline(always)]

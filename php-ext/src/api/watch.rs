@@ -262,8 +262,12 @@ impl Subscription {
 }
 
 /// `stream()` returns a resource. PHP has no declaration for that type, but `#[php_impl]` always adds one.
+pub fn stream_method() -> FunctionBuilder<'static> {
+    FunctionBuilder::new("stream", stream)
+}
+
 fn add_stream_method(builder: ClassBuilder) -> ClassBuilder {
-    class::private_constructor(builder).method(FunctionBuilder::new("stream", stream), MethodFlags::Public)
+    class::private_constructor(builder).method(stream_method(), MethodFlags::Public)
 }
 
 extern "C" fn stream(frame: &mut ExecuteData, result: &mut Zval) {

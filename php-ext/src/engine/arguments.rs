@@ -202,6 +202,27 @@ impl<'a, T: Parameter<'a>> FromZvalMut<'a> for Nullable<T> {
     }
 }
 
+/// A required `Stringable|string|int`, as text. `Class::widen_parameter` must add [`Id::SCALARS`] to its type.
+pub struct Id<'a>(pub &'a [u8]);
+
+impl Id<'_> {
+    pub const SCALARS: u32 = Type::STRING | Type::INT;
+}
+
+impl<'a> FromZvalMut<'a> for Id<'a> {
+    const TYPE: DataType = DataType::object("Stringable");
+
+    fn from_zval_mut(argument: &'a mut Zval) -> Option<Self> {
+        if Type::allows(Type::INT | Type::OBJECT, argument) {
+            let (position, mut text) = (position(argument), ptr::null_mut());
+            // SAFETY: both pointers are valid, and the argument belongs to the running call. The engine converts
+            // it in place, or leaves it for `Text` to reject.
+            unsafe { sys::zend_parse_arg_str_weak(argument, &raw mut text, position) };
+        }
+        Text::from_zval_mut(argument).map(|text| Id(text.0))
+    }
+}
+
 /// A class whose objects can be arguments.
 pub trait Passed: RegisteredClass {
     /// The declared type. It is wider than the class, so that the method can be a part of an interface.

@@ -100,6 +100,7 @@ unsafe extern "C" {
     pub fn zend_parse_arg_double_slow(argument: *mut Zval, result: *mut f64, number: u32) -> bool;
     pub fn zend_parse_arg_long_slow(argument: *mut Zval, result: *mut i64, number: u32) -> bool;
     pub fn zend_parse_arg_str_slow(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
+    pub fn zend_parse_arg_str_weak(argument: *mut Zval, result: *mut *mut ZendStr, number: u32) -> bool;
     pub fn zend_string_hash_func(string: *mut ZendStr) -> u64;
     pub fn zend_unregister_ini_entries(module: c_int);
     pub fn zend_update_property(

@@ -4,8 +4,8 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake;
 
-use Cfgstore\ClientInterface;
 use Cfgstore\Exception\InvalidArgumentException;
+use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\Internal\Check;
 use Cfgstore\Fake\Internal\Directory;
 use Cfgstore\Fake\Internal\Json;
@@ -35,7 +35,7 @@ use Cfgstore\SubjectCookie;
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
  * neither Client nor cfgstore_get(), so that a host without the extension fails and does not run on made-up values.
  */
-final class FakeClient implements ClientInterface
+final class FakeClient implements ExtendedClientInterface
 {
     use Reads;
     use Recipes;
@@ -221,9 +221,9 @@ final class FakeClient implements ClientInterface
     }
 
     /** The fake has no releases, so the subject has no effect. */
-    public function setSubject(string $subject): void
+    public function setSubject(\Stringable|string|int $subject): void
     {
-        Check::size('the subject', strlen($subject), SubjectCookie::MAX_BYTES);
+        Check::size('the subject', strlen((string) $subject), SubjectCookie::MAX_BYTES);
     }
 
     public function endRequest(bool $failed = false): void

@@ -4,12 +4,13 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake;
 
+use Cfgstore\DoubleBarrierInterface;
 use Cfgstore\Exception\TimeoutException;
 use Cfgstore\Fake\Internal\Line;
 use Cfgstore\Fake\Internal\Make;
 
 /** See Cfgstore\DoubleBarrier. */
-final class FakeDoubleBarrier
+final class FakeDoubleBarrier implements DoubleBarrierInterface
 {
     /** @internal */
     public function __construct(public readonly FakeLock $lock)

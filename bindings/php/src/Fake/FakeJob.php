@@ -6,9 +6,10 @@ namespace Cfgstore\Fake;
 
 use Cfgstore\Fake\Internal\Json;
 use Cfgstore\Fake\Internal\Line;
+use Cfgstore\JobInterface;
 
 /** See Cfgstore\Job. */
-final class FakeJob
+final class FakeJob implements JobInterface
 {
     private bool $isCompleted = false;
 

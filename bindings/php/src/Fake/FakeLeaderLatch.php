@@ -5,9 +5,10 @@ declare(strict_types=1);
 namespace Cfgstore\Fake;
 
 use Cfgstore\Fake\Internal\Line;
+use Cfgstore\LeaderLatchInterface;
 
 /** See Cfgstore\LeaderLatch. */
-final class FakeLeaderLatch
+final class FakeLeaderLatch implements LeaderLatchInterface
 {
     /** @internal */
     public function __construct(private readonly FakeLock $lock)

@@ -11,9 +11,10 @@ use Cfgstore\Fake\Internal\Instance;
 use Cfgstore\Fake\Internal\Json;
 use Cfgstore\Fake\Internal\Query;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\ServicesInterface;
 
 /** See Cfgstore\Services. The fake has one host, in one data centre. */
-final class FakeServices
+final class FakeServices implements ServicesInterface
 {
     private const DATACENTER = 'dc1';
 
@@ -22,12 +23,6 @@ final class FakeServices
     {
     }
 
-    /**
-     * @param list<string>               $tags
-     * @param array<mixed>|null          $check
-     * @param array<string, string>|null $meta
-     * @param array<string, int>|null    $weights
-     */
     public function register(
         string $name,
         int $port = 0,
@@ -80,7 +75,6 @@ final class FakeServices
         return null;
     }
 
-    /** @return list<array<string, mixed>> */
     public function local(): array
     {
         $instances = $this->store->access(static fn (State $state): array => $state->instances);
@@ -89,11 +83,6 @@ final class FakeServices
         return array_map($describe, array_values($instances));
     }
 
-    /**
-     * @param list<string> $tags
-     *
-     * @return list<array<string, mixed>>
-     */
     public function find(
         string $name,
         array $tags = [],
@@ -111,11 +100,6 @@ final class FakeServices
         return array_map(static fn (array $instance): array => $instance + ['datacenter' => self::DATACENTER], $found);
     }
 
-    /**
-     * @param list<string> $tags
-     *
-     * @return array<string, mixed>|null
-     */
     public function pick(string $name, array $tags = [], string $datacenter = '', bool $fallback = false): ?array
     {
         $found = $this->find($name, $tags, false, $datacenter, $fallback);
@@ -131,7 +115,6 @@ final class FakeServices
         return null;
     }
 
-    /** @param list<string> $tags */
     public function watch(string $name, array $tags = [], bool $all = false, ?float $timeout = null): FakeServiceWatch
     {
         return new FakeServiceWatch($this->store, new Query($name, $tags, $all), $timeout ?? INF);

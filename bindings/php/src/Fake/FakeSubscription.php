@@ -13,9 +13,10 @@ use Cfgstore\Fake\Internal\Json;
 use Cfgstore\Fake\Internal\Layers;
 use Cfgstore\Fake\Internal\Make;
 use Cfgstore\Fake\Internal\State;
+use Cfgstore\SubscriptionInterface;
 
 /** See Cfgstore\Subscription. */
-final class FakeSubscription
+final class FakeSubscription implements SubscriptionInterface
 {
     /** @var list<Change> The undelivered changes of the revision before $nextRevision. */
     private array $pending = [];

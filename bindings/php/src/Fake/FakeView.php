@@ -4,13 +4,13 @@ declare(strict_types=1);
 
 namespace Cfgstore\Fake;
 
+use Cfgstore\ExtendedReaderInterface;
 use Cfgstore\Fake\Internal\Layers;
 use Cfgstore\Fake\Internal\Reads;
 use Cfgstore\Fake\Internal\State;
-use Cfgstore\ReaderInterface;
 
 /** See Cfgstore\View. */
-final class FakeView implements ReaderInterface
+final class FakeView implements ExtendedReaderInterface
 {
     use Reads;
 

@@ -6,13 +6,10 @@ namespace Cfgstore\Fake;
 
 use Cfgstore\Change;
 use Cfgstore\Fake\Internal\Check;
+use Cfgstore\WatchInterface;
 
-/**
- * See Cfgstore\Watch.
- *
- * @implements \Iterator<int, Change>
- */
-final class FakeWatch implements \Iterator
+/** See Cfgstore\Watch. */
+final class FakeWatch implements WatchInterface
 {
     private ?Change $current = null;
     private float $deadline = 0.0;

@@ -21,7 +21,7 @@ final class Provider extends AbstractProvider
 {
     protected static string $NAME = 'cfgstore';
 
-    /** @param ReaderInterface $reader One that has flagDetails(): a client, a view, the fake or Symfony's service. */
+    /** @param ReaderInterface $reader It must have flagDetails(), as every ExtendedReaderInterface does. */
     public function __construct(private readonly ReaderInterface $reader)
     {
     }

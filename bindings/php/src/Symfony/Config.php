@@ -8,17 +8,18 @@ use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\Entry;
 use Cfgstore\Exception\ExceptionInterface;
+use Cfgstore\ExtendedReaderInterface;
 use Cfgstore\FlagDetails;
 use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Profiler\ReadLog;
 
 /**
- * The service behind ReaderInterface. During a request or a message it reads from one view, which it takes at the first
- * read. At other times it reads from the client, and so follows the store.
+ * The service behind both reader interfaces. During a request or a message it reads from one view, which it takes at
+ * the first read. At other times it reads from the client, and so follows the store.
  *
  * The getters pass on only the arguments that they were given, because an omitted default differs from null.
  */
-final class Config implements ReaderInterface
+final class Config implements ExtendedReaderInterface
 {
     private bool $holding = false;
     private ?ReaderInterface $view = null;
@@ -88,13 +89,11 @@ final class Config implements ReaderInterface
         return $this->reader(null)->revision();
     }
 
-    /** See Cfgstore\Client::cacheKey(). */
     public function cacheKey(): string
     {
         return Connection::cacheKey($this->reader(null));
     }
 
-    /** See Cfgstore\Client::flag(). */
     public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed
     {
         return $this->flags($name)->flag($name, $default, $context);

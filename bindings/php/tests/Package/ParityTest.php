@@ -6,6 +6,7 @@ namespace Cfgstore\Tests\Package;
 
 use Cfgstore\Client;
 use Cfgstore\ClientInterface;
+use Cfgstore\ExtendedClientInterface;
 use Cfgstore\Fake\FakeClient;
 use Cfgstore\Fake\Store as FakeStore;
 use Cfgstore\Tests\Support\Store;
@@ -184,7 +185,7 @@ final class ParityTest extends TestCase
             array_push($flags, "{\"state\":\"ENABLED\",$rest}", "{\"state\":\"DISABLED\",$rest}");
         }
         $flags[] = '{"state":"DISABLED","variants":{"a":1},"targeting":{"if":[true,"a"]}}';
-        $this->compare(function (Client|FakeClient $root, \Closure $layered) use ($flags) {
+        $this->compare(function (ExtendedClientInterface $root, \Closure $layered) use ($flags) {
             $write = $root->transaction()->put('top/flags/merged', ['state' => 'ENABLED']);
             $valid = ['state' => 'ENABLED', 'variants' => ['a' => 1], 'defaultVariant' => 'a'];
             $write->put('base/flags/merged', $valid)->put('base/flags/later', $valid);
@@ -207,6 +208,8 @@ final class ParityTest extends TestCase
             foreach ([0, 4096, 4097] as $bytes) {
                 yield "subject of $bytes bytes" => fn () => $root->setSubject(str_repeat('s', $bytes));
             }
+            yield 'an integer as the subject' => fn () => $root->setSubject(42);
+            yield 'a Stringable as the subject' => fn () => $root->setSubject(new \SplFileInfo('42'));
         });
     }
 
@@ -227,7 +230,7 @@ final class ParityTest extends TestCase
 
     public function testServices(): void
     {
-        $this->compare(function (Client|FakeClient $client) {
+        $this->compare(function (ExtendedClientInterface $client) {
             $services = $client->services();
             $anywhere = fn (array $list) => array_map(fn ($one) => array_replace($one, ['host' => '']), $list);
             $checks = [['ttl' => '10m', 'name' => 'n', 'notes' => '0'], ['ttl' => '600', 'id' => '7']];

@@ -11,7 +11,7 @@ use Cfgstore\Exception\TypeException;
 use Cfgstore\FlagDetails;
 
 /**
- * The methods of ReaderInterface, for FakeClient and FakeView. The number of arguments tells if there is a default.
+ * The reads of FakeClient and FakeView. The number of arguments tells if there is a default.
  *
  * @internal
  */

@@ -6,6 +6,7 @@ namespace Cfgstore\Fake\Internal;
 
 use Cfgstore\Exception\LockBusyException;
 use Cfgstore\Exception\TimeoutException;
+use Cfgstore\Exception\UnsupportedException;
 use Cfgstore\Fake\FakeDoubleBarrier;
 use Cfgstore\Fake\FakeJob;
 use Cfgstore\Fake\FakeLeaderLatch;
@@ -96,6 +97,11 @@ trait Recipes
     public function countJobs(string $queue): int
     {
         return count($this->inspect($this->line($queue, 'queue'))->jobs);
+    }
+
+    public function share(string $name, int $parts, int $standbys = 0, float $ttl = 10.0): never
+    {
+        throw new UnsupportedException('the fake store has no shared work; use a mock of Cfgstore\ShareInterface');
     }
 
     /** @param \Closure(Line, int): bool $rule */

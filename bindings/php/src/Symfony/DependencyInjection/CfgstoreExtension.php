@@ -6,6 +6,8 @@ namespace Cfgstore\Symfony\DependencyInjection;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
+use Cfgstore\ExtendedClientInterface;
+use Cfgstore\ExtendedReaderInterface;
 use Cfgstore\ReaderInterface;
 use Cfgstore\Symfony\Clients;
 use Cfgstore\Symfony\Config;
@@ -44,12 +46,14 @@ final class CfgstoreExtension extends Extension
             ),
         ]);
         foreach (['cfgstore.client' => 'open', 'cfgstore.state' => 'state'] as $id => $method) {
-            $container->register($id, ClientInterface::class)
+            $container->register($id, ExtendedClientInterface::class)
                 ->setFactory([new Reference('cfgstore.clients'), $method])
                 ->setPublic(true);
         }
-        $container->setAlias(ClientInterface::class, 'cfgstore.client');
-        $container->registerAliasForArgument('cfgstore.state', ClientInterface::class, 'state');
+        foreach ([ClientInterface::class, ExtendedClientInterface::class] as $type) {
+            $container->setAlias($type, 'cfgstore.client');
+            $container->registerAliasForArgument('cfgstore.state', $type, 'state');
+        }
 
         $client = new ServiceClosureArgument(new Reference('cfgstore.client'));
         $config = new Reference('cfgstore.config');
@@ -57,6 +61,7 @@ final class CfgstoreExtension extends Extension
 
         $container->register('cfgstore.config', Config::class)->setArguments([$client])->setPublic(true);
         $container->setAlias(ReaderInterface::class, 'cfgstore.config');
+        $container->setAlias(ExtendedReaderInterface::class, 'cfgstore.config');
         $container->setAlias(Config::class, 'cfgstore.config');
 
         $container->register('cfgstore.env_var_processor', EnvVarProcessor::class)

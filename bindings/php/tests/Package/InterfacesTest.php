@@ -1,0 +1,66 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Tests\Package;
+
+use Cfgstore\Client;
+use Cfgstore\ExtendedClientInterface;
+use Cfgstore\Fake\FakeClient;
+use PHPUnit\Framework\TestCase;
+
+final class InterfacesTest extends TestCase
+{
+    /** The public methods that are in no interface, by the reason. */
+    private const LEFT_OUT = [
+        'administration, which needs a real store' => [
+            'Client' => 'history rollback previewRollback diff blame setRetention removeRetention retention
+                bindSchema bindSealed unbindSchema schemas checkSchema checkValue
+                changeSet changeSets protect unprotect protection
+                setNotification removeNotification notifications deadLetters retryDeadLetters call',
+            'Transaction' => 'propose',
+        ],
+        "diagnosis of a host's agent, which the fake does not have" => ['Client' => 'status'],
+        'controls for tests' => ['FakeClient' => 'fromDirectory advance now putFlag'],
+        'internal to the fake' => ['FakeLock' => 'await', 'FakeTransaction' => 'commitTo'],
+    ];
+
+    public function testEveryPublicMethodIsInAnInterfaceOrHasAReason(): void
+    {
+        $expected = [];
+        foreach (self::LEFT_OUT as $classes) {
+            foreach ($classes as $class => $methods) {
+                array_push($expected, ...preg_filter('/^/', "$class::", preg_split('/\s+/', $methods)));
+            }
+        }
+        $this->assertEqualsCanonicalizing($expected, array_unique([
+            ...self::missing(Client::class, ExtendedClientInterface::class),
+            ...self::missing(FakeClient::class, ExtendedClientInterface::class),
+        ]));
+    }
+
+    /** Returns the methods of a class, and of the objects that it returns, that a caller of $declared cannot see. */
+    private static function missing(string $class, string $declared): array
+    {
+        self::assertTrue(is_a($class, $declared, true), "$class is no $declared");
+        $missing = [];
+        foreach (preg_grep('/^__/', get_class_methods($class), PREG_GREP_INVERT) as $method) {
+            if (!interface_exists($declared) || !method_exists($declared, $method)) {
+                $missing[] = (new \ReflectionClass($class))->getShortName() . "::$method";
+                continue;
+            }
+            $result = self::result($class, $method);
+            if ($result === $class) {
+                self::assertContains(self::result($declared, $method), [$declared, 'static']);
+            } elseif (class_exists($result) && $declaredResult = self::result($declared, $method)) {
+                array_push($missing, ...self::missing($result, $declaredResult));
+            }
+        }
+        return $missing;
+    }
+
+    private static function result(string $class, string $method): string
+    {
+        return ltrim((string) (new \ReflectionMethod($class, $method))->getReturnType(), '?');
+    }
+}
