@@ -7,6 +7,8 @@ namespace Cfgstore\Laravel;
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
 use Cfgstore\Exception\InvalidArgumentException;
+use Cfgstore\ExtendedClientInterface;
+use Cfgstore\ExtendedReaderInterface;
 use Cfgstore\Fake\Setting;
 use Cfgstore\Laravel\Cache\Store;
 use Cfgstore\Laravel\Import\ImportCommand;
@@ -35,8 +37,12 @@ final class CfgstoreServiceProvider extends ServiceProvider
         });
         Facade::clearResolvedInstance('config');
         // The old repository still exists only if an earlier provider has kept it.
-        if ($old?->get() !== null && $old->get() !== $new) {
-            ReplacedRepository::connect($this->app, $old->get(), $new);
+        $isKept = $old?->get() !== null && $old->get() !== $new;
+        if ($isKept && ReplacedRepository::connect($this->app, $old->get(), $new)) {
+            Warning::log(
+                'A package has kept the config repository from before CfgstoreServiceProvider, and sees no stored '
+                . 'values. Add it to "dont-discover" in composer.json, and register its provider in the application.',
+            );
         }
         // Pennant merges its default stores only if there are none, so ours must come after its register().
         $this->app->booting($this->addPennantStore(...));
@@ -63,6 +69,8 @@ final class CfgstoreServiceProvider extends ServiceProvider
         $source = new Source($settings, held: !$console);
         $app->instance(Source::class, $source);
         $app->bind(ClientInterface::class, static fn (): ClientInterface => $source->client());
+        $app->alias(ClientInterface::class, ExtendedClientInterface::class);
+        $app->alias(ClientInterface::class, ExtendedReaderInterface::class);
         $app->extend('cache', fn (object $cache): object => $this->addCacheDriver($cache, $source));
 
         if ($console || \PHP_SAPI === 'frankenphp') {

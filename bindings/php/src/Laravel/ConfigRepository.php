@@ -21,7 +21,7 @@ use Illuminate\Support\Arr;
  * - config('shop') includes the file and the keys `shop`, `shop/*` and `shop.*`. The longer key is applied last,
  *   whichever layer it is in.
  * - A stored map is merged at every depth. A list, scalar or null replaces: `[]` empties a value, and `{}` changes
- *   nothing.
+ *   nothing. A `[]` that empties a map is reported in the log.
  * - set(), push() and config([...]) replace a path in this process, and store nothing. A worker keeps the value, so a
  *   provider that copies a value this way copies it once.
  * - The defaults of mergeConfigFrom() count as a file. So does what a provider sets before ours is registered.
@@ -39,6 +39,8 @@ class ConfigRepository extends Repository
     private array $results = [];
     /** @var array<array-key, array<array-key, true>> The keys that were given to set(), by section. */
     private array $overridden = [];
+    /** See shareItemsWith(). */
+    private ?Repository $replaced = null;
 
     /** @param array<string, mixed> $items */
     public function __construct(#[\SensitiveParameter] array $items, private Source $source)
@@ -50,7 +52,16 @@ class ConfigRepository extends Repository
     /** Octane clones the repository for each request. */
     public function __clone()
     {
+        $this->adoptChanges();
+        $this->replaced = null;
         $this->source->attach($this);
+    }
+
+    /** @return array<string, mixed> */
+    public function all()
+    {
+        $this->adoptChanges();
+        return $this->items;
     }
 
     public function get($key, $default = null): mixed
@@ -67,7 +78,7 @@ class ConfigRepository extends Repository
             return $this->results[$key] ?? $this->find($key, $default);
         }
         return match (true) {
-            $key === null => $this->items,
+            $key === null => $this->all(),
             \is_array($key) => $this->getMany($key),
             default => $this->find((string) $key, $default),
         };
@@ -96,7 +107,11 @@ class ConfigRepository extends Repository
 
     public function set($key, #[\SensitiveParameter] $value = null): void
     {
+        $this->adoptChanges();
         parent::set($key, $value);
+        if ($this->replaced !== null) {
+            $this->replaced->items = $this->items;
+        }
         $this->results = [];
         $overrides = !\is_array($value) || !Caller::isMergingDefaults();
         foreach (\is_array($key) ? array_keys($key) : [$key] as $path) {
@@ -124,8 +139,53 @@ class ConfigRepository extends Repository
         $this->sections = $this->results = [];
     }
 
+    /**
+     * Makes set() on either repository visible in both.
+     *
+     * The other one gets no stored values. Its items must be a plain array, and filling that would read every section,
+     * so that each request would count in every release. A reference to the items would be shared with its clones.
+     *
+     * @internal
+     */
+    public function shareItemsWith(Repository $replaced): void
+    {
+        $this->replaced = $replaced;
+        $this->forgetReads();
+    }
+
+    private function adoptChanges(): void
+    {
+        $items = $this->replaced->items ?? $this->items;
+        // PHP compares an array with its unchanged copy in constant time.
+        if ($items !== $this->items) {
+            $this->markOverridden($this->items, $items, []);
+            $this->items = $items;
+            $this->forgetReads();
+        }
+    }
+
+    /** @param list<array-key> $path */
+    private function markOverridden(mixed $old, mixed $new, array $path): void
+    {
+        $old ??= [];
+        $isExtendedMap = \is_array($old) && \is_array($new) && !\array_is_list($new) && !\array_diff_key($old, $new);
+        if ($path !== [] && !$isExtendedMap) {
+            $this->overridden[$path[0]][\implode('.', $path)] = true;
+            return;
+        }
+        foreach ($new as $name => $value) {
+            if (!\array_key_exists($name, $old) || $old[$name] !== $value) {
+                $this->markOverridden($old[$name] ?? null, $value, [...$path, $name]);
+            }
+        }
+    }
+
     private function find(string $key, mixed $default): mixed
     {
+        // The other repository can change at any time, so no result is remembered.
+        if ($isShared = $this->replaced !== null) {
+            $this->adoptChanges();
+        }
         // mergeConfigFrom() writes back what it reads, and always passes this default.
         if ($default === [] && Caller::isMergingDefaults()) {
             return parent::get($key, $default);
@@ -146,7 +206,7 @@ class ConfigRepository extends Repository
                 return $default instanceof \Closure ? $default() : $default;
             }
         }
-        if (\is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
+        if (!$isShared && \is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
             $this->results[$key] = $value;
         }
         return $value;
@@ -225,7 +285,7 @@ class ConfigRepository extends Repository
         if (!\is_array($old) || !\is_array($new) || \array_is_list($old)) {
             return $new;
         }
-        if (\array_is_list($new) && ($this->source->isList($key, $path) ?? $new !== [])) {
+        if (\array_is_list($new) && ($this->source->replacesMap($key, $path) ?? $new !== [])) {
             return $new;
         }
         foreach ($new as $name => $value) {

@@ -125,17 +125,22 @@ final class Source
     }
 
     /**
-     * Returns whether a part of a key that read() has returned is a list in JSON, or null if it is gone. PHP decodes
-     * `{}` and `[]` alike.
+     * Returns whether a part of a key that read() has returned is a list in JSON, and so replaces a map, or null if it
+     * is gone. PHP decodes `{}` and `[]` alike. An empty list is logged, because PHP also writes an empty map that way.
      *
      * @param list<array-key> $path
      */
-    public function isList(string $key, array $path): ?bool
+    public function replacesMap(string $key, array $path): ?bool
     {
-        foreach (Connection::documents($this->settings, $this->view, $key) as $bytes) {
+        foreach (Connection::documents($this->settings, $this->view, $key) as $layer => $bytes) {
             $value = json_decode($bytes);
             foreach ($path as $name) {
                 $value = ((array) $value)[$name] ?? null;
+            }
+            if ($value === []) {
+                $fields = array_map(static fn (int|string $name): string => addcslashes("$name", '.\\'), $path);
+                $quoted = "'" . str_replace("'", "'\\''", implode('.', [$layer . $key, ...$fields])) . "'";
+                Warning::log("A stored [] hides a map of config(). If that is not intended, run: cfgctl unset $quoted");
             }
             if ($value !== null) {
                 return is_array($value);

@@ -153,7 +153,9 @@ final class ConfigTest extends ShopTestCase
             $seen = [Config::get("shop.theme.colour")];
             Cfgstore::put("shop/theme/colour", "green");
             $seen[] = config("shop.theme.colour");
-            $seen[] = app(\Cfgstore\ClientInterface::class) === $fake;
+            $seen[] = app(\Cfgstore\ClientInterface::class) === $fake
+                && app(\Cfgstore\ExtendedClientInterface::class) === $fake
+                && app(\Cfgstore\ExtendedReaderInterface::class) === $fake;
             $seen[] = [Cache::lock("a", 60)->get(), Cache::lock("a", 60)->get()];
             config(["shop.theme.font" => "set"]);
             Cfgstore::fake(["shop/theme/font" => "stored"]);

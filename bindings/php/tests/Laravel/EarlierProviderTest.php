@@ -9,14 +9,14 @@ use Cfgstore\Tests\Support\Php;
 /** A package that is registered before ours may keep Laravel's own repository. */
 final class EarlierProviderTest extends ShopTestCase
 {
-    public function testEveryHolderReadsAndWritesTheOneConfiguration(): void
+    public function testServicesReadTheStoreAndEveryHolderSharesWhatIsSet(): void
     {
         $this->store->put('/shop/prod/session/driver', 'cookie');
         $seen = self::withEarlierProvider($this->shop)->run('
             [$provider, $session] = [app()->getProvider(Illuminate\Earlier::class), app("session")];
             $seen = [$session->getDefaultDriver(), $provider->config()->all() === config()->all()];
             foreach (["closure" => app("held")(), "readonly" => $provider->fixed] as $name => $held) {
-                $seen[$name] = [$held->get("session.driver"), $held["session"], $held->get("session.none", 1)];
+                $seen[$name] = [$held->get("session.none", 1)];
                 config(["$name.list" => [1], "$name.null" => null]);
                 $held->push("$name.list", 2);
                 $held->set(["$name.a.b" => 3, "top$name" => 4]);
@@ -26,15 +26,40 @@ final class EarlierProviderTest extends ShopTestCase
             config(["session.driver" => "array"]);
             return [...$seen, $session->getDefaultDriver(), $provider->fixed->get("session.driver")];');
         $written = [['list' => [1, 2], 'null' => null, 'a' => ['b' => 3]], 4, ['a' => 5], true];
-        $held = ['cookie', ['driver' => 'cookie'], 1, $written];
+        $held = [1, $written];
         $this->assertSame(['cookie', true, 'closure' => $held, 'readonly' => $held, 'array', 'array'], $seen);
     }
 
-    public function testHoldersFollowAFake(): void
+    public function testAKeptRepositoryFulfilsLaravelsContractAndIsReported(): void
     {
-        $this->assertSame(['array', 'array'], self::withEarlierProvider(new Shop(Php::withoutExtension(), ''))->run('
+        $this->store->put('/shop/prod/shop/theme', ['colour' => 'red', 'font' => 'mono']);
+        $seen = self::withEarlierProvider($this->shop)->run('
+            $held = app("held")();
+            $seen = [config("shop.theme.colour")];
+            $held->set("shop.theme.colour", "green");
+            $seen[] = config("shop.theme.colour");
+            foreach ([clone $held, clone config()] as $clone) {
+                $clone->set("shop.theme.colour", "pink");
+            }
+            return [...$seen, config("shop.theme"), $held["shop.theme.colour"], $held->all() === config()->all()];');
+        $this->assertSame(['red', 'green', ['colour' => 'green', 'font' => 'mono'], 'green', true], $seen);
+        $this->assertStringContainsString('sees no stored values', $this->shop->read('storage/logs/laravel.log'));
+    }
+
+    public function testNothingIsReportedIfEveryHolderGetsTheNewRepository(): void
+    {
+        $provider = self::withEarlierProvider($this->shop)->read('config/earlier.php');
+        $provider = str_replace(['readonly', 'fn () => $config'], ['', '1'], $provider);
+        file_put_contents("{$this->shop->path}/config/earlier.php", $provider);
+        $this->assertTrue($this->shop->run('return app()->getProvider("Illuminate\Earlier")->fixed === config();'));
+        $this->assertFileDoesNotExist("{$this->shop->path}/storage/logs/laravel.log");
+    }
+
+    public function testServicesFollowAFake(): void
+    {
+        $this->assertSame('array', self::withEarlierProvider(new Shop(Php::withoutExtension(), ''))->run('
             Cfgstore::fake(["session/driver" => "array"]);
-            return [app("session")->getDefaultDriver(), app("held")()->get("session.driver")];'));
+            return app("session")->getDefaultDriver();'));
     }
 
     public function testWithoutAHolderNobodyIsSearched(): void

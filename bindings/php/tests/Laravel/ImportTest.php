@@ -57,7 +57,7 @@ final class ImportTest extends ShopTestCase
         $this->assertStringNotContainsString('hunter', $output);
         $client = $this->store->client('/shop/prod/');
         $client->sync();
-        $this->assertSame(['float' => 1.0, 'empty' => [], 'a.b' => 1], array_slice($client->get('odd'), 0, -1));
+        $this->assertSame(['float' => 1.0, 'a.b' => 1], array_slice($client->get('odd'), 0, -1));
         $this->assertFalse($client->has('cfgstore') || $client->has('copy') || $client->has('app.providers'));
         $after = $this->shop->run('return array_map(config(...), ["app", "cache", "queue", "view", "widget"]);');
         $this->assertSame($before, $after);
@@ -67,6 +67,29 @@ final class ImportTest extends ShopTestCase
         $this->assertStringNotContainsString('hunter', $output);
         $client->sync();
         $this->assertSame('hunter1', $client->get('odd.dbPassword'));
+    }
+
+    public function testAStoredEmptyListThatHidesAMapIsLoggedOnceWithACommandThatRemovesIt(): void
+    {
+        $shop = new Shop($this->shop->env, 'CFGSTORE_LAYERS=/shop/prod/,/shop/base/');
+        $file = ['a.b' => ['options' => [1009 => 'ca.pem']], 'key' => ['x' => 1], 'map' => ['x' => 1], 'none' => []];
+        $shop->writeConfig('db', var_export($file, true));
+        $this->store->cfgctl('put', '/shop/base/db', '{"a.b": {"options": []}, "map": {}, "none": []}');
+        $this->store->cfgctl('put', '/shop/prod/db/key', '[]');
+        // The logger itself reads this section.
+        $this->store->cfgctl('put', '/shop/prod/logging/unused', '[]');
+        $logging = str_replace('return [', 'return ["unused" => ["x" => 1],', $shop->read('config/logging.php'));
+        file_put_contents("$shop->path/config/logging.php", $logging);
+        $this->assertSame([[], []], [$shop->config('db.key'), $shop->config('db')['a.b']['options']]);
+
+        preg_match_all("/cfgctl unset '(.*)'/", $shop->read('storage/logs/laravel.log'), $found);
+        $expected = ['/shop/base/db.a\.b.options', '/shop/prod/db/key', '/shop/prod/logging/unused'];
+        $this->assertEqualsCanonicalizing($expected, $found[1]);
+        foreach ($found[1] as $path) {
+            $this->store->cfgctl('unset', $path);
+        }
+        $this->store->client()->sync();
+        $this->assertSame($file, $shop->config('db'));
     }
 
     public function testLeavesOutSecretsOfManyFormsAndNulls(): void

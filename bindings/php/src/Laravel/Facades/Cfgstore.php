@@ -15,7 +15,7 @@ use Illuminate\Support\Facades\Facade;
 /**
  * The client of the application's prefix or layers.
  *
- * @mixin ClientInterface
+ * @mixin \Cfgstore\ExtendedClientInterface
  */
 final class Cfgstore extends Facade
 {

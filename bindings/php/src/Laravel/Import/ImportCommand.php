@@ -19,9 +19,9 @@ use Symfony\Component\Console\Output\OutputInterface;
  * It keeps members that only the store has, and shows no value of a sealed document. It fails if a document changes
  * while it asks, or cannot be rewritten exactly. Up to 128 documents and 1 MiB are one transaction.
  *
- * It leaves out nulls, closures, objects, binary strings, paths inside the application, and values that would have no
- * effect. Without --with-secrets, it also leaves out names such as `password`, `token` and `key`, bearer tokens,
- * webhooks, and URLs with a login or a token. With that option, it copies them without showing them.
+ * It leaves out nulls, empty arrays, closures, objects, binary strings, paths inside the application, and values that
+ * would have no effect. Without --with-secrets, it also leaves out names such as `password`, `token` and `key`, bearer
+ * tokens, webhooks, and URLs with a login or a token. With that option, it copies them without showing them.
  */
 final class ImportCommand extends Command
 {

@@ -52,6 +52,7 @@ final class Selection
             yield [$path, $value, $this->obstacle([$path, $value]) ?? match (true) {
                 !$this->withSecrets && self::isSecret($path, $value) => 'it looks like a secret',
                 $value === null => 'a stored null would hide what other hosts set in .env',
+                $value === [] => 'a stored empty array would hide what other hosts set in .env',
                 default => null,
             }];
         }
