@@ -1,16 +1,21 @@
 #!/usr/bin/env python3
 """Runs the linter of each language on the files that are not in older-files.txt, and the type checker on their source.
 
-usage: lint.py [ROOT]    ROOT is a git work tree (default: this one). Rust has clippy and rustfmt instead.
+usage: lint.py [--php-types] [ROOT]
+
+ROOT is a git work tree (default: this one). Rust has clippy and rustfmt instead.
+--php-types runs only PHP's type checker, Mago. It is a separate run, because compiling Mago takes minutes.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +25,14 @@ REPOSITORY = HERE.parent.parent
 TOOLS = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target")).resolve() / "lint"
 TEST = re.compile(r"(^|/)(tests?/|test[-_][^/]*$)|\.(test|spec)\.[^/]+$")
 SCRIPT_SUFFIXES = {"bash": ".sh", "sh": ".sh", "python3": ".py", "php": ".php", "node": ".js"}
+# The PHP files of this commit are older than the type checker, and are not rewritten for it.
+UNTYPED_PHP_COMMIT = "9c63514c"
+# The Debian suite of each framework, and the folder with its declarations.
+FRAMEWORKS = {
+    "laravel": ("trixie", "usr/share/php"),
+    "symfony": ("forky", "usr/share/php"),
+    "wordpress": ("trixie", "usr/share/wordpress"),
+}
 
 
 @dataclass
@@ -42,6 +55,10 @@ def installed(manifest: str, *commands: list[str | Path]) -> Path:
             subprocess.run(command, cwd=directory, check=True)
         done.write_text(wanted)
     return directory
+
+
+def output(*command: str | Path) -> str:
+    return subprocess.check_output(command, text=True).strip()
 
 
 def nearest(name: str, file: Path) -> Path | None:
@@ -79,6 +96,34 @@ def php(files: list[Path]) -> Iterator[Check]:
     for test in (file for file in files if file.suffix == ".phpt"):
         code = re.search(r"^--FILE--\n(.*?)(^--[A-Z_]+--$|\Z)", test.read_text(), re.MULTILINE | re.DOTALL)
         yield Check(f"phpcs {test}", [*phpcs, "-"], input=code[1] if code else "")
+
+
+def php_types(files: list[Path]) -> Iterator[Check]:
+    version = (HERE / "mago-version.txt").read_text().strip()
+    cargo: list[str | Path] = ["cargo", "install", "--locked", "--debug", "--root", ".", f"mago@{version}"]
+    cargo += [f"--config=profile.dev.{name}=false" for name in ("debug", "debug-assertions", "incremental")]
+    mago = installed("mago-version.txt", [*cargo, "--target-dir", "build"], ["rm", "-r", "build"]) / "bin/mago"
+    older = output("git", "-C", REPOSITORY, "ls-tree", "-r", "--name-only", UNTYPED_PHP_COMMIT).splitlines()
+    # The polyfill is generated from the extension's stub, which is older.
+    typed = [str(file) for file in source(files) if str(file) not in older and "polyfill" not in file.parts]
+    # The frameworks bring different versions of the same libraries, so each has its own run.
+    frameworks = {file: next((name for name in FRAMEWORKS if name in file.lower()), "") for file in typed}
+    for framework in sorted(set(frameworks.values())):
+        includes = [f"{REPOSITORY}/bindings/php/{name}" for name in ("src", "polyfill", "stubs")]
+        if framework:
+            suite, folder = FRAMEWORKS[framework]
+            includes.append(f"{output(REPOSITORY / 'scripts/fetch/get-framework.sh', framework, suite)}/{folder}")
+        else:
+            includes.append("/usr/share/php/Psr")
+        paths = [file for file in typed if frameworks[file] == framework]
+        settings = {
+            "php-version": "8.2",
+            "source": {"paths": paths, "includes": includes, "extensions": ["php", "inc"]},
+            "analyzer": {"check-missing-type-hints": True, "minimum-fail-level": "Warning"},
+        }
+        with tempfile.NamedTemporaryFile("w", suffix=".json") as config:
+            Path(config.name).write_text(json.dumps(settings))
+            yield Check(f"mago {framework}".strip(), [mago, "--config", config.name, "analyze"])
 
 
 def c(files: list[Path]) -> Iterator[Check]:
@@ -136,10 +181,11 @@ def passes(check: Check) -> bool:
 
 
 def main() -> int:
-    os.chdir(sys.argv[1] if len(sys.argv) > 1 else REPOSITORY)
+    os.chdir(next((argument for argument in sys.argv[1:] if argument != "--php-types"), REPOSITORY))
+    languages = {php_types: (".php", ".inc")} if "--php-types" in sys.argv else LANGUAGES
     files = new_files()
     results: list[bool] = []
-    for checks, suffixes in LANGUAGES.items():
+    for checks, suffixes in languages.items():
         if chosen := [file for file in files if suffix(file) in suffixes]:
             results += map(passes, checks(chosen))
     print(f"{results.count(True)} passed, {results.count(False)} failed")

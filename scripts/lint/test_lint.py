@@ -4,6 +4,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+import pytest
+
+LINT = Path(__file__).with_name("lint.py")
 # The path of a file, the check that must refuse it, and its clean and its faulty text.
 FILES = [
     ("tests/unused.py", "ruff", "def untyped(x):\n    return x\n", "import os\n"),
@@ -20,20 +23,20 @@ FILES = [
 OTHERS = {"go/go.mod": "module a\n\ngo 1.19\n", "web/tsconfig.json": "{}\n", "scripts/build/sbom.py": "import os\n"}
 
 
-def refusals(files):
+def refusals(files, *options):
     with tempfile.TemporaryDirectory() as root:
         subprocess.run(["git", "init", "-q", root], check=True)
         for name, text in {**OTHERS, **files}.items():
             Path(root, name).parent.mkdir(parents=True, exist_ok=True)
             Path(root, name).write_text(text)
-        result = subprocess.run([Path(__file__).with_name("lint.py"), root], text=True, stdout=subprocess.PIPE)
+        result = subprocess.run([LINT, *options, root], text=True, stdout=subprocess.PIPE)
     failed = {line[5:] for line in result.stdout.splitlines() if line.startswith("FAIL ")}
     assert result.returncode == bool(failed), result.stdout
     return failed
 
 
 def test_the_repository_is_clean():
-    assert subprocess.call([Path(__file__).with_name("lint.py")]) == 0
+    assert subprocess.call([LINT]) == 0
 
 
 def test_clean_files_pass():
@@ -42,3 +45,17 @@ def test_clean_files_pass():
 
 def test_each_tool_refuses_its_faulty_file():
     assert refusals({name: faulty for name, _, _, faulty in FILES}) == {check for _, check, _, _ in FILES}
+
+
+@pytest.mark.long
+def test_php_types_of_the_repository():
+    assert subprocess.call([LINT, "--php-types"]) == 0
+
+
+@pytest.mark.long
+def test_php_types_are_checked_only_in_new_source():
+    clean = "<?php function f(Cfgstore\\ExtendedClientInterface $client): int { return $client->revision(); }"
+    faulty = clean.replace("revision", "cacheKey")
+    assert not refusals({"a.php": clean, "tests/a.php": faulty, "examples/php/flags.php": faulty}, "--php-types")
+    for text in (faulty, clean.replace(": int", "")):
+        assert refusals({"a.php": text}, "--php-types") == {"mago"}
