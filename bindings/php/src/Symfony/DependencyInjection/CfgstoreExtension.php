@@ -46,7 +46,7 @@ final class CfgstoreExtension extends Extension
             ),
         ]);
         foreach (['cfgstore.client' => 'open', 'cfgstore.state' => 'state'] as $id => $method) {
-            $container->register($id, ExtendedClientInterface::class)
+            $container->register($id, ClientInterface::class)
                 ->setFactory([new Reference('cfgstore.clients'), $method])
                 ->setPublic(true);
         }
