@@ -216,8 +216,8 @@ for options in {}, {"linearizable": True}:
         member = self.start(f"--listen-client-urls={url}", "--service-host=web1")
         member.cfgctl("service", "register", "web", "--port", 1)
         for name, ports in ("web1", [1]), ("web2", [1, 2]):
-            agent = self.start(f"--endpoints={url}", f"--service-host={name}", name=name)
-            agent.cfgctl("service", "register", "web", "--port", 2)
+            agent = self.start(f"--endpoints={url}", f"--service-host={name}", "--service-address=127.0.0.2", name=name)
+            agent.cfgctl("service", "register", "web", "--port", 2, check=False)
             instances = member.json("service", "find", "web")[0]["instances"]
             self.assertEqual(sorted(instance["port"] for instance in instances), ports)
 
