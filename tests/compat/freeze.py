@@ -1,4 +1,4 @@
-"""Records what a build offers and stores, as surface/RELEASE and fixtures/RELEASE.
+"""Records what a build offers and stores, as surface/RELEASE and fixtures/RELEASE, and adds it to releases.txt.
 
 pytest runs this file only if its command names it, as `make freeze-release` does.
 """
@@ -12,7 +12,7 @@ import pytest
 from compat.observe import NEEDS, PARTS, SURFACE, run_c_client
 from compat.populate import create
 from compat.stored import FIXTURES
-from compat.workspace import Workspace
+from compat.workspace import HERE, Workspace
 
 pytestmark = NEEDS
 
@@ -28,14 +28,17 @@ def record_surface(workspace, release):
 @pytest.mark.isolated
 def test_freeze(world):
     name, workspace = os.environ.get("CFGSTORE_RELEASE", ""), Workspace(world)
-    if not re.fullmatch(r"\w[\w.-]*", name):
-        pytest.fail("name the release with letters, digits, '.' and '-': make freeze-release RELEASE=1.2.0")
+    if not re.fullmatch(r"[0-9a-f]{7,40}", name):
+        pytest.fail("name the release by its commit: make freeze-release RELEASE=$(git rev-parse --short HEAD)")
     if (SURFACE / name).exists() or (FIXTURES / name).exists():
-        pytest.fail(f"release {name} is frozen already, and its record never changes; choose another name")
+        pytest.fail(f"release {name} is frozen already, and its record never changes")
     # A failure must leave no half of a release in the repository.
     surface, fixtures = workspace.directory / "surface", workspace.directory / "fixtures"
     record_surface(workspace, surface)
     create(workspace, fixtures)
     shutil.copytree(surface, SURFACE / name)
     shutil.copytree(fixtures, FIXTURES / name)
-    print(f"release {name} is frozen; commit tests/compat/surface/{name} and tests/compat/fixtures/{name}")
+    version = workspace.run(workspace.build / "cfgstored", "--version").stdout.decode().split()[1]
+    with (HERE / "releases.txt").open("a") as releases:
+        releases.write(f"{name} {version}\n")
+    print(f"release {name} is frozen; raise the version above {version}, and commit that with tests/compat")

@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import sys
+import time
 
 import pytest
 
@@ -156,6 +157,8 @@ def running(workspace):
     (root / "config/database.json").write_text('{"host": "db1"}')
     (root / "schema.json").write_text('{"type": "integer"}')
     (root / "number.json").write_text("1")
+    flag = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "on"}
+    (root / "flags.json").write_text(json.dumps({"flags": {"banner": flag}}))
     hook = "cat >input.new\nenv >environment.new\nmv environment.new environment\nmv input.new input\n"
     (root / "hook").write_text(f"#!/bin/sh\ncd {root}\n{hook}")
     (root / "hook").chmod(0o700)
@@ -169,9 +172,11 @@ def running(workspace):
         code = "$c = new Cfgstore\\Client(); $c->lock('l'); try { $c->get('x'); } catch (Exception) {}"
         server.php(code)
     member.v3("lease/grant", ID=7, TTL=600)
+    tomorrow = time.strftime("%FT%TZ", time.gmtime(time.time() + 86400))
+    placeholders = {"RECEIVER": receiver.url, "REFUSING": refusing.url, "TOMORROW": tomorrow}
     for line in lines_of("commands.txt"):
         status, command = line.split(" ", 1)
-        words = [{"RECEIVER": receiver.url, "REFUSING": refusing.url}.get(word, word) for word in command.split()]
+        words = [placeholders.get(word, word) for word in command.split()]
         if words[:2] == ["notify", "dead-letters"]:
             eventually(lambda: b"refused" in member.cfgctl("notify", "dead-letters").stdout, "a dead letter")
         done = member.cfgctl("--json", *words, check=False, cwd=root)

@@ -12,6 +12,7 @@ from compat.stored import (
     SEALED,
     differences,
     open_fixture,
+    read_flags,
     read_mirror,
     read_services,
     read_store,
@@ -155,6 +156,19 @@ def add_set_time(server):
     server.v3("changesets/unschedule", id=9, comment="not tonight")
 
 
+def add_flags(server):
+    """Also leaves a proposed promotion, and the list of what it must not overwrite."""
+    cfgctl = server.cfgctl
+    cfgctl("flag", "init", "flags/checkout", "--add-user", "user0", "--share", "30%", "--when", "country in DE,AT")
+    button = {"state": "ENABLED", "variants": {"a": 1, "b": 2, "c": 3}, "defaultVariant": "a"}
+    button["targeting"] = {"fractional": [["a", 50], ["b", 25], ["c", 25]]}
+    cfgctl("flag", "init", "flags/button", "--file", "-", stdin=json.dumps(button).encode())
+    cfgctl("put", "/staging/database", '{"host": "test", "port": 5433}')
+    cfgctl("put", "/production/database", '{"host": "live", "port": 5432}')
+    cfgctl("put", "/production/", '{"not_promoted": ["database.host"]}')
+    cfgctl("promote", "/staging/", "/production/", "--comment", "the new port")
+
+
 def add_services(host):
     """No check ever passes, so the states do not depend on the age of the fixture."""
     checks = [{"TTL": "1h", "Notes": "für später"}, {"TCP": "127.0.0.1:28498", "Interval": "1h"}]
@@ -163,6 +177,7 @@ def add_services(host):
     host.json("PUT", "agent/service/register", Name="payment", Port=8080, **described)
     host.json("PUT", "agent/service/register", Name="payment", ID="checked", Port=28498, Checks=checks)
     host.json("PUT", "agent/service/register", Name="payment", ID="spare", Address="127.0.0.2", Port=8081)
+    host.json("PUT", "agent/service/register", Name="payment", ID="any", Address="0.0.0.0", Port=8082)
     host.json("PUT", "agent/service/maintenance/spare?enable=true&reason=repair")
     host.json("PUT", "kv/shop/flagged?flags=7", value=1)
     for name, fields in {"timed": {"TTL": "24h", "Behavior": "delete"}, "lasting": {"Checks": []}, "host": {}}.items():
@@ -266,6 +281,14 @@ def create(workspace, target):
         original = read_services(host)
         host.server.kill()
         pack("services", root, ["store"], {"kind": "services"}, original)
+
+    root = workspace.directory / "flags"
+    root.mkdir(mode=0o700)
+    server = workspace.start(root / "store")
+    add_flags(server)
+    original = read_flags(server)
+    server.kill()
+    pack("flags", root, ["store"], {"kind": "flags"}, original)
 
     # The peer URLs are part of the data. Each release gets its own, so that its cluster can run beside the others.
     first = 28500 + 3 * len(list(FIXTURES.iterdir()))

@@ -126,6 +126,23 @@ def read_services(host):
     return content | {path: host.json("GET", path) for path in ("kv/shop/?recurse", "session/list")}
 
 
+def read_flags(server):
+    """Each user must keep their variant, and a promotion must keep what belongs to its target."""
+    code = """$c = new Cfgstore\\Client();
+        foreach (['checkout' => false, 'button' => 0] as $flag => $default) {
+            for ($i = 0; $i < 64; $i++) {
+                echo (int) $c->flag($flag, $default, ['targetingKey' => "user$i", 'country' => 'DE']);
+            }
+            echo ' ';
+        }"""
+    compared = server.cfgctl("--json", "compare", "/staging/", "/production/", check=False)
+    return {
+        "variants": server.php(code).split(),
+        "comparison": json.loads(compared.stdout),
+        "promotion": server.v3("changesets/get", id=1)["change_set"],
+    }
+
+
 def go_on(server, revision):
     """The store must also work: it enforces its schema and continues its revisions."""
     if server.cfgctl("put", "/limits/orders", '"many"', check=False).returncode == 0:
@@ -162,6 +179,8 @@ def open_fixture(workspace, root, about):
         content = {"mirror": read_mirror(agent, keyring)}
         agent.kill()
         return content
+    if kind == "flags":
+        return read_flags(workspace.start(root / "store"))
     if kind == "services":
         lease = (root / "store/registrations-1/lease").read_text().split()
         host = Discovery(workspace, root / "store")

@@ -17,12 +17,12 @@ import pytest
 from compat.load import through_host, through_member
 from compat.populate import purge_log
 from compat.system import Host, Member
-from compat.workspace import HERE, Workspace, b64
+from compat.workspace import HERE, RELEASES, Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
 from compat.zookeeper import ZooKeeper
 from harness import FOREIGN, ROOT, eventually, fetch, run
 
-OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or "194d852a"
+OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or list(RELEASES)[-1]
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
 # command or refuse the write. A release that is not listed must serve every kind.
 LACKS = {"194d852a": {"sticky", "set_times"}}

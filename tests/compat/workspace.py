@@ -9,6 +9,8 @@ from pathlib import Path
 import harness
 
 HERE = Path(__file__).resolve().parent
+# The version of each frozen commit, oldest first.
+RELEASES = dict(line.split() for line in (HERE / "releases.txt").read_text().splitlines() if line and line[0] != "#")
 
 
 def b64(data):
