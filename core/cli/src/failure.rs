@@ -4,7 +4,7 @@ use std::io;
 use std::process::ExitCode;
 
 use cfgstore_client::seal::KeyringError;
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorCode, ErrorKind};
 use cfgstore_common::printable_lines;
 use cfgstore_etcd_snapshot::SnapshotError;
 use serde::Serialize;
@@ -168,8 +168,13 @@ impl From<Error> for Failure {
             ErrorKind::Protected => PROTECTED,
             _ => OTHER,
         };
-        let hint = (error.kind == ErrorKind::Protected)
-            .then(|| release_hint(&error.message).unwrap_or_else(|| HOW_TO_PROPOSE.to_owned()));
+        let hint = match error.code {
+            Some(ErrorCode::ReleaseRequired) => Some("run `cfgctl release start ID`".to_owned()),
+            Some(ErrorCode::KeyFrozen(id)) => Some(format!(
+                "`cfgctl release status {id} --follow` waits for its end, and `cfgctl release withdraw {id}` frees its keys"
+            )),
+            _ => (error.kind == ErrorKind::Protected).then(|| HOW_TO_PROPOSE.to_owned()),
+        };
         Failure {
             code,
             kind: error.kind.name(),
@@ -211,25 +216,4 @@ impl From<io::Error> for Failure {
             ..Failure::new(&format!("cannot write the output: {error}"))
         }
     }
-}
-
-/// Returns whether an error or a warning says that a member with `--secure` waits for authentication.
-pub fn is_closed(message: &str) -> bool {
-    message.contains("run `cfgctl auth init`")
-}
-
-/// Returns what to do if a write was refused because of a release, or for the lack of one.
-pub fn release_hint(refusal: &str) -> Option<String> {
-    // A key can contain any text, so only the end of the message counts.
-    if refusal.ends_with("start one instead of publishing") {
-        return Some("run `cfgctl release start ID`".to_owned());
-    }
-    let (_, rest) = refusal.rsplit_once(" is frozen while release ")?;
-    let id: i64 = rest
-        .strip_suffix(" runs; wait for its end, or withdraw it")?
-        .parse()
-        .ok()?;
-    Some(format!(
-        "`cfgctl release status {id} --follow` waits for its end, and `cfgctl release withdraw {id}` frees its keys"
-    ))
 }

@@ -65,7 +65,12 @@ impl Input {
     }
 
     /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect.
-    pub fn into_stored(self, format: Option<ValueFormat>) -> Result<(Vec<u8>, Option<String>), Failure> {
+    /// `verb` tells the user what happened to the value.
+    pub fn into_stored(
+        self,
+        format: Option<ValueFormat>,
+        verb: &str,
+    ) -> Result<(Vec<u8>, Option<String>), Failure> {
         let stored = match format {
             Some(ValueFormat::Raw) => self.bytes,
             Some(ValueFormat::Text) => self.text()?.into_bytes(),
@@ -78,7 +83,7 @@ impl Input {
             None => match self.text() {
                 Ok(text) if is_json(text.as_bytes()) => text.into_bytes(),
                 text => {
-                    let warning = self.warning(text.ok());
+                    let warning = self.warning(text.ok(), verb);
                     return Ok((self.bytes, warning));
                 }
             },
@@ -87,7 +92,7 @@ impl Input {
     }
 
     /// Explains why a value that is not JSON is stored byte for byte. `text` is `None` if it is binary.
-    fn warning(&self, text: Option<String>) -> Option<String> {
+    fn warning(&self, text: Option<String>, verb: &str) -> Option<String> {
         let start = text
             .as_ref()
             .map_or(&self.bytes[..], String::as_bytes)
@@ -103,18 +108,18 @@ impl Input {
             Some(Format::Json) => {
                 let error = Format::Json.parse(&self.bytes).err()?;
                 Some(format!(
-                    "the value was stored, but it is not valid JSON: {}",
+                    "the value was {verb}, but it is not valid JSON: {}",
                     error.describe(&self.bytes)
                 ))
             }
             Some(format) => Some(format!(
-                "the value was stored as text, because it is not JSON; add --format {} to store a document, or \
+                "the value was {verb} as text, because it is not JSON; add --format {} to store a document, or \
                  --format raw if you mean the text",
                 format.extension()
             )),
             None if self.origin.is_none() || text?.as_bytes() == self.bytes => None,
             None => Some(format!(
-                "the value was stored byte for byte, {}; add --format text for plain UTF-8 with LF, or --format raw \
+                "the value was {verb} byte for byte, {}; add --format text for plain UTF-8 with LF, or --format raw \
                  if you mean these bytes",
                 match Encoding::of(&self.bytes) {
                     Encoding::Plain => "with CR in its line ends".to_owned(),

@@ -62,7 +62,7 @@ struct JsonStatus<'a> {
     revision: i64,
     term: u64,
     db_size_bytes: i64,
-    warnings: &'a [String],
+    warnings: Vec<&'a String>,
     alarms: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     agent: Option<JsonAgent<'a>>,
@@ -183,7 +183,7 @@ impl Output {
                 revision: status.revision,
                 term: status.term,
                 db_size_bytes: status.db_size_bytes,
-                warnings: &status.warnings,
+                warnings: status.warnings.iter().map(|warning| &warning.message).collect(),
                 alarms: status.alarms.iter().map(|alarm| alarm.kind).collect(),
                 agent: agent.map(|agent| JsonAgent {
                     version: &agent.version,
@@ -217,7 +217,7 @@ impl Output {
             )?;
         }
         for warning in &status.warnings {
-            writeln!(self.out, "warning    {}", printable(warning))?;
+            writeln!(self.out, "warning    {}", printable(&warning.message))?;
         }
         if let Some(agent) = agent {
             writeln!(

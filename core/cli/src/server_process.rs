@@ -121,8 +121,7 @@ pub fn outdated_warning(agent: &AgentStatus) -> Option<String> {
     let process = Process::locking(&lock).ok()?;
     let process = process.filter(|process| process.id == agent.pid && is_server(process))?;
     Some(format!(
-        "process {} is older than its file: {} was replaced or removed after it started. Restart its service, or \
-         run `cfgctl stop` if clients start it",
+        "process {} is older than its file: {} was replaced or removed after it started",
         process.id,
         process.replaced_program()?.display()
     ))

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use cfgstore_proto::ErrorCode;
+
 use crate::kinds::kinds;
 use crate::violations::Violations;
 
@@ -86,6 +88,8 @@ pub struct RevisionConflict {
 pub struct Error {
     /// The kind of failure.
     pub kind: ErrorKind,
+    /// The specific cause, if it has a code. Match on this, never on the message.
+    pub code: Option<ErrorCode>,
     /// Describes the failure and what to do next. It never contains a secret or a value.
     pub message: String,
     /// Only for writes: the write may have happened, or may still happen. Read before sending it again.
@@ -106,6 +110,7 @@ impl Error {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error {
             kind,
+            code: None,
             message: message.into(),
             maybe_committed: false,
             is_busy: false,
@@ -118,6 +123,11 @@ impl Error {
     /// is never retryable: sending it again could apply it twice.
     pub fn retryable(&self) -> bool {
         self.kind.retryable() && !self.maybe_committed
+    }
+
+    /// Sets [`Error::code`].
+    pub fn with_code(self, code: Option<ErrorCode>) -> Error {
+        Error { code, ..self }
     }
 
     pub(crate) fn with_unknown_effect(mut self) -> Error {

@@ -1,6 +1,7 @@
 //! Error responses, with the same HTTP status codes as grpc-gateway.
 
-use serde_json::json;
+use cfgstore_proto::ErrorCode;
+use serde_json::{Value, json};
 use tonic::body::Body;
 use tonic::codegen::http::{Response, StatusCode};
 use tonic::{Code, Status};
@@ -28,7 +29,9 @@ pub(super) fn too_large(limit: usize) -> Response<Body> {
     let status = Status::resource_exhausted(format!(
         "the request's body is larger than {limit} bytes: see --max-request-bytes"
     ));
-    response::json(StatusCode::PAYLOAD_TOO_LARGE, body(&status))
+    let mut response = refusal(&ErrorCode::RequestTooLarge.attach(status));
+    *response.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
+    response
 }
 
 /// Returns the error for a request body that has failed. An exhausted budget keeps its code.
@@ -40,12 +43,20 @@ pub(super) fn unreadable(error: Status) -> Status {
 }
 
 fn body(status: &Status) -> String {
-    json!({
+    let error = json!({
         "error": status.message(),
         "code": status.code() as i32,
         "message": status.message(),
-    })
-    .to_string()
+    });
+    with_error_code(error, status).to_string()
+}
+
+/// Copies the code unparsed, because an agent may be older than the member that sent it.
+fn with_error_code(mut error: Value, status: &Status) -> Value {
+    if let Some(code) = status.metadata().get(ErrorCode::METADATA) {
+        error[ErrorCode::JSON_FIELD] = code.to_str().unwrap_or_default().into();
+    }
+    error
 }
 
 /// Returns the last line of a failed stream. It has the fields of both grpc-gateway v1 and v2.
@@ -58,7 +69,7 @@ pub(super) fn stream_error(status: &Status) -> String {
         "http_status": http.canonical_reason().unwrap_or_default(),
         "code": status.code() as i32,
     });
-    format!("{}\n", json!({ "error": error }))
+    format!("{}\n", json!({ "error": with_error_code(error, status) }))
 }
 
 /// The HTTP status that stands for `code`.

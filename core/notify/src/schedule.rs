@@ -139,7 +139,8 @@ struct Pending {
     not_before: Duration,
 }
 
-/// The dead-letter reason for changes that were pruned before they could be sent.
+/// The dead-letter reason for changes that were pruned before they could be sent. It is stored and compared, so
+/// it must not be reworded.
 pub const LOST: &str = "the history of these revisions is no longer kept";
 
 /// The delay after a failure to record progress.

@@ -13,7 +13,10 @@
 // Generated items have documentation only where the .proto files have comments.
 #![allow(missing_docs, clippy::doc_lazy_continuation, clippy::large_enum_variant)]
 
+mod error_code;
 pub mod rpc;
+
+pub use error_code::ErrorCode;
 
 /// The encoded `google.protobuf.FileDescriptorSet` of all `.proto` files, for code that uses reflection, such
 /// as the JSON gateway.

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
+use cfgstore_client::{ErrorCode, Warning};
 use cfgstore_tls::{Connector, Expiry, ServerTls};
 
 use crate::metrics::{Collector, Samples, catalog};
@@ -42,11 +43,18 @@ impl Certificates {
     }
 
     /// Describes the certificates that expire soon. `with_users` includes one that a client has presented.
-    pub fn warnings(&self, with_users: bool) -> Vec<String> {
+    pub fn warnings(&self, with_users: bool) -> Vec<Warning> {
         let (entries, now) = (self.entries(), SystemTime::now());
         let shown = entries.iter().filter(|entry| with_users || entry.label != USER);
         shown
-            .filter_map(|entry| entry.expiry.warning(entry.name, now))
+            .filter_map(|entry| {
+                let message = entry.expiry.warning(entry.name, now)?;
+                let code = Some(match entry.expiry.not_after < now {
+                    true => ErrorCode::CertificateExpired,
+                    false => ErrorCode::CertificateExpiring,
+                });
+                Some(Warning { code, message })
+            })
             .collect()
     }
 
@@ -100,7 +108,7 @@ async fn log_warnings(certificates: Weak<Certificates>) {
         };
         let warnings = certificates.warnings(true);
         for warning in warnings.iter().filter(|warning| !logged.contains(*warning)) {
-            tracing::warn!("{warning}");
+            tracing::warn!("{}", warning.message);
         }
         logged = warnings;
     }

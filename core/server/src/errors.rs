@@ -4,8 +4,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use cfgstore_proto::ErrorCode;
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
-use cfgstore_store::{AuthError, CommandError, Outcome};
+use cfgstore_store::{AuthError, CommandError, Outcome, ProtectionError};
 use tonic::{Code, Status};
 
 use crate::violations;
@@ -37,18 +38,28 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         ),
         // These errors have no equivalent in etcd.
         E::TooManyKeys { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
-        E::NotKept { .. } => return cfgstore_error(Code::OutOfRange, &error),
+        E::NotKept { .. } => {
+            return ErrorCode::HistoryPruned.attach(cfgstore_error(Code::OutOfRange, &error));
+        }
         E::SchemaViolation { report } => return violations::refusal_of(report),
-        E::SchemasChanged { .. } | E::ValuesChanged => return cfgstore_error(Code::Aborted, &error),
+        E::SchemasChanged { .. } | E::ValuesChanged => return contention(error),
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),
         E::TooManyRules { .. } => return cfgstore_error(Code::ResourceExhausted, &error),
         E::NothingToValidate => return cfgstore_error(Code::Internal, &error),
-        E::Tree(_)
-        | E::Import { .. }
-        | E::ServerKeys { .. }
-        | E::Protected(_)
-        | E::CannotProtect { .. }
-        | E::CannotFreeze { .. } => {
+        E::Protected(ref cause) => {
+            let code = match cause {
+                ProtectionError::NotPublished(_) | ProtectionError::NotApproved { .. } => {
+                    ErrorCode::Protected
+                }
+                ProtectionError::NotReleased(_) => ErrorCode::ReleaseRequired,
+                ProtectionError::Frozen { release, .. } => ErrorCode::KeyFrozen(*release),
+            };
+            return code.attach(cfgstore_error(Code::FailedPrecondition, &error));
+        }
+        E::CannotProtect { .. } | E::CannotFreeze { .. } => {
+            return ErrorCode::KeyExpires.attach(cfgstore_error(Code::FailedPrecondition, &error));
+        }
+        E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } => {
             return cfgstore_error(Code::FailedPrecondition, &error);
         }
         E::Auth(error) => return of_auth(error),
@@ -85,8 +96,18 @@ pub(crate) fn of_auth(error: AuthError) -> Status {
     Status::new(code, format!("etcdserver: {text}"))
 }
 
-fn cfgstore_error(code: Code, error: &dyn std::error::Error) -> Status {
+fn cfgstore_error(code: Code, error: &dyn std::fmt::Display) -> Status {
     Status::new(code, format!("cfgstore: {error}"))
+}
+
+/// Returns the error for a request that had no effect because of concurrent writes.
+pub(crate) fn contention(reason: impl std::fmt::Display) -> Status {
+    ErrorCode::Contention.attach(cfgstore_error(Code::Aborted, &reason))
+}
+
+pub(crate) fn changed_since(revision: i64, details: &str) -> Status {
+    let text = format!("cfgstore: changed since revision {revision}: {details}");
+    ErrorCode::KeyChanged.attach(Status::failed_precondition(text))
 }
 
 /// Converts the error of a proposal that was not committed or whose outcome is unknown.
@@ -242,13 +263,13 @@ pub(crate) fn auth_not_enabled() -> Status {
     Status::failed_precondition("etcdserver: authentication is not enabled")
 }
 
-/// Why a member with `--secure` refuses a client. `cfgctl` recognises the text by the command that it names.
+/// Why a member with `--secure` refuses a client.
 pub const CLOSED: &str = "authentication is off, so this member, which runs with --secure, serves only its unix \
     socket: run `cfgctl auth init` on a member's host";
 
 /// With the code for a missing permission, agents would empty their mirrors, and some would exit.
 pub(crate) fn closed() -> Status {
-    Status::failed_precondition(format!("cfgstore: {CLOSED}"))
+    ErrorCode::AuthDisabled.attach(Status::failed_precondition(format!("cfgstore: {CLOSED}")))
 }
 
 pub(crate) fn invalid_token() -> Status {
@@ -314,6 +335,62 @@ pub(crate) fn mismatch(outcome: &Outcome) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn errors_have_codes_and_keep_the_texts_that_released_clients_match() {
+        use CommandError as E;
+        use cfgstore_client::{autostart, upstream};
+        let check = |status: Status, code: &str, start: &str, end: &str| {
+            assert_eq!(status.metadata().get("cfgstore-error-code").unwrap(), code);
+            let text = status.message();
+            assert!(text.starts_with(start) && text.ends_with(end), "{text}");
+        };
+        let protected = |cause, code, end| {
+            check(
+                of_command(E::Protected(cause)),
+                code,
+                "cfgstore: protected: ",
+                end,
+            )
+        };
+        protected(ProtectionError::NotPublished("a".into()), "PROTECTED", "");
+        protected(
+            ProtectionError::NotReleased("a".into()),
+            "RELEASE_REQUIRED",
+            "start one instead of publishing",
+        );
+        protected(
+            ProtectionError::Frozen {
+                key: "a".into(),
+                release: 7,
+            },
+            "KEY_FROZEN",
+            " is frozen while release 7 runs; wait for its end, or withdraw it",
+        );
+        let pruned = of_command(E::NotKept {
+            requested: 1,
+            kept_from: 2,
+        });
+        check(pruned, "HISTORY_PRUNED", "cfgstore: the state at revision ", "");
+        check(of_command(E::ValuesChanged), "CONTENTION", "cfgstore: ", "");
+        check(
+            changed_since(1, "a"),
+            "KEY_CHANGED",
+            "cfgstore: changed since ",
+            "",
+        );
+        let not_sent = upstream::not_sent("", None);
+        check(not_sent, "NOT_SENT", "cfgstore agent: nothing was sent: ", "");
+        check(closed(), "AUTH_DISABLED", "", CLOSED);
+        assert!(CLOSED.contains("run `cfgctl auth init`"));
+        assert_eq!(upstream::TLS_FAILED, "cfgstore agent: TLS: ");
+        assert_eq!(autostart::LOGIN_REFUSED, "the login of the agent was refused");
+        assert_eq!(autostart::TLS_FILES, "--cacert, --cert or --key");
+        assert_eq!(
+            cfgstore_notify::LOST,
+            "the history of these revisions is no longer kept"
+        );
+    }
 
     #[test]
     fn texts_and_codes_are_those_of_etcd() {

@@ -120,7 +120,7 @@ impl Server {
         });
         let member = Member::open(member_config).await?;
         if let Some(warning) = config.users_warning(member.state().auth().is_enabled()) {
-            tracing::warn!("{warning}");
+            tracing::warn!("{}", warning.message);
         }
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
         // This is the only call of `set`, so it cannot fail.

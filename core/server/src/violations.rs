@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use cfgstore_common::printable;
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::Refusal;
 use prost::Message;
@@ -57,7 +58,7 @@ pub(crate) fn refusal_of(report: Bytes) -> Status {
     let mut status = Status::new(Code::FailedPrecondition, text(&violations));
     let details = MetadataValue::from_bytes(&report);
     status.metadata_mut().insert_bin(VIOLATIONS, details);
-    status
+    ErrorCode::SchemaViolation.attach(status)
 }
 
 /// Describes the first violations, for example

@@ -23,7 +23,7 @@ pub(crate) async fn check(hosts: Hosts, address: IpAddr) -> io::Result<()> {
         .map(IpAddr::to_string)
         .chain(hosts.names)
         .collect();
-    Err(HandshakeError(format!(
+    Err(HandshakeError::new(format!(
         "x509: certificate is valid for {}, not {address}: add the address to the certificate, or set \
          --peer-skip-client-san-verification",
         valid.join(", ")

@@ -35,13 +35,24 @@ impl SettingsError {
 
 /// One side has refused the other. A retry fails in the same way until a setting or a certificate changes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct HandshakeError(pub(crate) String);
+#[error("{reason}")]
+pub struct HandshakeError {
+    reason: String,
+    /// Whether the other side's certificate has expired.
+    pub is_expired: bool,
+}
 
 impl HandshakeError {
+    pub(crate) fn new(reason: String) -> HandshakeError {
+        HandshakeError {
+            reason,
+            is_expired: false,
+        }
+    }
+
     /// Returns the error of a client that has sent plain text to a TLS port.
     pub fn tls_required() -> HandshakeError {
-        HandshakeError("the server requires TLS: use https:// in its URL".to_owned())
+        HandshakeError::new("the server requires TLS: use https:// in its URL".to_owned())
     }
 
     /// Finds a refusal in `error` or its sources. Returns `None` for other failures, such as a lost
@@ -54,7 +65,13 @@ impl HandshakeError {
             return Some(found.clone());
         }
         if let Some(reason) = error.downcast_ref().and_then(explain) {
-            return Some(HandshakeError(reason));
+            let is_expired = matches!(
+                error.downcast_ref(),
+                Some(rustls::Error::InvalidCertificate(
+                    CertificateError::Expired | CertificateError::ExpiredContext { .. }
+                ))
+            );
+            return Some(HandshakeError { reason, is_expired });
         }
         // `io::Error::source` skips the error that it wraps.
         let inner = match error.downcast_ref::<io::Error>() {
@@ -77,7 +94,7 @@ impl From<HandshakeError> for io::Error {
 
 impl From<SettingsError> for io::Error {
     fn from(error: SettingsError) -> io::Error {
-        HandshakeError(error.to_string()).into()
+        HandshakeError::new(error.to_string()).into()
     }
 }
 
@@ -149,5 +166,7 @@ fn explain_alert(name: &str) -> Option<HandshakeError> {
         ),
         _ => return None,
     };
-    Some(HandshakeError(format!("remote error: tls: {alert}: {advice}")))
+    Some(HandshakeError::new(format!(
+        "remote error: tls: {alert}: {advice}"
+    )))
 }

@@ -147,7 +147,8 @@ mod tests {
             warning(2).unwrap(),
             r"it (CN=\u{e4}\n) expires in 29 days, at 1970-02-01T00:00:00Z: replace it"
         );
-        assert!(warning(32).unwrap().contains("expired 1 day ago"));
+        // `cfgctl doctor` 0.2 matches ") expires in " and ") expired ".
+        assert!(warning(32).unwrap().contains(") expired 1 day ago"));
     }
 
     #[test]

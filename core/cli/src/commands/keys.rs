@@ -86,9 +86,8 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             intent: Intent { comment, proposes },
             wait,
         } => {
-            let (value, warning) = Input::of_argument(&value)?.into_stored(format)?;
-            let verb = if proposes { "was proposed" } else { "was stored" };
-            let warning = warning.map(|text| text.replacen("was stored", verb, 1));
+            let verb = if proposes { "proposed" } else { "stored" };
+            let (value, warning) = Input::of_argument(&value)?.into_stored(format, verb)?;
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let warn = |output: &mut Output| {
                 if let Some(warning) = warning {

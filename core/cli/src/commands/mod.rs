@@ -73,8 +73,12 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             let client = connect_running(connection)?;
             let mut status = client.status().await?;
             let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
-            status.warnings.extend(outdated);
-            status.warnings.extend(tls::own_warnings(&client.options().tls));
+            let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
+            let outdated = outdated.map(|warning| format!("{warning}. {remedy}"));
+            let own = outdated
+                .into_iter()
+                .chain(tls::own_warnings(&client.options().tls));
+            status.warnings.extend(own.map(Into::into));
             output.status(&status).map_err(Failure::from)
         }
         Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,

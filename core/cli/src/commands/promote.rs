@@ -8,7 +8,7 @@ mod sides;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, Client, Error, ErrorKind, Options, Range};
+use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range};
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_releases::Candidate;
 
@@ -86,14 +86,15 @@ async fn refuse_frozen(target: &Side, plan: &Plan<'_>) -> Result<(), Failure> {
                 to_line(&key.key),
                 candidate.release
             );
-            return Err(Error::new(ErrorKind::Protected, message).into());
+            let code = Some(ErrorCode::KeyFrozen(candidate.release));
+            return Err(Error::new(ErrorKind::Protected, message).with_code(code).into());
         }
     }
     Ok(())
 }
 
 fn explain(error: Error) -> Failure {
-    if error.kind == ErrorKind::TooLarge || error.message.contains("propose fewer") {
+    if error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges) {
         let why = "the differences do not fit into one change set; promote them in parts, with --only";
         return Failure::from(error).explained(&format!("{why}. The server says"));
     }

@@ -37,7 +37,8 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
                     "this pattern is one key; for the keys below it, write '{pattern}*'"
                 ));
             }
-            if !warnings.iter().any(|warning| warning.contains("whole keys")) {
+            // The server may already have warned about the same field.
+            if warnings.is_empty() {
                 crate::views::paths::warn_if_field(Some(client), pattern.as_bytes(), output).await;
             }
             let text = match dry_run {

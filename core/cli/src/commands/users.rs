@@ -1,12 +1,12 @@
 //! `cfgctl auth`, `cfgctl user` and `cfgctl role`.
 
 use bytes::Bytes;
-use cfgstore_client::{Access, Address, Client, ErrorKind, Permission, Secret, SecuritySettings};
+use cfgstore_client::{Access, Address, Client, ErrorCode, ErrorKind, Permission, Secret, SecuritySettings};
 use serde_json::json;
 
 use crate::arguments::{AuthCommand, Connection, PermissionKeys, RoleCommand, Security, UserCommand};
 use crate::clients::options;
-use crate::failure::{Failure, is_closed};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::security::new_password;
 use crate::value::{to_line, to_text};
@@ -35,9 +35,19 @@ pub async fn auth(connection: &Connection, command: AuthCommand, output: &mut Ou
         }
         AuthCommand::Disable => {
             client.disable_auth().await?;
-            let remarks = client.status().await;
-            let remarks = remarks.map_or_else(|error| vec![error.message], |status| status.warnings);
-            if let Some(remark) = remarks.iter().find(|remark| is_closed(remark)) {
+            let remarks = match client.status().await {
+                Ok(status) => Vec::from_iter(
+                    status
+                        .warnings
+                        .into_iter()
+                        .map(|warning| (warning.code, warning.message)),
+                ),
+                Err(error) => vec![(error.code, error.message)],
+            };
+            if let Some((_, remark)) = remarks
+                .iter()
+                .find(|(code, _)| *code == Some(ErrorCode::AuthDisabled))
+            {
                 output.warn(&format!("warning: {remark}"));
             }
             output.print("Authentication Disabled".to_owned(), json!({ "enabled": false }))

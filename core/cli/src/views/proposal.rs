@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorKind, Txn};
+use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
 
-use crate::failure::{Failure, release_hint};
+use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
 use crate::views::change_set::json::Details;
@@ -79,7 +79,7 @@ async fn hint_if_repeated(client: &Client, set: &ChangeSet) {
 
 /// Adds a hint to the error of a publication or of the start of a release, or prints the conflicts.
 pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mut Output) -> Failure {
-    if error.kind == ErrorKind::Protected && release_hint(&error.message).is_none() {
+    if error.code == Some(ErrorCode::Protected) {
         return Failure::from(error).with_hint("another user approves it with `cfgctl change approve ID`");
     }
     if error.kind == ErrorKind::SchemaViolation {

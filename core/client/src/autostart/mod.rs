@@ -54,7 +54,8 @@ use backoff::Backoff;
 pub use binary::find_binary;
 use spawn::Started;
 
-/// The start of the message with which an agent exits when the members refuse its password.
+/// The start of the message with which an agent exits when the members refuse its password. Clients of every
+/// version look for this label and for [`TLS_FILES`] in the log, so only the text after them may change.
 pub const LOGIN_REFUSED: &str = "the login of the agent was refused";
 
 /// The start of the message with which an agent exits when it cannot use its TLS files.

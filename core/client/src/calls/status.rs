@@ -2,16 +2,19 @@
 
 use std::path::PathBuf;
 
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as agent;
 use cfgstore_proto::cfgstore::v1::agent_client::AgentClient;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use tonic::codegen::http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::calls::maintenance::Alarm;
 use crate::client::Client;
 use crate::data::kv::revision;
 use crate::error::{ErrorKind, Result};
 use crate::transport::call::{Call, on};
+use crate::transport::legacy;
 
 /// The status that a server reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,15 +37,63 @@ pub struct Status {
     pub agent: Option<AgentStatus>,
     /// Describes the member's addresses that other hosts can reach without TLS or users, and the
     /// certificates of the member and the agent that expire soon.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Warning>,
     /// The active alarms, which stop writes.
     pub alarms: Vec<Alarm>,
 }
 
-impl Status {
-    /// The response metadata in which a member sends `warnings`. The field `errors` of etcd's message is not
-    /// used, because tools take a member with errors for unhealthy.
-    pub const WARNING_METADATA: &str = "cfgstore-warning";
+/// A warning in a server's status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// The cause, if it has a code.
+    pub code: Option<ErrorCode>,
+    /// One line of ASCII.
+    pub message: String,
+}
+
+impl Warning {
+    /// The field `errors` of etcd's message is not used, because tools take a member with errors for unhealthy.
+    const METADATA: &str = "cfgstore-warning";
+
+    /// The key has the warning's index, because a member and an agent of different versions add to the same list.
+    fn code_key(index: usize) -> HeaderName {
+        HeaderName::try_from(format!("cfgstore-warning-code-{index}")).expect("the name is valid")
+    }
+
+    /// Adds the warning to a response's metadata.
+    pub fn append_to(self, metadata: &mut HeaderMap) {
+        let Ok(message) = HeaderValue::try_from(self.message) else {
+            return;
+        };
+        if let Some(code) = self.code {
+            let index = metadata.get_all(Self::METADATA).iter().count();
+            metadata.insert(Self::code_key(index), HeaderValue::from_static(code.name()));
+        }
+        metadata.append(Self::METADATA, message);
+    }
+
+    fn read_all(metadata: &HeaderMap) -> Vec<Warning> {
+        let read = |(index, message): (usize, &HeaderValue)| {
+            let message = message.to_str().ok()?.to_owned();
+            let code = match metadata.get(Self::code_key(index)) {
+                Some(name) => name.to_str().ok().map(ErrorCode::from_name),
+                None => legacy::warning_code(&message),
+            };
+            Some(Warning { code, message })
+        };
+        metadata
+            .get_all(Self::METADATA)
+            .iter()
+            .enumerate()
+            .filter_map(read)
+            .collect()
+    }
+}
+
+impl From<String> for Warning {
+    fn from(message: String) -> Warning {
+        Warning { code: None, message }
+    }
 }
 
 /// The status that a host agent reports.
@@ -62,6 +113,8 @@ pub struct AgentStatus {
     pub mirror_revision: i64,
     /// Error that currently keeps the mirror from being updated. Empty if the mirror is healthy.
     pub last_error: String,
+    /// The code of `last_error`, if it has one.
+    pub last_error_code: Option<ErrorCode>,
     /// Whether the last publish failed, so that the mirror is stuck at its revision. Excludes failures that
     /// the next full copy fixes, such as a removed mirror directory.
     pub publish_failed: bool,
@@ -77,11 +130,7 @@ impl Client {
                 let response = on!(MaintenanceClient, connection)
                     .status(pb::StatusRequest {})
                     .await?;
-                let warnings = response.metadata().get_all(Status::WARNING_METADATA).iter();
-                let warnings = warnings
-                    .flat_map(|text| text.to_str())
-                    .map(str::to_owned)
-                    .collect();
+                let warnings = Warning::read_all(response.metadata().as_ref());
                 Ok(response.map(|response| (endpoint, warnings, response)))
             })
             .await?;
@@ -123,11 +172,42 @@ impl Client {
                 mirror_dir: response.mirror_dir.into(),
                 mirror_generation: response.mirror_generation,
                 mirror_revision: response.mirror_revision,
+                last_error_code: match response.last_error_code.as_str() {
+                    "" => legacy::tls_code(&response.last_error),
+                    name => Some(ErrorCode::from_name(name)),
+                },
                 last_error: response.last_error,
                 publish_failed: response.publish_failed,
             })),
             Err(error) if error.kind == ErrorKind::Unsupported => Ok(None),
             Err(error) => Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_of_older_and_newer_servers_keep_their_codes() {
+        let mut metadata = HeaderMap::new();
+        for (code, message) in [
+            (None, "a (CN=) expired x) expires in 2 days"),
+            (Some(ErrorCode::AuthDisabled), "reworded"),
+            (None, "other"),
+        ] {
+            let message = message.to_owned();
+            Warning { code, message }.append_to(&mut metadata);
+        }
+        let codes = Vec::from_iter(Warning::read_all(&metadata).iter().map(|warning| warning.code));
+        assert_eq!(
+            codes,
+            [
+                Some(ErrorCode::CertificateExpiring),
+                Some(ErrorCode::AuthDisabled),
+                None
+            ]
+        );
     }
 }

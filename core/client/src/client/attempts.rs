@@ -155,6 +155,7 @@ fn with_previous(before: Option<&Error>, error: Error) -> Error {
     let is_cut_off = error.kind == ErrorKind::Timeout && !error.maybe_committed;
     Error {
         kind: if is_cut_off { before.kind } else { error.kind },
+        code: error.code.or(before.code.filter(|_| is_cut_off)),
         message: format!("{}; before that, {}", error.message, before.message),
         ..error
     }
@@ -216,7 +217,7 @@ mod tests {
                 reason: None,
                 rejected_tokens: 0,
             };
-            let refusal = RpcStatus::unavailable(crate::transport::refusal::NOTHING_SENT);
+            let refusal = crate::transport::upstream::not_sent("", None);
             let next = attempts.failed(&connection, Some(refusal), Instant::now());
             assert_eq!(next.is_ok(), is_repeated, "{next:?}");
         }

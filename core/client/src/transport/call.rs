@@ -8,7 +8,7 @@ use tonic::metadata::MetadataValue;
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind};
 use crate::transport::connection::Connection;
-use crate::transport::refusal::{Effect, Failure, NO_SPACE, NO_SPACE_ADVICE, advice};
+use crate::transport::refusal::{Effect, Failure};
 
 /// Maximum size of a response message.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
@@ -58,12 +58,8 @@ impl Call<'_> {
         };
         let next = if maybe_committed {
             "; it may have happened: read before you write again"
-        } else if failure.has_own_advice() {
-            ""
-        } else if failure.text.contains(NO_SPACE) {
-            NO_SPACE_ADVICE
         } else {
-            advice(kind)
+            failure.advice()
         };
         // An agent passes on the message of its own client, which has the advice already.
         let next = if failure.text.contains(next) { "" } else { next };
@@ -73,7 +69,7 @@ impl Call<'_> {
             connection.endpoint(),
             failure.text
         );
-        let error = Error::new(kind, message);
+        let error = Error::new(kind, message).with_code(failure.code);
         if maybe_committed {
             error.with_unknown_effect()
         } else {

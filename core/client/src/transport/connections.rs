@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_proto::ErrorCode;
 use cfgstore_tls::{HandshakeError, SettingsError};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -22,6 +23,7 @@ use crate::transport::endpoint::Endpoint;
 use crate::transport::interrupt;
 use crate::transport::login::Login;
 use crate::transport::pin::{self, ClusterPin};
+use crate::transport::refusal::Failure;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
@@ -254,10 +256,10 @@ impl Connections {
             if let Some(cause) = HandshakeError::find(&error) {
                 failed_handshakes += 1;
                 if failed_handshakes == endpoints.len() {
-                    return Err(Error::new(
-                        ErrorKind::Tls,
-                        format!("cannot connect to {endpoint}: {cause}"),
-                    ));
+                    return Err(
+                        Error::new(ErrorKind::Tls, format!("cannot connect to {endpoint}: {cause}"))
+                            .with_code(cause.is_expired.then_some(ErrorCode::CertificateExpired)),
+                    );
                 }
             }
             last = Some((endpoint.clone(), error));
@@ -331,6 +333,7 @@ impl Connections {
         if let Some(error) = last.as_ref().and_then(|(_, error)| cause::<Error>(error)) {
             return error.clone();
         }
+        let code = last.as_ref().and_then(|(_, error)| cause::<Failure>(error)?.code);
         let named: Vec<String> = self.endpoints().iter().map(Endpoint::to_string).collect();
         let cause = match last {
             Some((endpoint, error)) if named.len() > 1 => format!(" (last, {endpoint}: {error})"),
@@ -357,6 +360,7 @@ impl Connections {
                 named.join(", ")
             ),
         )
+        .with_code(code)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Plain HTTP requests, which a server accepts on the same connections as gRPC.
 
 use bytes::Bytes;
+use cfgstore_proto::ErrorCode;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde_json::Value;
 use tonic::body::Body;
@@ -63,5 +64,9 @@ pub(crate) fn json_status(json: &[u8]) -> Option<Status> {
         .filter(|inner| inner.is_object())
         .unwrap_or(&outer);
     let code = error.get("code").or(error.get("grpc_code"))?.as_i64()?;
-    Some(Status::new(Code::from(code as i32), error["message"].as_str()?))
+    let status = Status::new(Code::from(code as i32), error["message"].as_str()?);
+    Some(match error[ErrorCode::JSON_FIELD].as_str() {
+        Some(name) => ErrorCode::from_name(name).attach(status),
+        None => status,
+    })
 }

@@ -18,10 +18,8 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::Credentials;
 use crate::transport::call::{Call, on};
 use crate::transport::connection::Connection;
-use crate::transport::refusal::Failure;
+use crate::transport::refusal::{Failure, NOT_ENABLED};
 use crate::transport::token::Token;
-
-const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// Sent in place of a token while authentication is off. Servers reject it once authentication is on, which
 /// causes a login. Without it, the client would then act as its certificate or its unix user instead.

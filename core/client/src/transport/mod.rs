@@ -1,5 +1,7 @@
 //! Connections to servers. Nothing here knows a `Client`.
 
+pub(crate) mod legacy;
+
 // The parts of a connection.
 pub(crate) mod endpoint;
 pub(crate) mod first_read;

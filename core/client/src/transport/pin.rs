@@ -182,7 +182,7 @@ fn list_failed(connection: &Connection, status: &Status) -> io::Error {
     if matches!(failure.kind, ErrorKind::Unauthenticated | ErrorKind::Denied) && !failure.needs_login() {
         io::Error::other(Call::read("member list", b"").error(connection, &failure))
     } else {
-        io::Error::other(status.message().to_owned())
+        io::Error::other(failure)
     }
 }
 

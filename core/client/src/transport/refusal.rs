@@ -3,9 +3,11 @@
 use std::error::Error as _;
 
 use Effect::{NotDone, Refused, Unknown};
+use cfgstore_proto::ErrorCode;
 use tonic::{Code, Status};
 
 use crate::error::ErrorKind;
+use crate::transport::legacy;
 use crate::violations::Violations;
 
 /// The effect that a failed write had.
@@ -20,9 +22,11 @@ pub(crate) enum Effect {
 }
 
 /// A failed attempt.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{text}")]
 pub(crate) struct Failure {
     pub kind: ErrorKind,
+    pub code: Option<ErrorCode>,
     pub effect: Effect,
     /// The server's message or the transport error.
     pub text: String,
@@ -35,8 +39,11 @@ pub(crate) struct Failure {
 /// etcd's error for an anonymous call while authentication is enabled.
 pub(crate) const NO_USER: &str = "etcdserver: user name is empty";
 
+/// etcd's error for a login while authentication is disabled.
+pub(crate) const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
+
 /// etcd's error for a write during the alarm `NOSPACE`.
-pub(crate) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// All steps that end the alarm `NOSPACE`, after a semicolon.
 pub(crate) const NO_SPACE_ADVICE: &str = "; if a disk is full, free space there; if the quota is, delete keys or raise \
@@ -140,54 +147,40 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
     ("etcdserver: user name not found", ErrorKind::NotFound, Refused),
 ];
 
-/// Prefix of an agent's error for a request that reached no member and therefore had no effect.
-pub const NOTHING_SENT: &str = "cfgstore agent: nothing was sent: ";
+/// How the message size errors of grpc-go and tonic begin.
+const SIZE_ERRORS: [&str; 5] = [
+    "grpc: received message larger than max",
+    "grpc: trying to send message larger than max",
+    "trying to send message larger than max",
+    "Error, decoded message length too large",
+    "Error, encoded message length too large",
+];
 
-/// Prefix of an agent's error when its TLS handshake failed with every member.
-pub const TLS_FAILED: &str = "cfgstore agent: TLS: ";
+/// Classifies an error of etcd or of a gRPC library, which only its text identifies.
+fn of_text(text: &str) -> Option<(ErrorKind, Effect)> {
+    if SIZE_ERRORS.iter().any(|start| text.starts_with(start)) {
+        return Some((ErrorKind::TooLarge, Refused));
+    }
+    let (_, kind, effect) = TEXTS.iter().find(|(known, ..)| *known == text)?;
+    Some((*kind, *effect))
+}
 
-/// Prefix of a member's error for a key that changed after the caller's revision, or after a proposal.
-pub(crate) const CHANGED_SINCE: &str = "cfgstore: changed since ";
+fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
+    use ErrorCode as E;
+    match code {
+        E::NotSent => (ErrorKind::Unavailable, NotDone),
+        E::AuthDisabled if grpc_code == Code::Unavailable => (ErrorKind::Unavailable, NotDone),
+        E::TlsFailed | E::CertificateExpired => (ErrorKind::Tls, Refused),
+        E::Contention | E::KeyChanged => (ErrorKind::Conflict, Refused),
+        E::Protected | E::ReleaseRequired | E::KeyFrozen(_) => (ErrorKind::Protected, Refused),
+        E::HistoryPruned => (ErrorKind::Compacted, Refused),
+        E::RequestTooLarge => (ErrorKind::TooLarge, Refused),
+        E::SchemaViolation => (ErrorKind::SchemaViolation, Refused),
+        _ => of_grpc_code(grpc_code),
+    }
+}
 
-/// Prefix of a member's error for a write that a protected prefix forbids.
-const PROTECTED: &str = "cfgstore: protected: ";
-
-/// Prefix of a member's error for a revision that is older than its history.
-const NOT_KEPT: &str = "cfgstore: the state at revision ";
-
-/// Classifies a server's status by its message, or by its code if the message is unknown.
-fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
-    if let Some((_, kind, effect)) = TEXTS.iter().find(|(known, ..)| *known == text) {
-        return (*kind, *effect);
-    }
-    if text.starts_with(NOTHING_SENT) {
-        return (ErrorKind::Unavailable, NotDone);
-    }
-    if text.starts_with(TLS_FAILED) {
-        return (ErrorKind::Tls, Refused);
-    }
-    // Our members abort only a request that conflicted with concurrent writes, and then it had no effect.
-    if code == Code::Aborted && text.starts_with("cfgstore: ") {
-        return (ErrorKind::Conflict, Refused);
-    }
-    if text.starts_with(CHANGED_SINCE) {
-        return (ErrorKind::Conflict, Refused);
-    }
-    if text.starts_with(PROTECTED) {
-        return (ErrorKind::Protected, Refused);
-    }
-    if text.starts_with(NOT_KEPT) {
-        return (ErrorKind::Compacted, Refused);
-    }
-    // These are the message size errors of grpc-go, tonic and the JSON gateway.
-    let sizes = [
-        "message larger than max",
-        "message length too large",
-        "body is larger than",
-    ];
-    if sizes.iter().any(|size| text.contains(size)) {
-        return (ErrorKind::TooLarge, Refused);
-    }
+fn of_grpc_code(code: Code) -> (ErrorKind, Effect) {
     match code {
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
             (ErrorKind::InvalidArgument, Refused)
@@ -207,33 +200,40 @@ fn of_server(code: Code, text: &str) -> (ErrorKind, Effect) {
 }
 
 impl Failure {
-    /// Returns whether a member has named the remedy for a missing right or an exhausted limit, where the general
-    /// advice would mislead. Our messages put it after a semicolon.
-    pub fn has_own_advice(&self) -> bool {
-        let own = self.text.split_once("cfgstore: ").map_or("", |(_, own)| own);
-        matches!(self.kind, ErrorKind::Denied | ErrorKind::Exhausted) && own.contains("; ")
+    /// Returns advice to append to the server's message.
+    pub fn advice(&self) -> &'static str {
+        match self.kind {
+            _ if self.needs_login() => "",
+            _ if self.text == NO_SPACE => NO_SPACE_ADVICE,
+            // Unlike etcd's messages, ours name the permission or the limit, and general advice could mislead.
+            ErrorKind::Denied | ErrorKind::Exhausted if of_text(&self.text).is_none() => "",
+            kind => advice(kind),
+        }
+    }
+
+    fn of_server(status: &Status) -> Failure {
+        let violations = Violations::of_status(status);
+        let code = ErrorCode::from_metadata(status.metadata())
+            .or(violations.is_some().then_some(ErrorCode::SchemaViolation))
+            .or_else(|| legacy::error_code(status.code(), status.message()));
+        let (kind, effect) = match code {
+            Some(code) => of_error_code(code, status.code()),
+            None => of_text(status.message()).unwrap_or(of_grpc_code(status.code())),
+        };
+        Failure {
+            kind,
+            code,
+            effect,
+            text: status.message().to_owned(),
+            broken: false,
+            violations: violations.unwrap_or_default(),
+        }
     }
 
     pub fn of(status: &Status) -> Failure {
         // Only local transport errors have a source. A status from the server does not.
         let Some(source) = status.source() else {
-            if let Some(violations) = Violations::of_status(status) {
-                return Failure {
-                    kind: ErrorKind::SchemaViolation,
-                    effect: Refused,
-                    text: status.message().to_owned(),
-                    broken: false,
-                    violations,
-                };
-            }
-            let (kind, effect) = of_server(status.code(), status.message());
-            return Failure {
-                kind,
-                effect,
-                text: status.message().to_owned(),
-                broken: false,
-                violations: Violations::default(),
-            };
+            return Failure::of_server(status);
         };
         if let Some(error) = source.downcast_ref::<TransportError>() {
             return Failure::of_transport(error);
@@ -241,6 +241,7 @@ impl Failure {
         let text = format!("the connection broke: {}", root_cause(source));
         Failure {
             kind: ErrorKind::Unavailable,
+            code: None,
             effect: Unknown,
             text,
             broken: true,
@@ -251,6 +252,7 @@ impl Failure {
     pub fn of_transport(error: &TransportError) -> Failure {
         Failure {
             kind: ErrorKind::Unavailable,
+            code: None,
             effect: if error.sent { Unknown } else { NotDone },
             text: error.to_string(),
             broken: true,
@@ -271,25 +273,16 @@ impl Failure {
 
     /// Classifies a watch's cancel reason. etcd sometimes wraps it in a gRPC error string.
     pub fn of_watch_reason(reason: &str) -> Failure {
-        let text = reason.rsplit_once("desc = ").map_or(reason, |(_, text)| text);
-        let (kind, effect) = TEXTS
-            .iter()
-            .find(|(known, ..)| *known == text)
-            .map_or((ErrorKind::InvalidArgument, Refused), |(_, kind, effect)| {
-                (*kind, *effect)
-            });
-        Failure {
-            kind,
-            effect,
-            text: text.to_owned(),
-            broken: false,
-            violations: Violations::default(),
-        }
+        let wrapped = reason
+            .strip_prefix("rpc error: ")
+            .and_then(|rest| rest.split_once("desc = "));
+        Failure::of_server(&Status::invalid_argument(
+            wrapped.map_or(reason, |(_, text)| text),
+        ))
     }
 }
 
-/// Returns advice to append to the server's message.
-pub(crate) fn advice(kind: ErrorKind) -> &'static str {
+fn advice(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Compacted => "; that history is gone: read the current state and continue from there",
         ErrorKind::Denied => "; ask an administrator for permission",
@@ -357,36 +350,64 @@ mod tests {
             (ErrorKind::Unavailable, Unknown)
         );
         assert_eq!(
-            of(
-                Code::FailedPrecondition,
-                "cfgstore: changed since revision 7: key \"a\""
-            ),
-            (ErrorKind::Conflict, Refused)
-        );
-        assert_eq!(
-            of(
-                Code::OutOfRange,
-                "cfgstore: the state at revision 3 is no longer kept; the history is complete from revision 7 on"
-            ),
-            (ErrorKind::Compacted, Refused)
-        );
-        assert_eq!(
-            of(Code::Aborted, "cfgstore: any wording"),
-            (ErrorKind::Conflict, Refused)
-        );
-        assert_eq!(
             of(Code::Aborted, "from another server"),
             (ErrorKind::Unavailable, Unknown)
-        );
-        assert_eq!(
-            of(Code::FailedPrecondition, "cfgstore: protected: key \"a\""),
-            (ErrorKind::Protected, Refused)
         );
         let larger = "grpc: received message larger than max (2100000 vs. 2097152)";
         assert_eq!(
             of(Code::ResourceExhausted, larger),
             (ErrorKind::TooLarge, Refused)
         );
+    }
+
+    #[test]
+    fn an_error_is_recognised_by_its_code_in_any_wording_or_by_the_text_of_an_older_server() {
+        use Code::{
+            Aborted, FailedPrecondition as Failed, InvalidArgument, OutOfRange, ResourceExhausted,
+            Unavailable,
+        };
+        use {ErrorCode as E, ErrorKind as K};
+        #[rustfmt::skip]
+        let errors = [
+            (E::NotSent, K::Unavailable, Unavailable, "cfgstore agent: nothing was sent: x"),
+            (E::AuthDisabled, K::Unavailable, Unavailable, "cfgstore agent: nothing was sent: run `cfgctl auth init` on a member's host"),
+            (E::AuthDisabled, K::InvalidArgument, Failed, "cfgstore: authentication is off, so this member, which"),
+            (E::TlsFailed, K::Tls, Failed, "cfgstore agent: TLS: x"),
+            (E::CertificateExpired, K::Tls, Failed, "cfgstore agent: TLS: the certificate has expired: renew it"),
+            (E::Contention, K::Conflict, Aborted, "cfgstore: x"),
+            (E::KeyChanged, K::Conflict, Failed, "cfgstore: changed since revision 7: a"),
+            (E::KeyExpires, K::InvalidArgument, Failed, "cfgstore: protected: a cannot be released; publish the change set instead"),
+            (E::Protected, K::Protected, Failed, "cfgstore: protected: a"),
+            (E::ReleaseRequired, K::Protected, Failed, "cfgstore: protected: a; start one instead of publishing"),
+            (E::KeyFrozen(7), K::Protected, Failed, "cfgstore: protected: a is frozen while release 7 runs; wait for its end, or withdraw it"),
+            (E::HistoryPruned, K::Compacted, OutOfRange, "cfgstore: the state at revision 3 is no longer kept"),
+            (E::RequestTooLarge, K::TooLarge, ResourceExhausted, "the request's body is larger than 1 bytes"),
+            (E::TooManyChanges, K::InvalidArgument, InvalidArgument, "cfgstore: at most 1 entries can be applied at once"),
+        ];
+        let of = |status: Status| {
+            let failure = Failure::of(&status);
+            (failure.code, failure.kind, failure.effect)
+        };
+        for (code, kind, grpc_code, text) in errors {
+            let effect = if grpc_code == Unavailable {
+                NotDone
+            } else {
+                Refused
+            };
+            assert_eq!(of(Status::new(grpc_code, text)), (Some(code), kind, effect));
+            for wording in errors.iter().map(|error| error.3).chain(["reworded", NO_USER]) {
+                assert_eq!(
+                    of(code.attach(Status::new(grpc_code, wording))),
+                    (Some(code), kind, effect)
+                );
+            }
+            let plain = of(Status::new(grpc_code, "other"));
+            for key in [text, SIZE_ERRORS[0], NO_SPACE] {
+                assert_eq!(of(Status::new(grpc_code, format!("key {key} is bad"))), plain);
+            }
+            let newer = E::from_name("NEWER").attach(Status::new(grpc_code, text));
+            assert_eq!(of(newer), (Some(E::Unknown), plain.1, plain.2));
+        }
     }
 
     #[test]

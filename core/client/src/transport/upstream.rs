@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_http::observed;
+use cfgstore_proto::ErrorCode;
 use http_body_util::Full;
 use hyper::body::{Body as HttpBody, Incoming};
 use tokio::time::Instant;
@@ -20,9 +21,10 @@ use crate::settings::options::{LONGEST_WAIT, Options};
 use crate::transport::call::MAX_REJECTED_TOKENS;
 use crate::transport::connection::Connection;
 use crate::transport::connections::Connections;
+use crate::transport::legacy::NOTHING_SENT;
+pub use crate::transport::legacy::TLS_FAILED;
 use crate::transport::pin::ClusterPin;
 use crate::transport::refusal::{Effect, Failure, TransportError};
-pub use crate::transport::refusal::{NOTHING_SENT, TLS_FAILED};
 use crate::transport::token::has_token;
 
 /// If a caller cancels after waiting this long, the member may be stuck, so the next call goes to another
@@ -95,7 +97,7 @@ impl Forwarder {
             let mut connection = match connections.shared(self.deadline()).await {
                 Ok(connection) if is_own => connection,
                 Ok(connection) => connection.without_token(),
-                Err(error) => return nothing_sent(&error),
+                Err(error) => return not_connected(&error),
             };
             let request = request(&connection, path, headers, Body::new(Full::new(message.clone())));
             let mut guard = StallGuard::of(connections, &connection);
@@ -139,7 +141,7 @@ impl Forwarder {
         let mut connection = match self.shared.streams.shared_for_stream(self.deadline()).await {
             Ok(connection) if is_own_call(path, headers) => connection,
             Ok(connection) => connection.without_token(),
-            Err(error) => return nothing_sent(&error),
+            Err(error) => return not_connected(&error),
         };
         let request = request(&connection, path, headers, Body::new(messages));
         match connection.call(request).await {
@@ -184,14 +186,33 @@ fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, bo
     request
 }
 
-fn nothing_sent(error: &Error) -> Response<Body> {
+/// Returns an agent's error for a request that reached no member. `cause` is the code of the connection error.
+pub fn not_sent(reason: &str, cause: Option<ErrorCode>) -> Status {
+    // `cfgctl doctor` has a specific remedy for this cause.
+    let code = cause.filter(|code| *code == ErrorCode::AuthDisabled);
+    code.unwrap_or(ErrorCode::NotSent)
+        .attach(Status::unavailable(format!("{NOTHING_SENT}{reason}")))
+}
+
+/// Returns whether an error comes from [`not_sent`].
+pub fn is_not_sent(status: &Status) -> bool {
+    let failure = Failure::of(status);
+    failure.code.is_some() && failure.effect == Effect::NotDone
+}
+
+fn not_connected(error: &Error) -> Response<Body> {
     if error.kind == ErrorKind::Unauthenticated {
         return Status::unauthenticated(format!("cfgstore agent: {error}")).into_http();
     }
     if error.kind == ErrorKind::Tls {
-        return Status::failed_precondition(format!("{TLS_FAILED}{error}")).into_http();
+        let status = Status::failed_precondition(format!("{TLS_FAILED}{error}"));
+        return error
+            .code
+            .unwrap_or(ErrorCode::TlsFailed)
+            .attach(status)
+            .into_http();
     }
-    Status::unavailable(format!("{NOTHING_SENT}{}", error.message)).into_http()
+    not_sent(&error.message, error.code).into_http()
 }
 
 fn broken(connection: &Connection, error: &TransportError) -> Response<Body> {
@@ -199,7 +220,7 @@ fn broken(connection: &Connection, error: &TransportError) -> Response<Body> {
     if error.sent {
         Status::unavailable(format!("cfgstore agent: {message}")).into_http()
     } else {
-        Status::unavailable(format!("{NOTHING_SENT}{message}")).into_http()
+        not_sent(&message, None).into_http()
     }
 }
 

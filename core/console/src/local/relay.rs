@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cfgstore_client::upstream::{Forwarder, NOTHING_SENT};
+use cfgstore_client::upstream::{Forwarder, is_not_sent};
 use cfgstore_client::{ClusterPin, Options};
 use cfgstore_gateway::{Gateway, Reservation, Resources};
 use cfgstore_proto::rpc::{self, Rpc};
@@ -59,15 +59,16 @@ async fn relay(
                 .await
                 .map_err(|_| no_response(rpc))?
         };
-        let status = Status::from_header_map(response.headers());
-        let Some(reason) = status
-            .as_ref()
-            .and_then(|status| status.message().strip_prefix(NOTHING_SENT))
-        else {
+        let Some(status) = Status::from_header_map(response.headers()).filter(is_not_sent) else {
             return Ok(response);
         };
         if began.elapsed() >= patience {
-            return Err(Status::unavailable(format!("nothing was sent: {reason}")));
+            let message = status.message().trim_start_matches("cfgstore agent: ");
+            return Err(Status::with_metadata(
+                status.code(),
+                message,
+                status.metadata().clone(),
+            ));
         }
         sleep(RETRY_PAUSE).await;
     }

@@ -25,7 +25,8 @@ struct Document {
     require_sealed: bool,
 }
 
-struct Keys(BTreeMap<String, Zeroizing<String>>);
+/// A map would hide repeated ids.
+struct Keys(Vec<(String, Zeroizing<String>)>);
 
 impl<'de> Deserialize<'de> for Keys {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Keys, D::Error> {
@@ -38,17 +39,9 @@ impl<'de> Deserialize<'de> for Keys {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Keys, A::Error> {
-                let mut keys = BTreeMap::new();
+                let mut keys = Vec::new();
                 while let Some(id) = map.next_key::<String>()? {
-                    let text = Zeroizing::new(map.next_value::<String>()?);
-                    if keys.len() == MAX_KEYS {
-                        return Err(serde::de::Error::custom(format_args!(
-                            "more than {MAX_KEYS} keys"
-                        )));
-                    }
-                    if keys.insert(id, text).is_some() {
-                        return Err(serde::de::Error::custom("an id occurs twice in \"keys\""));
-                    }
+                    keys.push((id, Zeroizing::new(map.next_value::<String>()?)));
                 }
                 Ok(Keys(keys))
             }
@@ -65,6 +58,9 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
     let json = cfgstore_common::text::decode(json).map_err(|error| error.to_string())?;
     let json = Zeroizing::new(json.into_owned());
     let document: Document = serde_json::from_str(&json).map_err(|error| describe(&error))?;
+    if document.keys.0.len() > MAX_KEYS {
+        return Err(format!("it has more than {MAX_KEYS} keys, the limit"));
+    }
     let mut keys = BTreeMap::new();
     for (id, text) in &document.keys.0 {
         if !is_id(id) {
@@ -72,7 +68,9 @@ pub(super) fn read(json: &[u8]) -> Result<Keyring, String> {
             return Err(format!("an id in \"keys\" is invalid: {}", super::ID_FORM));
         }
         let secret = Secret::decode(text).ok_or_else(|| format!("key {id:?} is not base64 of 32 bytes"))?;
-        keys.insert(id.clone(), secret);
+        if keys.insert(id.clone(), secret).is_some() {
+            return Err("an id occurs twice in \"keys\"".to_owned());
+        }
     }
     if !keys.contains_key(&document.primary) {
         if !is_id(&document.primary) {
@@ -109,16 +107,7 @@ fn describe(error: &serde_json::Error) -> String {
     let what = match error.classify() {
         serde_json::error::Category::Eof => "the JSON ends too early",
         serde_json::error::Category::Syntax => "it is not JSON",
-        _ => {
-            let text = error.to_string();
-            if text.starts_with("an id occurs twice") {
-                return "an id occurs twice in \"keys\"".to_owned();
-            }
-            if text.starts_with("more than") {
-                return format!("it has more than {MAX_KEYS} keys, the limit");
-            }
-            "it has the wrong structure"
-        }
+        _ => "it has the wrong structure",
     };
     format!("{what} (line {line}, column {column}); {form}")
 }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cfgstore_client::upstream::{AUTHENTICATE, NOTHING_SENT};
+use cfgstore_client::upstream::{AUTHENTICATE, not_sent};
 use cfgstore_store::Caller;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::watch;
@@ -64,12 +64,11 @@ impl Callers {
                 .record(Event::Refusal, &caller, path, "", Some(&status));
             status
         };
-        let unavailable = |reason: &str| Status::unavailable(format!("{NOTHING_SENT}{reason}"));
         let rights = match &*self.standing.borrow() {
             Standing::Admitted(rights) => rights.clone(),
             Standing::Refused(reason) => return Err(refuse(&format!("cfgstore agent: {reason}"))),
-            Standing::Unreachable(reason) => return Err(unavailable(reason)),
-            Standing::Unknown => return Err(unavailable("no member has responded yet")),
+            Standing::Unreachable(reason, code) => return Err(not_sent(reason, *code)),
+            Standing::Unknown => return Err(not_sent("no member has responded yet", None)),
         };
         let token = TOKEN_HEADERS
             .map(|name| headers.remove(name))

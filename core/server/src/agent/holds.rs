@@ -49,13 +49,20 @@ impl Holds {
         self.shared.catch_up.notify_one();
         let access = peer.local.clone().unwrap_or(LocalAccess::Refused);
         let mut status = self.mirror.status(&self.data_dir, &access);
+        let code = match &*self.callers.standing.borrow() {
+            Standing::Unreachable(_, Some(code)) => Some(code.name()),
+            _ => None,
+        };
         match &*self.shared.sync_state.borrow() {
             _ if access == LocalAccess::Refused => {}
             SyncState::Following => {}
             SyncState::Starting => {
                 status.last_error = "the first copy of the members' store is being made".to_owned()
             }
-            SyncState::Failed(reason) | SyncState::Refused(reason) => status.last_error = reason.clone(),
+            SyncState::Failed(reason) | SyncState::Refused(reason) => {
+                status.last_error = reason.clone();
+                status.last_error_code = code.unwrap_or_default().to_owned();
+            }
         }
         status
     }

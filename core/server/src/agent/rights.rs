@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_client::upstream::TLS_FAILED;
-use cfgstore_client::{Client, Error, ErrorKind};
+use cfgstore_client::{Client, Error, ErrorCode, ErrorKind};
 use cfgstore_mirror::KeyRanges;
 use cfgstore_proto::cfgstore::v1::{ReadableRange, RoleAccess, WatchAccessResponse};
 use prost::Message;
@@ -34,7 +34,7 @@ pub(super) enum Standing {
     /// The members reject the agent's credentials, for the given reason. It may read nothing.
     Refused(String),
     /// No member responds. The last known rights continue to apply to the data that the host has.
-    Unreachable(String),
+    Unreachable(String, Option<ErrorCode>),
 }
 
 /// Keeps `standing` current. Never returns.
@@ -57,12 +57,11 @@ pub(super) async fn follow(client: Client, roles: Vec<String>, standing: watch::
                 REFUSED_BACKOFF
             }
             Err(error) => {
-                let prefix = if error.kind == ErrorKind::Tls {
-                    TLS_FAILED
-                } else {
-                    ""
+                let (prefix, code) = match error.kind {
+                    ErrorKind::Tls => (TLS_FAILED, error.code.or(Some(ErrorCode::TlsFailed))),
+                    _ => ("", error.code),
                 };
-                set(Standing::Unreachable(format!("{prefix}{}", error.message)));
+                set(Standing::Unreachable(format!("{prefix}{}", error.message), code));
                 (backoff * 2).min(MAX_BACKOFF)
             }
         };

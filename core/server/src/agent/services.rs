@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::request::Parts;
-use tonic::codegen::http::{HeaderMap, HeaderValue, Response};
+use tonic::codegen::http::{HeaderMap, Response};
 
 use super::holds::{HOLD, Holds, STATUS};
 use super::proxy::Proxy;
@@ -37,15 +37,8 @@ impl Services {
         peer: &Arc<Peer>,
     ) -> Result<Response<Body>, Status> {
         let mut response = self.proxy.forward(head, body, peer).await?;
-        for warning in self
-            .certificates
-            .warnings(false)
-            .into_iter()
-            .flat_map(HeaderValue::try_from)
-        {
-            response
-                .headers_mut()
-                .append(cfgstore_client::Status::WARNING_METADATA, warning);
+        for warning in self.certificates.warnings(false) {
+            warning.append_to(response.headers_mut());
         }
         Ok(response)
     }

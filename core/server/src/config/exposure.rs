@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use cfgstore_client::{ErrorCode, Warning};
 use cfgstore_tls::{AllowedNames, share_an_authority};
 
 use super::{Config, ListenAddress};
@@ -57,12 +58,15 @@ impl Config {
     }
 
     /// Returns a warning if clients beyond loopback need no user, or are refused for the lack of users.
-    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<String> {
+    pub(crate) fn users_warning(&self, is_auth_enabled: bool) -> Option<Warning> {
         if self.secure && !is_auth_enabled {
-            return Some(CLOSED.to_owned());
+            return Some(Warning {
+                code: Some(ErrorCode::AuthDisabled),
+                message: CLOSED.to_owned(),
+            });
         }
         let address = self.exposed_to_clients().next().filter(|_| !is_auth_enabled)?;
-        Some(format!("{address} {NO_USERS}"))
+        Some(format!("{address} {NO_USERS}").into())
     }
 
     fn exposed_to_clients(&self) -> impl Iterator<Item = &ListenAddress> {

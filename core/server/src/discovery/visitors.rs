@@ -240,7 +240,7 @@ impl Caller for Guest {
             let has_old_login = self.host.logins.get(self.identity).is_some();
             let is_expired = |status: &Status| {
                 status.code() == Code::Unauthenticated
-                    || status.message().ends_with("revision of auth store is old")
+                    || status.message() == errors::of_auth(cfgstore_store::AuthError::OldRevision).message()
             };
             match self.attempt(path, &request).await {
                 Err(status) if has_old_login && is_expired(&status) => {

@@ -151,8 +151,8 @@ async fn update_user(
             }
         }
     }
-    Err(Status::aborted(
-        "cfgstore: your user was changed during the login; try again",
+    Err(errors::contention(
+        "your user was changed during the login; try again",
     ))
 }
 

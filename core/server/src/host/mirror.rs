@@ -233,6 +233,7 @@ impl Mirror {
                 .or(progress.last_error())
                 .or(main.last_error())
                 .unwrap_or_default(),
+            last_error_code: String::new(),
             publish_failed: progress.publish_failed || main.publish_failed,
         }
     }

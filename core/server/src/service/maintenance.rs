@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::Warning;
 use cfgstore_etcd_snapshot::STORAGE_VERSION;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
@@ -112,16 +113,14 @@ impl Maintenance {
             db_size_quota: i64::try_from(quota).unwrap_or(i64::MAX),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         });
-        let mut warnings = self.0.transport_warnings.clone();
+        let mut warnings = Vec::from_iter(self.0.transport_warnings.iter().cloned().map(Warning::from));
         warnings.extend(self.0.config.users_warning(state.auth().is_enabled()));
         // Only an administrator may learn the names of other users.
         let access = state.auth().access(&request.call.caller);
         let is_root = access.is_ok_and(|access| access.check_root().is_ok());
         warnings.extend(self.0.certificates.warnings(is_root));
-        for warning in warnings.iter().flat_map(|warning| warning.parse()) {
-            response
-                .metadata_mut()
-                .append(cfgstore_client::Status::WARNING_METADATA, warning);
+        for warning in warnings {
+            warning.append_to(response.metadata_mut().as_mut());
         }
         Ok(response)
     }

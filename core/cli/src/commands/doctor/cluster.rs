@@ -1,11 +1,10 @@
 //! The members of a store: their leader, alarms, warnings and versions.
 
-use cfgstore_client::{Address, Client, Error, ErrorKind, Member, Options, Status};
+use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use tokio::task::JoinSet;
 
 use super::files::RENEW;
 use super::finding::{Check, Level, Report};
-use crate::failure::is_closed;
 
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";
@@ -33,13 +32,13 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         Ok(answer) => answer,
         Err(error) => {
             let (check, remedy) = match error.kind {
-                ErrorKind::Tls if error.message.contains("has expired") => (Check::Certificates, RENEW),
+                _ if error.code == Some(ErrorCode::CertificateExpired) => (Check::Certificates, RENEW),
                 ErrorKind::Tls => (
                     Check::Certificates,
                     "check the authority, and the certificates of both sides",
                 ),
                 ErrorKind::Unauthenticated | ErrorKind::Denied => (Check::Permissions, login),
-                _ if is_closed(&error.message) => (Check::Cluster, INIT_AUTH),
+                _ if error.code == Some(ErrorCode::AuthDisabled) => (Check::Cluster, INIT_AUTH),
                 _ => (Check::Cluster, START_MEMBERS),
             };
             report.problem(
@@ -65,7 +64,11 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
     }
     match client.members().await {
         // The members' ports would only repeat this.
-        _ if status.warnings.iter().any(|warning| is_closed(warning)) => {
+        _ if status
+            .warnings
+            .iter()
+            .any(|warning| warning.code == Some(ErrorCode::AuthDisabled)) =>
+        {
             report_warnings(store, &status, report)
         }
         Ok(list) if list.members.len() > 1 || status.agent.is_none() => {
@@ -189,19 +192,16 @@ fn version_in(metrics: &str) -> Option<&str> {
 /// A server's warnings are about its certificates, or about addresses without protection.
 fn report_warnings(server: &str, status: &Status, report: &mut Report) {
     for warning in &status.warnings {
-        let (level, check, remedy) = if warning.contains(") expired ") {
-            (Level::Problem, Check::Certificates, RENEW)
-        } else if warning.contains(") expires in ") {
-            (Level::Warning, Check::Certificates, RENEW)
-        } else if is_closed(warning) {
-            (Level::Problem, Check::Cluster, INIT_AUTH)
-        } else {
-            (
+        let (level, check, remedy) = match warning.code {
+            Some(ErrorCode::CertificateExpired) => (Level::Problem, Check::Certificates, RENEW),
+            Some(ErrorCode::CertificateExpiring) => (Level::Warning, Check::Certificates, RENEW),
+            Some(ErrorCode::AuthDisabled) => (Level::Problem, Check::Cluster, INIT_AUTH),
+            _ => (
                 Level::Warning,
                 Check::Cluster,
                 "change the settings of that server",
-            )
+            ),
         };
-        report.add(level, check, format!("{server}: {warning}"), remedy);
+        report.add(level, check, format!("{server}: {}", warning.message), remedy);
     }
 }

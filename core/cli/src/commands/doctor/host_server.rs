@@ -166,10 +166,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, report: &mut Report) 
             "restart its service, or run `cfgctl stop --data-dir {}`",
             quoted(paths.data_dir())
         );
-        let message = warning
-            .split_once(". Restart")
-            .map_or(&warning[..], |(fact, _)| fact);
-        report.warning(Check::Versions, message.to_owned(), &remedy);
+        report.warning(Check::Versions, warning, &remedy);
     }
     // The reported id may be that of another container, so the holder of the lock comes first.
     let process = match File::open(paths.lock()) {

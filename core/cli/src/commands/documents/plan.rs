@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Txn};
+use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyValue, Txn};
 use cfgstore_documents::Value;
 
 use super::source::{Document, Source, shown};
@@ -207,5 +207,5 @@ impl<'a> Plan<'a> {
 
 /// Returns whether the server refused a request for its bytes or for its number of entries.
 fn is_too_large(error: &Error) -> bool {
-    error.kind == ErrorKind::TooLarge || error.message.ends_with("entries can be applied at once")
+    error.kind == ErrorKind::TooLarge || error.code == Some(ErrorCode::TooManyChanges)
 }

@@ -240,8 +240,8 @@ impl ChangeSets {
                 return Ok(pb::ChangeSet { revision, ..plan.set });
             }
         }
-        Err(Status::aborted(
-            "cfgstore: other writes came first in each attempt; nothing was changed, try again",
+        Err(crate::errors::contention(
+            "other writes came first in each attempt; nothing was changed, try again",
         ))
     }
 

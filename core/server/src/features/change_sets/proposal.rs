@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::is_reserved;
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
 use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn};
@@ -60,9 +61,9 @@ pub fn plan(
         ..pb::ChangeSet::default()
     };
     if entries.encoded_len() > max_bytes {
-        return Err(invalid(format_args!(
+        return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
             "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
-        )));
+        ))));
     }
     let entries = Bytes::from(entries.encode_to_vec());
     let cost_bytes = records::cost_bytes(&set, &entries);
@@ -160,9 +161,9 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
             "the proposal changes {} twice",
             auth::keys_text(KeyRange::Single(&key))
         ))),
-        None if proposed.len() > MAX_KEYS => Err(invalid(format_args!(
+        None if proposed.len() > MAX_KEYS => Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
             "a change set has at most {MAX_KEYS} keys; propose fewer at a time"
-        ))),
+        )))),
         None => Ok(()),
     };
     let applies = request.apply.iter().map(|apply| edit::apply(state, apply));

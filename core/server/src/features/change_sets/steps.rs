@@ -31,17 +31,19 @@ pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
     }
 }
 
-/// Clients recognise a conflict by the beginning of this message, as for an apply.
 pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
-    Status::failed_precondition(format!(
-        "cfgstore: changed since revision {base_revision}: {} was {} meanwhile; {effect}, compare the values and propose again",
-        auth::keys_text(KeyRange::Single(key)),
-        if base_revision == 0 {
-            "created"
-        } else {
-            "modified or deleted"
-        },
-    ))
+    errors::changed_since(
+        base_revision,
+        &format!(
+            "{} was {} meanwhile; {effect}, compare the values and propose again",
+            auth::keys_text(KeyRange::Single(key)),
+            if base_revision == 0 {
+                "created"
+            } else {
+                "modified or deleted"
+            },
+        ),
+    )
 }
 
 pub fn writes(differences: &[pb::Difference]) -> Vec<TxnOp> {

@@ -248,12 +248,15 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
         .find(|change| change.previous_revision > since);
     match newer {
         None => Ok(()),
-        Some(newer) => Err(Status::failed_precondition(format!(
-            "cfgstore: changed since revision {since}: {} was modified at revision {}; nothing was applied, review the change and \
+        Some(newer) => Err(errors::changed_since(
+            since,
+            &format!(
+                "{} was modified at revision {}; nothing was applied, review the change and \
              apply again",
-            newer.key.escape_ascii(),
-            newer.previous_revision
-        ))),
+                newer.key.escape_ascii(),
+                newer.previous_revision
+            ),
+        )),
     }
 }
 

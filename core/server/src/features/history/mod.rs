@@ -6,6 +6,7 @@ pub(super) mod edit;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
     Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
@@ -165,8 +166,8 @@ impl HistoryService {
                 return self.ctx.build_write_response(keys, respond).await;
             }
         }
-        Err(Status::aborted(format!(
-            "cfgstore: concurrent writes changed the keys in each of {ATTEMPTS} attempts; nothing was applied, try again"
+        Err(errors::contention(format!(
+            "concurrent writes changed the keys in each of {ATTEMPTS} attempts; nothing was applied, try again"
         )))
     }
 }
@@ -219,7 +220,7 @@ impl HistoryService {
         let request = request.into_inner();
         if request.entries.len() > MAX_ENTRIES {
             let text = format!("cfgstore: at most {MAX_ENTRIES} entries can be applied at once");
-            return Err(Status::invalid_argument(text));
+            return Err(ErrorCode::TooManyChanges.attach(Status::invalid_argument(text)));
         }
         let response = self.edit(caller.clone(), &peer, request.dry_run, move |state| {
             let range = (!request.key.is_empty()).then(|| KeyRange::new(&request.key, &request.range_end));
