@@ -311,6 +311,7 @@
    <file name="core/client/src/transport/gathering.rs" role="src"/>
    <file name="core/client/src/transport/http.rs" role="src"/>
    <file name="core/client/src/transport/interrupt.rs" role="src"/>
+   <file name="core/client/src/transport/legacy.rs" role="src"/>
    <file name="core/client/src/transport/listed_members.rs" role="src"/>
    <file name="core/client/src/transport/login.rs" role="src"/>
    <file name="core/client/src/transport/mod.rs" role="src"/>
@@ -844,6 +845,7 @@
    <file name="core/proto/proto/rpc.proto" role="src"/>
    <file name="core/proto/proto/v3election.proto" role="src"/>
    <file name="core/proto/proto/v3lock.proto" role="src"/>
+   <file name="core/proto/src/error_code.rs" role="src"/>
    <file name="core/proto/src/lib.rs" role="src"/>
    <file name="core/proto/src/rpc.rs" role="src"/>
    <file name="core/releases/Cargo.toml" role="src"/>
