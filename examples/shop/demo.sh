@@ -19,7 +19,9 @@ end_processes() { # end_processes PID_FILE…
     for pid_file; do
         [ -e "$pid_file" ] || continue
         pid=$(tr -cd 0-9 <"$pid_file")
-        [ -n "$pid" ] && kill "$pid" 2>/dev/null || continue
+        # After a reboot, the number may belong to another program. Ours have their log open.
+        [ -n "$(find -L "/proc/$pid/fd" -maxdepth 1 -samefile "${pid_file%.pid}.log" 2>/dev/null)" ] || continue
+        kill "$pid" 2>/dev/null || continue
         timeout 20 tail --pid="$pid" -f /dev/null               # returns when the process is gone
     done
     rm -f "$@"
@@ -109,8 +111,8 @@ break_the_shop() {
 
 start() {
     stop
-    version=$("${PHP_CONFIG:-php-config}" --version | cut -d. -f1,2)    # that of the extension
-    php=php$version
+    php=$("$root/scripts/find-program.sh" php)
+    fpm=$("$root/scripts/find-program.sh" php-fpm)
     mkdir -p "$run"/{php.d,nginx-tmp}
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
     local fpm_user="" nginx_user="" fpm_root=()
@@ -135,7 +137,7 @@ INI
     show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/
 
     say "2. php-fpm behind nginx serves a page that reads it.${endpoints:+ The first request starts the agent of this host.}"
-    "php-fpm$version" "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"
+    "$fpm" "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"
     nginx -c "$run/nginx.conf" -e "$run/nginx.log"
     page | sed -e '/<title>/d' -e 's/<[^>]*>/ /g' -e '/^ *$/d' -e '/^ *\(body\|h1\|td\)/d' -e 's/^/  /'
 

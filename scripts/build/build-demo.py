@@ -93,6 +93,9 @@ def build():
 
 def main(directory):
     os.chdir(pathlib.Path(__file__).resolve().parents[2])
+    subprocess.run(["scripts/build/check-tools.sh"], check=True)
+    if "PHP_CONFIG" in os.environ:
+        os.environ.setdefault("PHP", subprocess.check_output(["scripts/find-program.sh", "php"], text=True).strip())
     build()
     target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "demo"
     for built, name in OUTPUTS.items():

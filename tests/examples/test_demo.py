@@ -66,6 +66,15 @@ def test_it_runs_twice_and_its_console_changes_the_shop(world, demo):
     assert_no_process_stays(world)
 
 
+def test_a_stale_pid_file_ends_no_other_program(world, demo):
+    other = world.spawn("tail", "-f", "/dev/null")
+    (world.dir / "demo").mkdir()
+    (world.dir / "demo/watch.log").touch()
+    (world.dir / "demo/watch.pid").write_text(str(other.pid))
+    demo("stop")
+    assert other.poll() is None
+
+
 def etcd(world):
     client, peer = (f"http://127.0.0.1:{harness.free_port()}" for _ in range(2))
     world.spawn("etcd", "--name=m", "--listen-client-urls", client, "--advertise-client-urls", client,
