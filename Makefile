@@ -12,10 +12,12 @@ LTO ?= yes
 PGO ?= no
 # The platform of `make packages`: x86_64-gnu, x86_64-musl, aarch64-gnu or aarch64-musl. Default: this machine's.
 PLATFORM :=
+# A finished build for `make test` and `make test-full`, which then build nothing.
+TEST_BUILD :=
 # `go build` runs `git status`. If that rewrote the index, cargo would link both programs again, because they name the commit.
 export GIT_OPTIONAL_LOCKS := 0
 
-.PHONY: help setup setup-test build demo demo-stop check audit test test-all test-php-debug test-php-memory test-php-versions test-monitoring
+.PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: docs console demo-console test-console test-sso bench-console screenshot
@@ -32,15 +34,17 @@ help:
 	@echo "make check              Checks formatting and lints, and runs the unit tests of changed crates."
 	@echo "make lint               Runs the linters and type checkers of the languages other than Rust."
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
-	@echo "make test               Builds and runs the tests. Without root, it names those that it leaves out."
-	@echo "make test-all           Runs each test-… target below that this machine can run, with one summary (hours)."
-	@echo "make setup-test         Installs the Debian packages for make test. Root can run it without a Rust toolchain."
+	@echo "make test               Runs the quick tests on the demo's build."
+	@echo "make test-full          Runs the rest of what CI runs, on Debian 12. Without root, it names the tests that it skips."
+	@echo "make test-all           Runs make test and each test-… target below that this machine can run, with one summary (hours)."
+	@echo "make setup-test         Installs the Debian packages for make test-full. Root can run it without a Rust toolchain."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."
 	@echo "make test-php-debug     Runs the extension's tests in a thread-safe debug build of PHP."
-	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test runs ten of them."
+	@echo "make test-php-memory    Runs the extension's tests under valgrind; make test-full runs ten of them."
+	@echo "make test-php-types     Checks the types of new PHP source with Mago, which it compiles first."
 	@echo "make test-php-versions  Runs the extension's tests in PHP 8.1, 8.4 and 8.5 (needs micromamba)."
-	@echo "make test-console       Runs all tests of the console in Chromium; make test runs the quick ones."
+	@echo "make test-console       Runs all tests of the console in Chromium; make test-full runs the quick ones."
 	@echo "make test-sso           Runs all tests of single sign-on, also with Keycloak."
 	@echo "make test-flags         Compares 100,000 random flags with flagd's evaluator; make test compares 2,000."
 	@echo "make test-frameworks    Runs the Composer package's tests in three versions of each framework."
@@ -48,8 +52,8 @@ help:
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
-	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test runs the quick cells."
-	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default 194d852a)."
+	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
+	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
 	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
@@ -69,7 +73,7 @@ setup:
 	@scripts/setup.sh build $(PARTS)
 
 setup-test:
-	@scripts/setup.sh --without-rust test
+	@scripts/setup.sh --without-rust test-full
 
 build: setup
 	@scripts/build.sh $(BUILD) $(if $(filter yes,$(PGO)),--pgo,$(if $(filter no,$(LTO)),,--lto)) $(PARTS)
@@ -118,7 +122,10 @@ audit:
 
 # Most tests wait for elections, leases and processes, so there are more workers than cores.
 test:
-	@CFGSTORE_BUILD_DIR= tests/run -q -n 8 --junitxml target/test-results.xml
+	@CFGSTORE_BUILD_DIR=$(TEST_BUILD) tests/run --quick -q -n 8 --junitxml=target/$@-results.xml
+
+test-full:
+	@CFGSTORE_BUILD_DIR=$(TEST_BUILD) tests/run -m "not quick" -q -n 8 --junitxml=target/$@-results.xml
 
 fuzz:
 	@scripts/test/fuzz.sh
@@ -138,11 +145,15 @@ test-platforms:
 	@scripts/test/test-platforms.sh $(PLATFORM)
 
 test-php-debug test-php-versions:
-	@PATH=$$PATH:/usr/sbin:/sbin scripts/test/prepare.sh
+	@scripts/test/prepare.sh php-ext/tests
 	@CFGSTORE_BUILD_DIR=$(CURDIR)/build/test scripts/test/$@.sh
 
 test-php-memory:
 	@tests/run --long -n auto php-ext/tests -k valgrind
+
+test-php-types:
+	@scripts/setup.sh test test-frameworks
+	@CFGSTORE_BUILD_DIR=. tests/run --long scripts/lint -k php_types
 
 test-console:
 	@tests/run --long $(WEB)

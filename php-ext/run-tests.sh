@@ -12,12 +12,12 @@ export CFGSTORE_SO=$build/cfgstore.so CFGSTORED=$build/cfgstored
 export TEST_PHP_EXECUTABLE TEST_PHP_CGI_EXECUTABLE
 TEST_PHP_EXECUTABLE=$("$php_config" --php-binary)
 TEST_PHP_CGI_EXECUTABLE=$(PATH="${TEST_PHP_EXECUTABLE%/*}:$PATH" && command -v "php-cgi${TEST_PHP_EXECUTABLE##*/php}" || command -v php-cgi) || {
-    echo "run-tests: no php-cgi for $TEST_PHP_EXECUTABLE; install it (php8.2-cgi)" >&2; exit 2; }
+    echo "run-tests: no php-cgi for $TEST_PHP_EXECUTABLE; install it" >&2; exit 2; }
 extension_dir=$("$php_config" --extension-dir)
-for runner in "$extension_dir/build/run-tests.php" "$("$php_config" --prefix)/lib/php/build/run-tests.php"; do
+for runner in "$extension_dir/build/run-tests.php" "${extension_dir%/*}/build/run-tests.php" "$("$php_config" --prefix)"/{lib/php,share/php*}/build/run-tests.php; do
     [ -e "$runner" ] && break
 done
-[ -e "$runner" ] || { echo "run-tests: no run-tests.php; install PHP's development files (php8.2-dev)" >&2; exit 2; }
+[ -e "$runner" ] || { echo "run-tests: no run-tests.php; install PHP's development files" >&2; exit 2; }
 
 directory=$(mktemp -d) && chmod 755 "$directory" || exit 2
 export CFGSTORE_TEST_DIR=$directory CFGSTORE_DATA_DIR=$directory/store

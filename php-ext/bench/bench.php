@@ -48,13 +48,13 @@ if ($config->get('document') !== $document || count($config->get('large')) !== 1
 }
 file_put_contents("$directory/document.php", '<?php return ' . var_export($document, true) . ';');
 if (!function_exists('opcache_get_status') || !opcache_get_status()) {
-    fail('opcache is missing or off: install php8.2-opcache');
+    fail('opcache is missing or off: install php-opcache');
 }
 if (!function_exists('apcu_enabled') || !apcu_enabled()) {
-    fail('apcu is missing or off: install php8.2-apcu');
+    fail('apcu is missing or off: install php-apcu');
 }
 if (!function_exists('curl_init')) {
-    fail('curl is missing: install php8.2-curl');
+    fail('curl is missing: install php-curl');
 }
 apcu_store(['document' => $document, 'word' => $word]);
 

@@ -6,8 +6,9 @@
 use_debian() {
     local type=$1 suite=$2 state=$3 repository
     mkdir -p "$state"/{lists/partial,archives/partial,parts}
-    [ -n "$(debian_mirror)" ] || apt-get -qq update
-    repository=$(debian_mirror)
+    [ -n "${DEBIAN_MIRROR:-$(debian_mirror)}" ] || apt-get -qq update
+    repository=${DEBIAN_MIRROR:-$(debian_mirror)}
+    : "${repository:?apt knows no Debian mirror. Install debian-archive-keyring, and set DEBIAN_MIRROR to the URL of one}"
     echo "$type [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $repository $suite main" >"$state/parts/suite.list"
     touch "$state/status"
     apt=(apt-get -qq -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$state/parts" -o "Dir::State=$state"

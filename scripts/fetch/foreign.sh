@@ -1,25 +1,13 @@
 #!/usr/bin/env bash
-# Fetches and builds the clients of other projects that the tests run, unpatched, in pinned versions: etcdctl and etcdutl, a
-# program over etcd's Go client, jetcd, python-etcd3, and Consul and ZooKeeper with their clients. A second run reuses the downloads.
-# usage: foreign.sh FOLDER
+# Fetches and builds programs of other projects that the tests run, unpatched and in pinned versions, in $CFGSTORE_FOREIGN_DIR
+# (default: target/foreign). A second run reuses the downloads.
+# usage: foreign.sh NAME…    the needs in tests/suites.txt, of which scripts/setup.sh installs the others
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
-mkdir -p "${1:?usage: foreign.sh FOLDER}"
-out=$(cd "$1" && pwd)
-
-tests/foreign/consul/fetch.sh "$out"
-CFGSTORE_FOREIGN_DIR=$out scripts/fetch/mdbook.sh >/dev/null
-
-for framework in laravel:trixie symfony:forky wordpress:trixie; do
-    CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-framework.sh "${framework%:*}" "${framework#*:}" >/dev/null
-done
-CFGSTORE_FOREIGN_DIR=$out scripts/fetch/get-symfony-tests.sh >/dev/null
-
-go=$root/scripts/fetch/go.sh
-(cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
-(cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./crowd ./kubernetes ./restricted)
-(cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
+out=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}")
+export CFGSTORE_FOREIGN_DIR=$out
+mkdir -p "$out"
 
 # fresh FOLDER FILE…: succeeds if the folder was built from the current content of these files
 fresh() {
@@ -28,25 +16,42 @@ fresh() {
     [ "$(cat "$folder/made-from" 2>/dev/null)" = "$(sha256sum "$@")" ]
 }
 
-cd "$root/tests/foreign/jetcd"
-if ! fresh "$out/jetcd" pom.xml; then
-    rm -rf "$out/jetcd"
-    MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
-        mvn -q -B "-Dmaven.repo.local=$out/m2" dependency:copy-dependencies "-DoutputDirectory=$out/jetcd/lib"
-    sha256sum pom.xml >"$out/jetcd/made-from"
-fi
-if ! fresh "$out/jetcd/classes" src/main/java/*.java; then
-    javac -Xlint:all,-try -Werror -d "$out/jetcd/classes" -cp "$out/jetcd/lib/*" src/main/java/*.java
-    sha256sum src/main/java/*.java >"$out/jetcd/classes/made-from"
-fi
+etcd_clients() (
+    go=$root/scripts/fetch/go.sh
+    (cd tests/foreign/go && "$go" build -o "$out/bin/" go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3)
+    (cd tests/foreign/go && "$go" vet ./... && "$go" build -o "$out/bin/" ./crowd ./kubernetes ./restricted)
+    (cd examples/go && "$go" vet ./... && "$go" build -o "$out/bin/clientv3" .)
 
-cd "$root/tests/foreign/python"
-if ! fresh "$out/python" requirements.txt; then
-    rm -rf "$out/python"
-    python3 -m venv "$out/python"
-    "$out/python/bin/pip" install -q --disable-pip-version-check --no-compile -r requirements.txt
-    sha256sum requirements.txt >"$out/python/made-from"
-fi
+    cd "$root/tests/foreign/jetcd"
+    if ! fresh "$out/jetcd" pom.xml; then
+        rm -rf "$out/jetcd"
+        MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" \
+            mvn -q -B "-Dmaven.repo.local=$out/m2" dependency:copy-dependencies "-DoutputDirectory=$out/jetcd/lib"
+        sha256sum pom.xml >"$out/jetcd/made-from"
+    fi
+    if ! fresh "$out/jetcd/classes" src/main/java/*.java; then
+        javac -Xlint:all,-try -Werror -d "$out/jetcd/classes" -cp "$out/jetcd/lib/*" src/main/java/*.java
+        sha256sum src/main/java/*.java >"$out/jetcd/classes/made-from"
+    fi
 
-CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/zookeeper/fetch.sh" zookeeper kazoo go-zookeeper
-CFGSTORE_FOREIGN_DIR=$out "$root/tests/foreign/monitoring/fetch.sh"
+    cd "$root/tests/foreign/python"
+    if ! fresh "$out/python" requirements.txt; then
+        rm -rf "$out/python"
+        python3 -m venv "$out/python"
+        "$out/python/bin/pip" install -q --disable-pip-version-check --no-compile -r requirements.txt
+        sha256sum requirements.txt >"$out/python/made-from"
+    fi
+)
+
+for name; do
+    case $name in
+        etcd-clients) etcd_clients ;;
+        consul) tests/foreign/consul/fetch.sh "$out" ;;
+        zookeeper) tests/foreign/zookeeper/fetch.sh zookeeper ;;
+        zookeeper-clients) tests/foreign/zookeeper/fetch.sh kazoo go-zookeeper ;;
+        monitoring) tests/foreign/monitoring/fetch.sh ;;
+        mdbook) scripts/fetch/mdbook.sh ;;
+        laravel | wordpress) scripts/fetch/get-framework.sh "$name" trixie ;;
+        symfony) scripts/fetch/get-framework.sh symfony forky; scripts/fetch/get-symfony-tests.sh ;;
+    esac
+done

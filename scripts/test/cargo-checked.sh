@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs cargo for `make test`, with the flags of checked-rustc.sh. Clippy compiles our own crates, because a separate lint
+# Runs cargo for `make test-full`, with the flags of checked-rustc.sh. Clippy compiles our own crates, because a separate lint
 # run would check every dependency again.
 # usage: cargo-checked.sh ARGUMENT…
 set -euo pipefail

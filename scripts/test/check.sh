@@ -26,6 +26,6 @@ fi
 echo "check: unit tests of ${sources[*]}"
 export CFGSTORE_BUILD_DIR=${CARGO_TARGET_DIR:-target}/debug
 cargo test --locked --workspace --lib --bins --no-run --message-format=json-render-diagnostics >"$CFGSTORE_BUILD_DIR/test-programs.json"
-# Simulated and real clusters take minutes, so only `make test` runs them. The status 5 means that these crates have no unit tests.
+# Simulated and real clusters take minutes, so only `make test-full` runs them. The status 5 means that these crates have no unit tests.
 tests/run -q -n auto "${sources[@]}" --deselect=core/replica/src/lib.rs::simulation::{runs,scenarios} -k 'not cluster_tests' || [ $? -eq 5 ]
 echo "check: passed in $SECONDS s"

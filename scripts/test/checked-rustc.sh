@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles a crate for `make test`, and our own with assertions and overflow checks. Each library is optimised and compiled
+# Compiles a crate for `make test-full`, and our own with assertions and overflow checks. Each library is optimised and compiled
 # once, for both the programs and the tests. Cargo does not notice a change of this file, so remove target/checked after one.
 # usage: checked-rustc.sh [CLIPPY] RUSTC ARGUMENT…
 set -euo pipefail

@@ -1,12 +1,18 @@
 #!/usr/bin/env bash
-# Installs and builds what tests/run needs: the programs in build/test, Rust's tests, and the clients of other projects.
+# Builds the programs in build/test and all of Rust's tests, and installs what the named tests need (default: all).
+# usage: prepare.sh [PYTEST-ARGUMENT…]
 set -euo pipefail
-cd "$(dirname "$0")/../.."
-scripts/setup.sh test
+root=$(realpath "$(dirname "$0")/../..")
+"$root/scripts/setup.sh" test
+read -ra needs < <(python3 "$root/tests/harness/suites.py" "$@")
+cd "$root"
+scripts/setup.sh console test "${needs[@]}"
 mkdir -p build/test
+# Some tests run cargo with this PATH, and ext-php-rs compiles again whenever it changes.
+PATH=$PATH:/usr/sbin:/sbin
 
 # The compiler uses the time in which these downloads wait for the network.
-scripts/fetch/foreign.sh "${CFGSTORE_FOREIGN_DIR:-target/foreign}" >build/test/foreign.log 2>&1 &
+scripts/fetch/foreign.sh "${needs[@]}" >build/test/foreign.log 2>&1 &
 trap wait EXIT
 scripts/build-console.sh --with-tools
 scripts/test/cargo-checked.sh build --locked --profile checked --workspace --all-targets \

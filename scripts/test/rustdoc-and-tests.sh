@@ -15,5 +15,7 @@ done
 if [ "$run_tests" -eq 1 ]; then
     # In a shared folder, each crate would write the search index of all others again.
     rustdoc "${documentation[@]}" -D warnings --out-dir "${CARGO_TARGET_DIR:-target}/checked/doc/$CARGO_PKG_NAME"
+    # Few crates have an example, and the search for one would compile the crate again.
+    grep -rqE '^\s*//[/!] +(```|    )' "$CARGO_MANIFEST_DIR/src" || exit 0
 fi
 exec rustdoc "$@"

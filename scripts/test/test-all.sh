@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs each longer target that this machine can run, also after a failure, and ends with one line for each.
+# Runs `make test` and each longer target that this machine can run, also after a failure, and ends with one line for each.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 summary=() status=0
@@ -15,12 +15,14 @@ run() {
     summary+=("$target" "$outcome in $((SECONDS - began)) s")
 }
 
+run test
 run test-flags
 run test-releases
 run test-situations
 run test-console
 run test-sso
 run test-frameworks
+run test-php-types
 run test-php-memory
 run test-php-debug
 run test-php-versions micromamba

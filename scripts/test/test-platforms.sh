@@ -44,7 +44,7 @@ unpack() {
 scripts/setup.sh test-platforms
 CARGO_TARGET_DIR=$target/model cargo test --quiet --locked --manifest-path core/mirror/model/Cargo.toml
 # The tests move data between the platform's programs and this machine's.
-PATH=$PATH:/usr/sbin:/sbin scripts/test/prepare.sh
+scripts/test/prepare.sh php-ext/tests tests/platforms tests/packages
 for name; do
     use_platform "$name"
     [[ ${#runner[@]} -eq 0 || $libc = gnu ]] || { echo "test-platforms: there is no PHP to test $platform with" >&2 && exit 2; }
@@ -53,7 +53,7 @@ for name; do
     php=${config%/bin/*} python=$platform_folder/python/python3.11/python
     unpack
     tests=(php-ext/tests)
-    echo "NOT CHECKED on $platform: the same .phpt tests under valgrind, which make test runs with glibc"
+    echo "NOT CHECKED on $platform: the same .phpt tests under valgrind, which make test-full runs with glibc"
     if [ ${#runner[@]} -eq 0 ]; then
         [ -e "${python%/*}/pybuilddir.txt" ] || compile_python
         tests+=(tests/conformance)
@@ -63,7 +63,7 @@ for name; do
     fi
     (
         export PATH=$build/path:$php/bin:$PATH PHP_CONFIG=$config CFGSTORE_PYTHON=$python CFGSTORE_BUILD_DIR=$build
-        CFGSTORE_PHP_FPM=$(find "$php"/*bin -name php-fpm) && export CFGSTORE_PHP_FPM CFGSTORE_PLATFORM=$platform
+        export CFGSTORE_PLATFORM=$platform
         tests/run -q -n 4 -k "not valgrind" "${tests[@]}" || status=1
         tests/run -q --long tests/platforms/test_build.py && exit "$status"
     ) || status=1

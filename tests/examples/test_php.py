@@ -19,7 +19,7 @@ def php(shared_world):
     env = harness.environment(CFGSTORE_DATA_DIR=store, PATH=f"{os.environ['PATH']}:{BUILD}")
     env["DD_DOGSTATSD_URL"] = f"udp://127.0.0.1:{statsd.getsockname()[1]}"
     settings = f"extension={BUILD}/cfgstore.so", f"cfgstore.cfgstored={BUILD}/cfgstored", f"cfgstore.data_dir={store}"
-    return lambda *files: harness.run("php8.2", *(f"-d{setting}" for setting in settings), *files, env=env, cwd=ROOT)
+    return lambda *files: harness.run("php", *(f"-d{setting}" for setting in settings), *files, env=env, cwd=ROOT)
 
 
 @pytest.mark.parametrize("file", EXAMPLES, ids=lambda file: file.stem)

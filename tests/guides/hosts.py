@@ -20,47 +20,12 @@ def system(line: str) -> None:
     subprocess.run(["sh", "-ec", line], check=True)
 
 
-class Hosts:
-    """Hosts on one network, for an `isolated` test. The shell starts in a source tree with a build and packages."""
+class Shell:
+    """A shell that keeps its state between commands. `command` starts it, and `scratch` takes its files."""
 
-    def __init__(self, world: World, names: Iterable[str]) -> None:
-        # The hosts hide other places for temporary files.
-        self.scratch = scratch = Path(world.enter_context(tempfile.TemporaryDirectory(prefix="guides-", dir="/tmp")))
-        system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
-        world.callback(system, f"umount --lazy {scratch}")
-        folders = {"build": BUILD, "guides": ROOT / "tests/guides"} | {top: ROOT / top for top in ("deploy", "scripts")}
-        for name, path in folders.items():
-            (scratch / "source" / name).mkdir(parents=True)
-            subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
-        self.pids = {HOSTS[name]: self._start(HOSTS[name]) for name in ("admin", *names)}
-        for name, address in HOSTS.items():
-            (scratch / "hosts" / name).symlink_to(address)
-        (scratch / "source/dist").mkdir()
-        for package in "cfgstore", "php8.2-cfgstore":
-            (scratch / f"source/dist/{package}_1_any.deb").write_text(package)
-        enter = ["nsenter", f"--target={self.pids[ADMIN]}", "--mount", "--net"]
-        environment = ["env", "-i", "-C", str(scratch / "source"), "HOME=/root", "PATH=/usr/sbin:/usr/bin"]
-        self.shell = subprocess.Popen(
-            [*enter, *environment, "bash", "-eu"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
-        )
-        self.run("ln -s $PWD/build/cfgctl /usr/bin/; . guides/administrator.sh")
-
-    def _start(self, address: str) -> int:
-        script, directory = self.scratch / "source/guides/host.sh", self.scratch / "hosts" / address
-        host = subprocess.Popen(["unshare", "--mount", "--net", "bash", script, directory], stdout=subprocess.PIPE)
-        if not host.stdout.readline():
-            raise Failed(f"the host {address} did not start")
-        system(
-            f"ip link add to{host.pid} type veth peer name eth0 netns {host.pid};"
-            f"ip link set to{host.pid} master hub up;"
-            f"nsenter --target {host.pid} --net sh -ec"
-            f" 'ip address add {address}/24 dev eth0; ip link set eth0 up; ip link set lo up'"
-        )
-        return host.pid
-
-    def path(self, address: str, path: str) -> Path:
-        """Returns where this process finds a file of a host."""
-        return Path(f"/proc/{self.pids[address]}/root{path}")
+    def __init__(self, world: World, scratch: Path, *command: str, env: dict[str, str] | None = None) -> None:
+        self.scratch, pipe = scratch, subprocess.PIPE
+        self.shell = world.spawn(*command, "bash", "-eu", env=env, stdin=pipe, stdout=pipe, text=True)
 
     def run(self, commands: str, expected: str | None = None, *, on: str | None = None, typed: str = "") -> str:
         """Runs commands in the shell, or as root `on` a host, and returns their output. Each must succeed.
@@ -81,6 +46,50 @@ class Hosts:
         what = "print something else" if has_succeeded else "fail" if has_ended else "do not end"
         comparison = f"--- expected\n{expected}\n--- printed\n{printed}"
         raise Failed(f"these commands {what}:\n{commands}\n{comparison}{self._logs()}")
+
+    def _logs(self) -> str:
+        return ""
+
+
+class Hosts(Shell):
+    """Hosts on one network, for an `isolated` test. The shell starts in a source tree with a build and packages."""
+
+    def __init__(self, world: World, names: Iterable[str]) -> None:
+        # The hosts hide other places for temporary files.
+        self.scratch = scratch = Path(world.enter_context(tempfile.TemporaryDirectory(prefix="guides-", dir="/tmp")))
+        system(f"mount -t tmpfs -o mode=755 none {scratch}; ip link add hub type bridge; ip link set hub up")
+        world.callback(system, f"umount --lazy {scratch}")
+        folders = {"build": BUILD, "guides": ROOT / "tests/guides"} | {top: ROOT / top for top in ("deploy", "scripts")}
+        for name, path in folders.items():
+            (scratch / "source" / name).mkdir(parents=True)
+            subprocess.run(["mount", "--bind", "-o", "ro", path, scratch / "source" / name], check=True)
+        self.pids = {HOSTS[name]: self._start(HOSTS[name]) for name in ("admin", *names)}
+        for name, address in HOSTS.items():
+            (scratch / "hosts" / name).symlink_to(address)
+        (scratch / "source/dist").mkdir()
+        for package in "cfgstore", "php8.2-cfgstore":
+            (scratch / f"source/dist/{package}_1_any.deb").write_text(package)
+        enter = ["nsenter", f"--target={self.pids[ADMIN]}", "--mount", "--net"]
+        environment = ["env", "-i", "-C", str(scratch / "source"), "HOME=/root", "PATH=/usr/sbin:/usr/bin"]
+        super().__init__(world, scratch, *enter, *environment)
+        self.run("ln -s $PWD/build/cfgctl /usr/bin/; . guides/administrator.sh")
+
+    def _start(self, address: str) -> int:
+        script, directory = self.scratch / "source/guides/host.sh", self.scratch / "hosts" / address
+        host = subprocess.Popen(["unshare", "--mount", "--net", "bash", script, directory], stdout=subprocess.PIPE)
+        if not host.stdout.readline():
+            raise Failed(f"the host {address} did not start")
+        system(
+            f"ip link add to{host.pid} type veth peer name eth0 netns {host.pid};"
+            f"ip link set to{host.pid} master hub up;"
+            f"nsenter --target {host.pid} --net sh -ec"
+            f" 'ip address add {address}/24 dev eth0; ip link set eth0 up; ip link set lo up'"
+        )
+        return host.pid
+
+    def path(self, address: str, path: str) -> Path:
+        """Returns where this process finds a file of a host."""
+        return Path(f"/proc/{self.pids[address]}/root{path}")
 
     def _logs(self) -> str:
         return "".join(

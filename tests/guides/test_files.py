@@ -14,7 +14,7 @@ DEPLOY = ROOT / "deploy"
 
 def test_first_examples(world):
     """Runs the first PHP, Python and C examples in order, against one fresh store."""
-    php = 'php8.2 -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"'
+    php = 'php -d extension="$BUILD/cfgstore.so" -d cfgstore.data_dir="$CFGSTORE_DATA_DIR"'
     c = 'cc -Wall -Werror -xc - -I"$BUILD" -L"$BUILD" -lcfgstore -Wl,-rpath,"$BUILD" && ./a.out'
     checks = {
         "php": (php, "db1\n5432\nfeatures changed"),

@@ -1,13 +1,14 @@
-"""Follows docs/tutorial.md on a new host with the packages, and compares each output with the page."""
+"""Follows docs/tutorial.md, and compares each output with the page."""
 
+import os
 import re
 import shlex
 
 import pytest
-from guides.hosts import Hosts
+from guides.hosts import Hosts, Shell
 from guides.pages import blocks
+from harness import BUILD, ROOT, free_port
 
-pytestmark = pytest.mark.isolated
 PAGE = "docs/tutorial.md"
 # What the text tells the reader to do with a block that is no command.
 SAVE = {"php": ">>index.php", "json": ">catalog.schema.json"}
@@ -23,18 +24,34 @@ def steady(output):
     return re.sub(r"\d{4}-\d\d-\d\dT[\d:]+Z", "TIME", output)
 
 
-def test_every_block(world):
-    hosts = Hosts(world, [])
-    hosts.run("apt install -y dist/*.deb; retry cfgctl status; cd")
-    found = [(language, text) for _, language, text in blocks(PAGE)]
+def follow(shell, local=lambda text: text):
+    found = [(language, local(text)) for _, language, text in blocks(PAGE)]
     assert {language for language, _ in found} == {"sh", "text", *SAVE}
     for (language, text), (next_language, next_text) in zip(found, [*found[1:], ("", "")]):
         if language in SAVE:
-            hosts.run(f"printf %s {shlex.quote(text)} {SAVE[language]}")
+            shell.run(f"printf %s {shlex.quote(text)} {SAVE[language]}")
         elif language == "sh":
             codes = [code for command, code in EXIT_CODES.items() if command in text]
-            printed = hosts.run(f"set +e\n{text}code=$?; set -e; [ $code = {codes[0]} ]" if codes else text)
+            printed = shell.run(f"set +e\n{text}code=$?; set -e; [ $code = {codes[0]} ]" if codes else text)
             if next_language == "text":
                 assert steady(printed) == steady(next_text), text
-            hosts.run("\n".join(wait for command, wait in WAITS.items() if command in text))
-    hosts.run("cfgctl tree /shop/ 2>/dev/null || true", "")
+            shell.run("\n".join(local(wait) for command, wait in WAITS.items() if command in text))
+    shell.run("cfgctl tree /shop/ 2>/dev/null || true", "")
+
+
+def test_with_the_build(world):
+    host, port = world.store(), free_port()
+    (world.dir / "cfgstore.ini").write_text(f'extension="{BUILD}/cfgstore.so"')
+    env = host.env(PATH=f"{BUILD}:{os.environ['PATH']}", PHP_INI_SCAN_DIR=world.dir)
+    shell = Shell(world, world.dir, env=env)
+    # A failed command ends the shell, which would leave the page's background jobs running.
+    shell.run(f"trap 'kill 0' EXIT; . {shlex.quote(str(ROOT))}/tests/guides/administrator.sh")
+    here = {":8000": f":{port}", "/var/lib/cfgstore": str(host.dir), "uid=0": f"uid={os.geteuid()}"}
+    follow(shell, lambda text: re.sub("|".join(here), lambda found: here[found[0]], text))
+
+
+@pytest.mark.isolated
+def test_with_the_packages(world):
+    hosts = Hosts(world, [])
+    hosts.run("apt install -y dist/*.deb; retry cfgctl status; cd")
+    follow(hosts)

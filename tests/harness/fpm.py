@@ -3,20 +3,18 @@
 import contextlib
 import functools
 import itertools
-import os
 import signal
 import struct
 
 from .network import connect
-from .processes import BUILD, PATIENCE_SECS, eventually, run
+from .processes import BUILD, PATIENCE_SECS, ROOT, eventually, run
 
 BEGIN_REQUEST, PARAMS, STDIN, STDOUT = 1, 4, 5, 6
 
 
 @functools.cache
 def program():
-    version = run("php", "-n", "-r", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;").stdout
-    return os.environ.get("CFGSTORE_PHP_FPM", f"/usr/sbin/php-fpm{version}")
+    return run(ROOT / "scripts/find-program.sh", "php-fpm").stdout.strip()
 
 
 class Fpm:

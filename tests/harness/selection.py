@@ -5,18 +5,24 @@ import os
 
 import pytest
 
-from . import ROOT
+from . import ROOT, suites
 
 NEEDS_ROOT = "it needs root"
+PHP_LACKS = "this PHP lacks"
+MAY_SKIP = NEEDS_ROOT, PHP_LACKS, "micromamba"
 LIST = "tests/needs-root.txt"
 
 
 def pytest_addoption(parser):
+    parser.addoption("--quick", action="store_true", help="run only the tests of `make test`")
     parser.addoption("--long", action="store_true", help="also run the long tests, and the others at their full size")
 
 
 def pytest_configure(config):
     os.environ["CFGSTORE_TEST_LONG"] = "1" if config.getoption("long") else ""
+    if config.getoption("quick") and config.args_source != config.ArgsSource.ARGS:
+        # Other suites import packages that `make test` does not install.
+        config.args = [str(ROOT / path) for path in suites.QUICK]
 
 
 def needing_root(path, names):
@@ -33,13 +39,24 @@ def needing_root(path, names):
     return found
 
 
+def deselect(config, items, condition):
+    config.hook.pytest_deselected(items=list(filter(condition, items)))
+    items[:] = [item for item in items if not condition(item)]
+
+
+# pytest's own hook applies -m, and must see the marker `quick`.
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
-    if not config.getoption("long"):
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
-        items[:] = [item for item in items if not item.get_closest_marker("long")]
     for item in items:
-        if os.geteuid() != 0 and any(map(item.get_closest_marker, ("root", "isolated"))):
-            item.add_marker(pytest.mark.skipif(True, reason=NEEDS_ROOT))
+        if any(map(item.get_closest_marker, ("root", "isolated"))):
+            if os.geteuid() != 0:
+                item.add_marker(pytest.mark.skipif(True, reason=NEEDS_ROOT))
+        elif suites.is_quick(item.nodeid):
+            item.add_marker("quick")
+    if not config.getoption("long"):
+        deselect(config, items, lambda item: item.get_closest_marker("long"))
+    if config.getoption("quick"):
+        deselect(config, items, lambda item: not item.get_closest_marker("quick"))
 
 
 def cpu_secs():
@@ -56,8 +73,8 @@ def pytest_runtest_makereport(item, call):
     if call.when == "teardown" and hasattr(item, "cpu_secs_before"):
         item.user_properties.append(("cpu_secs", round(cpu_secs() - item.cpu_secs_before, 2)))
     report = yield
-    if report.skipped and not any(reason in str(report.longrepr) for reason in (NEEDS_ROOT, "micromamba")):
-        report.outcome, report.longrepr = "failed", f"only the lack of root or micromamba may skip: {report.longrepr}"
+    if report.skipped and not any(reason in str(report.longrepr) for reason in MAY_SKIP):
+        report.outcome, report.longrepr = "failed", f"this is no reason to skip: {report.longrepr}"
     return report
 
 

@@ -36,11 +36,12 @@ impl Apache {
         }
         std::fs::write(directory.join("php.ini"), ini).expect("php.ini");
         let (f, scripts) = (directory.display(), scripts.display());
+        let php = crate::host::php_version();
         let config = format!(
             "ServerRoot {f}\nServerName localhost\nPidFile {f}/pid\nErrorLog {f}/error.log\nListen 127.0.0.1:{port}\n\
              User www-data\nGroup www-data\nDefaultRuntimeDir {f}\n\
              LoadModule mpm_prefork_module {MODULES}/mod_mpm_prefork.so\nLoadModule authz_core_module {MODULES}/mod_authz_core.so\n\
-             LoadModule mime_module {MODULES}/mod_mime.so\nLoadModule php_module {MODULES}/libphp8.2.so\n\
+             LoadModule mime_module {MODULES}/mod_mime.so\nLoadModule php_module {MODULES}/libphp{php}.so\n\
              TypesConfig /dev/null\nPHPIniDir {f}\nDocumentRoot {scripts}\n<Directory {scripts}>\nRequire all granted\n\
              SetHandler application/x-httpd-php\n</Directory>\n\
              StartServers {workers}\nMinSpareServers {workers}\nMaxSpareServers {workers}\nMaxRequestWorkers {workers}\n\

@@ -89,7 +89,7 @@ impl Fpm {
             );
         }
         std::fs::write(directory.join("fpm.conf"), pool).expect("pool file");
-        let mut command = Command::new("php-fpm8.2");
+        let mut command = Command::new(format!("php-fpm{}", crate::host::php_version()));
         command
             .env("PATH", path_with_sbin())
             .arg("--fpm-config")

@@ -111,7 +111,7 @@ impl Host {
 
     /// Returns the PHP command line with the extension.
     pub fn php(&self) -> Command {
-        let mut command = Command::new("php8.2");
+        let mut command = Command::new("php");
         command.args(self.php_settings());
         command
     }
@@ -238,6 +238,11 @@ pub fn build_dir() -> PathBuf {
         .expect("the build directory: run `make build` first")
 }
 
+/// Returns the version in the names of Debian's PHP programs, such as `8.4`.
+pub(crate) fn php_version() -> String {
+    succeed(Command::new("php").args(["-nr", "echo PHP_MAJOR_VERSION, '.', PHP_MINOR_VERSION;"]))
+}
+
 /// Returns the path of a third-party program that `scripts/fetch/foreign.sh` has fetched.
 ///
 /// # Panics
@@ -250,7 +255,7 @@ pub fn foreign(name: &str) -> PathBuf {
     let path = directory.join(name);
     assert!(
         path.exists(),
-        "{} is not there: run scripts/fetch/foreign.sh",
+        "{} is not there: tests/run fetches what tests/suites.txt names",
         path.display()
     );
     path

@@ -46,7 +46,7 @@ impl Bridge {
     pub fn new() -> Bridge {
         assert!(
             is_root(),
-            "tests with network namespaces need root: run them as root, as `make test` in a container does"
+            "tests with network namespaces need root: run them as root, as `make test-full` in a container does"
         );
         remove_left_behind();
         let pid = std::process::id();

@@ -21,10 +21,10 @@ SETTINGS = "error_reporting=E_ALL display_errors=stderr log_errors=0 html_errors
 
 
 def php_and_extension(version):
+    if not version:
+        return harness.run(ROOT / "scripts/find-program.sh", "php").stdout.strip(), BUILD / "cfgstore.so"
     config = harness.fetch("scripts/get-php.sh", version).stdout.strip()
     php = harness.run(config, "--php-binary").stdout.strip()
-    if version == "8.2":
-        return php, BUILD / "cfgstore.so"
     if (extension := BUILD / f"php-{version}/cfgstore.so").exists():
         return php, extension
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
@@ -37,7 +37,7 @@ def php_and_extension(version):
 
 def run(file, method, part, suite=""):
     framework = suite and harness.fetch("scripts/fetch/get-framework.sh", part.lower(), suite).stdout.strip()
-    php, extension = php_and_extension(PHP_VERSIONS.get((part, suite), "8.2"))
+    php, extension = php_and_extension(PHP_VERSIONS.get((part, suite)))
     with harness.World() as world:
         world.dir.chmod(0o755)
         # Settings come from these files and not from the machine's, also in the processes that a framework starts.

@@ -40,7 +40,7 @@ fn clients_survive_a_hundred_agent_restarts() {
         watcher.args(["--reuid=www-data", "--regid=www-data", "--clear-groups"]);
     }
     watcher
-        .arg("php8.2")
+        .arg("php")
         .args(remote.host.php_settings())
         .args(["-d", &remote.setting(), "-r"])
         .arg(

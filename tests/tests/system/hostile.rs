@@ -86,7 +86,7 @@ fn only_the_group_can_read_the_mirror_and_no_other_user_can_change_it() {
     let extension = format!("extension={}", host.path("cfgstore.so").display());
     let data_dir = format!("cfgstore.data_dir={}", host.data_dir().display());
     let php = |groups: &str| {
-        let mut command = nobody(groups, "php8.2");
+        let mut command = nobody(groups, "php");
         command.args(["-d", &extension, "-d", &data_dir, "-d", "cfgstore.autostart=0"]);
         command
     };

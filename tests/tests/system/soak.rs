@@ -1,6 +1,6 @@
 //! Memory and file descriptors stay constant while php-fpm is under sustained load.
 //!
-//! `make test` runs for 20 seconds, which detects a leak in every request. `make soak` runs for half an hour
+//! `make test-full` runs for 20 seconds, which detects a leak in every request. `make soak` runs for half an hour
 //! to detect rare leaks.
 
 use cfgstore_tests::{Fpm, FpmOptions, HttpConnection, Remote, descriptors, memory_kib};

@@ -34,7 +34,8 @@ final class Fpm
         $ini += ['zend_extension' => 'opcache', 'opcache.revalidate_freq' => 0];
         $ini += ['display_errors' => 0, 'log_errors' => 1];
         $program = dirname(getenv('CFGSTORE_PHP')) . '/php-fpm';
-        $command = [is_file($program) ? $program : '/usr/sbin/php-fpm8.2', '-F', '-R', '-y', "$folder/conf"];
+        $debian = '/usr/sbin/php-fpm' . PHP_MAJOR_VERSION . '.' . PHP_MINOR_VERSION;
+        $command = [is_file($program) ? $program : $debian, '-F', '-R', '-y', "$folder/conf"];
         foreach ($ini as $name => $value) {
             array_push($command, '-d', "$name=$value");
         }

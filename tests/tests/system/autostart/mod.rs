@@ -106,7 +106,7 @@ fn the_store_outlives_its_starter_and_inherits_nothing() {
     // Descriptor 200 represents php-fpm's listening socket, which the store must not inherit.
     let script = format!("exec 200<>{}; exec \"$@\"", host.path("inherited").display());
     let status = Command::new("bash")
-        .args(["-c", &script, "bash", "php8.2"])
+        .args(["-c", &script, "bash", "php"])
         .args(host.php_settings())
         .args(["-r", "(new Cfgstore\\Client())->put('a', 1);"])
         .status();
@@ -195,7 +195,7 @@ fn missing_socket_permission_is_reported() {
     let code = "try { (new Cfgstore\\Client())->put('a', 1); echo 'written'; } \
                 catch (Cfgstore\\Exception\\ExceptionInterface $e) { echo get_class($e), ': ', $e->getMessage(); }";
     let output = Command::new("setpriv")
-        .args(["--reuid=65534", "--regid=65534", "--clear-groups", "php8.2"])
+        .args(["--reuid=65534", "--regid=65534", "--clear-groups", "php"])
         .args(host.php_settings())
         .args(["-r", code])
         .output()
@@ -231,7 +231,7 @@ fn root_starts_the_store_as_the_owner_of_its_directory() {
     wait_until("the process to exit", || host.servers().is_empty());
     // The application can restart the store, because root left no files of its own.
     let output = Command::new("setpriv")
-        .args(["--reuid=65534", "--regid=65534", "--clear-groups", "php8.2"])
+        .args(["--reuid=65534", "--regid=65534", "--clear-groups", "php"])
         .args(host.php_settings())
         .args([
             "-r",

@@ -1,6 +1,7 @@
+import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { get } from "node:http";
-import { built, installed, Process, temporaryDirectory } from "./processes";
+import { built, installed, Process, REPOSITORY, temporaryDirectory } from "./processes";
 import { TIMEOUT_MS, until } from "./wait";
 import type { Server } from "./world";
 
@@ -38,8 +39,9 @@ export class Php {
       `cfgstore.timeout=${TIMEOUT_MS / 1000}`,
     ];
     const flags = ["-n", "--nodaemonize", "--allow-to-run-as-root", ...ini.flatMap((setting) => ["-d", setting])];
+    const fpm = execFileSync(`${REPOSITORY}/scripts/find-program.sh`, ["php-fpm"], { encoding: "utf8" }).trim();
     this.processes = [
-      new Process(installed("php-fpm8.2", "php-fpm"), [...flags, "-y", `${dir}/fpm.conf`]),
+      new Process(fpm, [...flags, "-y", `${dir}/fpm.conf`]),
       new Process(installed("nginx"), ["-c", `${dir}/nginx.conf`, "-e", `${dir}/nginx.log`]),
     ];
   }

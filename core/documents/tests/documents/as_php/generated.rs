@@ -175,7 +175,7 @@ fn odd_ini_files_never_differ() {
 #[test]
 fn every_constant_of_php_is_resolved_or_refused() {
     let code = "echo implode(' ', array_keys(get_defined_constants()));";
-    let names = Command::new("php8.2")
+    let names = Command::new("php")
         .args(["-n", "-r", code])
         .output()
         .unwrap()

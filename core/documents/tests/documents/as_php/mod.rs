@@ -35,7 +35,7 @@ echo json_encode($parsed, $flags);
 
 /// Parses the files with PHP, and PHP files also with the Composer package's fake. Returns each result as JSON.
 fn php(files: &[(Format, String)]) -> Vec<Result<String, String>> {
-    let mut child = Command::new("php8.2")
+    let mut child = Command::new("php")
         .args([
             "-n",
             "-r",
@@ -45,7 +45,7 @@ fn php(files: &[(Format, String)]) -> Vec<Result<String, String>> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .expect("install Debian's php8.2-cli");
+        .expect("install Debian's php-cli");
     let files: Vec<(&str, &str)> = files
         .iter()
         .map(|(format, text)| (format.extension(), &text[..]))

@@ -32,7 +32,7 @@ pub fn php(body: &str, files: &[String]) -> Vec<Reading> {
             }}
         }}"#
     );
-    let mut command = Command::new("php8.2");
+    let mut command = Command::new("php");
     command.env_clear().env("PATH", "/usr/bin:/bin").arg("-n");
     for setting in [
         "extension=ctype",

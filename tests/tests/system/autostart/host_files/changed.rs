@@ -197,7 +197,7 @@ fn php_names_the_remedy_for_a_mirror_in_another_container() {
                 "-c",
                 "mount -t tmpfs shm /dev/shm && exec \"$@\"",
                 "-",
-                "php8.2",
+                "php",
             ])
             .args(host.php_settings())
             .args(["-r", READ]),

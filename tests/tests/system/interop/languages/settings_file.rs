@@ -5,7 +5,7 @@ use super::*;
 /// Returns the commands of PHP, C, Python and `cfgctl` that write `key`, with no setting but the file and `address`.
 fn programs(host: &Host, address: &str, key: &str) -> [Command; 4] {
     let [mut php, mut c, mut python, mut cfgctl] = [
-        "php8.2".into(),
+        "php".into(),
         host.path("login"),
         "python3".into(),
         host.path("cfgctl"),
