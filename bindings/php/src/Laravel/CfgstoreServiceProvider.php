@@ -40,8 +40,9 @@ final class CfgstoreServiceProvider extends ServiceProvider
         $isKept = $old?->get() !== null && $old->get() !== $new;
         if ($isKept && ReplacedRepository::connect($this->app, $old->get(), $new)) {
             Warning::log(
-                'A package has kept the config repository from before CfgstoreServiceProvider, and sees no stored '
-                . 'values. Add it to "dont-discover" in composer.json, and register its provider in the application.',
+                'A package has kept the config repository from before CfgstoreServiceProvider, so every request reads '
+                . 'all stored values as it starts, and counts in every canary release. Add the package to '
+                . '"dont-discover" in composer.json, and register its provider in the application.',
             );
         }
         // Pennant merges its default stores only if there are none, so ours must come after its register().

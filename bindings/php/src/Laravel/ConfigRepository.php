@@ -41,6 +41,8 @@ class ConfigRepository extends Repository
     private array $overridden = [];
     /** See shareItemsWith(). */
     private ?Repository $replaced = null;
+    /** @var array<array-key, mixed> The items that $replaced was last given. */
+    private array $copy = [];
 
     /** @param array<string, mixed> $items */
     public function __construct(#[\SensitiveParameter] array $items, private Source $source)
@@ -109,9 +111,6 @@ class ConfigRepository extends Repository
     {
         $this->adoptChanges();
         parent::set($key, $value);
-        if ($this->replaced !== null) {
-            $this->replaced->items = $this->items;
-        }
         $this->results = [];
         $overrides = !\is_array($value) || !Caller::isMergingDefaults();
         foreach (\is_array($key) ? array_keys($key) : [$key] as $path) {
@@ -119,6 +118,11 @@ class ConfigRepository extends Repository
             unset($this->sections[$name]);
             if ($overrides) {
                 $this->overridden[$name][(string) $path] = true;
+            }
+            if ($this->replaced !== null) {
+                $section = $this->source->hasView() ? $this->combine($name, quiet: true) : null;
+                $this->copy[$name] = ($section ?? $this->items)[$name];
+                $this->replaced->items = $this->copy;
             }
         }
     }
@@ -137,46 +141,40 @@ class ConfigRepository extends Repository
     public function forgetReads(): void
     {
         $this->sections = $this->results = [];
+        if ($this->replaced === null) {
+            return;
+        }
+        $this->adoptChanges();
+        $sections = [];
+        if (($stored = $this->source->read('', quiet: true)) !== null) {
+            foreach ($stored ?: $this->items as $key => $value) {
+                $name = \substr("$key", 0, \strcspn("$key", './'));
+                $sections += $this->sections[$name] ?? $this->combine($name, quiet: true) ?? [];
+            }
+        }
+        $this->replaced->items = $this->copy = \array_replace($this->items, $sections);
     }
 
     /**
-     * Makes set() on either repository visible in both.
+     * Gives another repository the stored values, and makes set() on either one visible in both.
      *
-     * The other one gets no stored values. Its items must be a plain array, and filling that would read every section,
-     * so that each request would count in every release. A reference to the items would be shared with its clones.
+     * Its all() must return a plain array, so every section is read in advance, and one that fails keeps the values of
+     * the files. It gets a copy, because its clones would share a reference.
      *
      * @internal
      */
     public function shareItemsWith(Repository $replaced): void
     {
-        $this->replaced = $replaced;
+        [$this->replaced, $this->copy] = [$replaced, $replaced->items];
         $this->forgetReads();
     }
 
     private function adoptChanges(): void
     {
-        $items = $this->replaced->items ?? $this->items;
         // PHP compares an array with its unchanged copy in constant time.
-        if ($items !== $this->items) {
-            $this->markOverridden($this->items, $items, []);
-            $this->items = $items;
-            $this->forgetReads();
-        }
-    }
-
-    /** @param list<array-key> $path */
-    private function markOverridden(mixed $old, mixed $new, array $path): void
-    {
-        $old ??= [];
-        $isExtendedMap = \is_array($old) && \is_array($new) && !\array_is_list($new) && !\array_diff_key($old, $new);
-        if ($path !== [] && !$isExtendedMap) {
-            $this->overridden[$path[0]][\implode('.', $path)] = true;
-            return;
-        }
-        foreach ($new as $name => $value) {
-            if (!\array_key_exists($name, $old) || $old[$name] !== $value) {
-                $this->markOverridden($old[$name] ?? null, $value, [...$path, $name]);
-            }
+        if ($this->replaced !== null && $this->replaced->items !== $this->copy) {
+            [$old, $this->copy] = [$this->copy, $this->replaced->items];
+            $this->set(ReplacedRepository::changes($old, $this->copy));
         }
     }
 
@@ -213,10 +211,10 @@ class ConfigRepository extends Repository
     }
 
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
-    private function combine(string $name): ?array
+    private function combine(string $name, bool $quiet = false): ?array
     {
         $storable = $name !== '' && $name !== 'cfgstore' && !\str_contains($name, '/');
-        $stored = $storable ? $this->source->read($name) : [];
+        $stored = $storable ? $this->source->read($name, $quiet) : [];
         if ($stored === null) {
             return null;
         }

@@ -40,4 +40,27 @@ final class ReplacedRepository
         }
         return $old !== null;
     }
+
+    /**
+     * Returns the argument of set() that turns one array of items into another.
+     *
+     * @param array<array-key, mixed> $old
+     * @param array<array-key, mixed> $new
+     *
+     * @return array<array-key, mixed>
+     */
+    public static function changes(array $old, array $new, string $prefix = ''): array
+    {
+        $changes = [];
+        foreach ($new as $name => $value) {
+            if (array_key_exists($name, $old) && $old[$name] === $value) {
+                continue;
+            }
+            $was = $old[$name] ?? [];
+            $isExtendedMap = is_array($was) && is_array($value) && !array_is_list($value)
+                && !array_diff_key($was, $value) && !preg_grep('/\./', array_keys($value));
+            $changes += $isExtendedMap ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
+        }
+        return $changes;
+    }
 }

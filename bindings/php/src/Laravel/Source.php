@@ -100,11 +100,12 @@ final class Source
     }
 
     /**
-     * Returns the stored keys that begin with $name, or null if this caller gets only the files.
+     * Returns the stored keys that begin with $name, or null if this caller gets only the files. With $quiet, an
+     * error gives null too.
      *
      * @return array<array-key, mixed>|null
      */
-    public function read(string $name): ?array
+    public function read(string $name, bool $quiet = false): ?array
     {
         if ($this->suspended && ($this->suspended = Caller::isCachingConfig())) {
             return null;
@@ -116,12 +117,18 @@ final class Source
             } catch (SealedException) {
                 // The value may belong to another name, as `mailer` does for `mail`.
                 $below = $view->all("$name/") + $view->all("$name.");
-                return $view->has($name) ? [$name => $view->get($name)] + $below : $below;
+                return $name !== '' && $view->has($name) ? [$name => $view->get($name)] + $below : $below;
             }
         } catch (ExceptionInterface $error) {
-            Failure::raise($error);
+            $quiet || Failure::raise($error);
             return null;
         }
+    }
+
+    /** Returns whether read() can answer without waiting for the store. */
+    public function hasView(): bool
+    {
+        return $this->view !== null;
     }
 
     /**

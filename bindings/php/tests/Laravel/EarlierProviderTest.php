@@ -9,14 +9,14 @@ use Cfgstore\Tests\Support\Php;
 /** A package that is registered before ours may keep Laravel's own repository. */
 final class EarlierProviderTest extends ShopTestCase
 {
-    public function testServicesReadTheStoreAndEveryHolderSharesWhatIsSet(): void
+    public function testEveryHolderReadsAndWritesTheOneConfiguration(): void
     {
         $this->store->put('/shop/prod/session/driver', 'cookie');
         $seen = self::withEarlierProvider($this->shop)->run('
             [$provider, $session] = [app()->getProvider(Illuminate\Earlier::class), app("session")];
             $seen = [$session->getDefaultDriver(), $provider->config()->all() === config()->all()];
             foreach (["closure" => app("held")(), "readonly" => $provider->fixed] as $name => $held) {
-                $seen[$name] = [$held->get("session.none", 1)];
+                $seen[$name] = [$held->get("session.driver"), $held["session"], $held->get("session.none", 1)];
                 config(["$name.list" => [1], "$name.null" => null]);
                 $held->push("$name.list", 2);
                 $held->set(["$name.a.b" => 3, "top$name" => 4]);
@@ -26,7 +26,7 @@ final class EarlierProviderTest extends ShopTestCase
             config(["session.driver" => "array"]);
             return [...$seen, $session->getDefaultDriver(), $provider->fixed->get("session.driver")];');
         $written = [['list' => [1, 2], 'null' => null, 'a' => ['b' => 3]], 4, ['a' => 5], true];
-        $held = [1, $written];
+        $held = ['cookie', ['driver' => 'cookie'], 1, $written];
         $this->assertSame(['cookie', true, 'closure' => $held, 'readonly' => $held, 'array', 'array'], $seen);
     }
 
@@ -41,9 +41,9 @@ final class EarlierProviderTest extends ShopTestCase
             foreach ([clone $held, clone config()] as $clone) {
                 $clone->set("shop.theme.colour", "pink");
             }
-            return [...$seen, config("shop.theme"), $held["shop.theme.colour"], $held->all() === config()->all()];');
+            return [...$seen, config("shop.theme"), $held["shop.theme.colour"], is_array($held->all())];');
         $this->assertSame(['red', 'green', ['colour' => 'green', 'font' => 'mono'], 'green', true], $seen);
-        $this->assertStringContainsString('sees no stored values', $this->shop->read('storage/logs/laravel.log'));
+        $this->assertStringContainsString('"dont-discover"', $this->shop->read('storage/logs/laravel.log'));
     }
 
     public function testNothingIsReportedIfEveryHolderGetsTheNewRepository(): void
@@ -55,11 +55,22 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertFileDoesNotExist("{$this->shop->path}/storage/logs/laravel.log");
     }
 
-    public function testServicesFollowAFake(): void
+    public function testAKeptRepositoryFollowsEachUnitBesideASecretThatCannotBeDecrypted(): void
     {
-        $this->assertSame('array', self::withEarlierProvider(new Shop(Php::withoutExtension(), ''))->run('
+        $this->store->put('/shop/prod/only/stored', 1);
+        $this->assertSame([1, 'new', false], self::withEarlierProvider($this->shop)->run('
+            $first = app("held")()->get("only.stored");
+            Cfgstore::put("shop/name", "new");
+            Cfgstore::putBytes("secret", json_encode([\'$sealed\' => "v1.k.AAAA.AAAA"]));
+            event("Laravel\\Octane\\Events\\TaskReceived", new stdClass());
+            return [$first, app("held")()->get("shop.name"), isset(config()->all()["only"])];'));
+    }
+
+    public function testHoldersFollowAFake(): void
+    {
+        $this->assertSame(['array', 'array'], self::withEarlierProvider(new Shop(Php::withoutExtension(), ''))->run('
             Cfgstore::fake(["session/driver" => "array"]);
-            return app("session")->getDefaultDriver();'));
+            return [app("session")->getDefaultDriver(), app("held")()->get("session.driver")];'));
     }
 
     public function testWithoutAHolderNobodyIsSearched(): void
