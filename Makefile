@@ -54,7 +54,7 @@ help:
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
-	@echo "make freeze-release     Records what the build offers and stores, under the name RELEASE (needs root)."
+	@echo "make freeze-release     Records what the build offers and stores, as the commit RELEASE (needs root)."
 	@echo "make soak               Runs the randomised and load tests for hours."
 	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."

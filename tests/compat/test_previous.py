@@ -1,0 +1,72 @@
+"""Runs the last release's own tests, from git's history, against this build."""
+
+import os
+import re
+import shutil
+import sys
+import tomllib
+
+import pytest
+from harness import BUILD, ROOT, native, run
+
+COMMIT = (ROOT / "tests/compat/releases.txt").read_text().splitlines()[-1].split()[0]
+# The parts of the product that the tests take from the source instead of the build, and the scripts that package them.
+PRODUCT = [
+    *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
+    "php-ext/tracing", "php-ext/cfgstore.stub.php", "php-ext/README.md", "Cargo.toml", "CHANGELOG.md", "scripts",
+]
+SUITES = {
+    "Phpt": ["php-ext/tests", "-k", "not valgrind"],
+    "Python": ["bindings/python/tests"],
+    "Conformance": ["tests/conformance"],
+    **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
+}
+# The release's own pytest bounds each of its tests.
+pytestmark = pytest.mark.timeout(0)
+
+
+@pytest.fixture
+def source(world):
+    """The release's source, with today's product and with the expected differences in its tests."""
+    archive = run("git", "archive", COMMIT, cwd=ROOT, stdin=b"", check=False)
+    assert archive.returncode == 0, f"{COMMIT} is not in git's history. In a shallow clone, run `git fetch --unshallow`"
+    folder = world.dir / COMMIT
+    folder.mkdir()
+    run("tar", "-x", cwd=folder, stdin=archive.stdout)
+    for path in PRODUCT:
+        shutil.rmtree(folder / path, ignore_errors=True)
+    run("cp", "-a", "--parents", *PRODUCT, folder, cwd=ROOT)
+    for difference in tomllib.loads((ROOT / "tests/compat/differences.toml").read_text()).get(COMMIT, []):
+        file = folder / difference["file"]
+        assert difference["reason"] and file.read_text().count(difference["was"]) == 1, difference
+        file.write_text(file.read_text().replace(difference["was"], difference["now"]))
+    return folder
+
+
+def test_c(world, source):
+    """Each program has the release's header, like one that was not compiled again."""
+    files = [*source.glob("ffi/tests/c/*.c*"), source / "examples/c/quickstart.c"]
+    assert len(files) > 1
+    # One program compares the library's version with the header's.
+    header, version = source / "include/cfgstore.h", re.compile(r"(#define CFGSTORE_VERSION.*\n)+")
+    header.write_text(version.sub(version.search((BUILD / "cfgstore.h").read_text())[0], header.read_text()))
+    for file in files:
+        program, library = world.dir / file.stem, [f"-L{BUILD}", "-lcfgstore", f"-Wl,-rpath,{BUILD}", "-lpthread"]
+        run("cc" if file.suffix == ".c" else "c++", f"-I{source}/include", "-o", program, file, *library)
+        run(program, f"embedded:{program}.store")
+        if file.stem != "embedded":
+            run(program, world.store().socket)
+            run(program, world.store("--listen-client-urls", "http://127.0.0.1:0").url)
+
+
+def class_for(arguments):
+    class Suite:
+        def test(self, source):
+            env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+            native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *arguments, env=env)
+
+    return Suite
+
+
+# Each class can have its own worker.
+globals().update({f"Test{name}": class_for(arguments) for name, arguments in SUITES.items()})
