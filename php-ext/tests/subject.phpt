@@ -29,13 +29,14 @@ $stringable = fn (?int $user) => new class ($user) {
 await('both groups', fn () => count(array_unique($values(strval(...)))) === 2);
 check('integers', $values(intval(...)) === $values(strval(...)));
 check('objects', $values($stringable) === $values(strval(...)));
-foreach ([1.5, null, new stdClass(), $stringable(null)] as $subject) {
+check('guests', array_unique($values(fn () => null)) === ['old']);
+foreach ([1.5, new stdClass(), $stringable(null)] as $subject) {
     echo failure(fn () => $client->setSubject($subject)), "\n";
 }
 --EXPECTF--
 ok - integers
 ok - objects
+ok - guests
 TypeError: %s, float given
-TypeError: %s, null given
 TypeError: %s, stdClass given
 LogicException: no id

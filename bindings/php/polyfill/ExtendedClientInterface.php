@@ -11,7 +11,7 @@ namespace Cfgstore;
  */
 interface ExtendedClientInterface extends ClientInterface, ExtendedReaderInterface
 {
-    public function setSubject(\Stringable|string|int $subject): void;
+    public function setSubject(\Stringable|string|int|null $subject): void;
 
     public function services(): ServicesInterface;
 

@@ -1340,10 +1340,11 @@ namespace Cfgstore {
          * Names the user of the running request or unit of work, for all clients, in place of `cfgstore.subject_cookie`.
          * A release with steps such as 'users:10%' gives all requests of one subject the same values. Call it before
          * the first read of a released key, which decides for the request. 42 and '42' are the same subject.
+         * null and '' stand for a guest, who gets the stable values.
          *
          * @throws Exception\TooLargeException  The subject has more than 4096 bytes.
          */
-        public function setSubject(\Stringable|string|int $subject): void {}
+        public function setSubject(\Stringable|string|int|null $subject): void {}
 
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.

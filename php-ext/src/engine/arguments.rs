@@ -202,17 +202,20 @@ impl<'a, T: Parameter<'a>> FromZvalMut<'a> for Nullable<T> {
     }
 }
 
-/// A required `Stringable|string|int`, as text. `Class::widen_parameter` must add [`Id::SCALARS`] to its type.
+/// A required `Stringable|string|int|null`, as text. `Class::widen_parameter` must add [`Id::SCALARS`] to its type.
 pub struct Id<'a>(pub &'a [u8]);
 
 impl Id<'_> {
-    pub const SCALARS: u32 = Type::STRING | Type::INT;
+    pub const SCALARS: u32 = Type::STRING | Type::INT | Type::NULL;
 }
 
 impl<'a> FromZvalMut<'a> for Id<'a> {
     const TYPE: DataType = DataType::object("Stringable");
 
     fn from_zval_mut(argument: &'a mut Zval) -> Option<Self> {
+        if Type::allows(Type::NULL, argument) {
+            return Some(Id(EMPTY));
+        }
         if Type::allows(Type::INT | Type::OBJECT, argument) {
             let (position, mut text) = (position(argument), ptr::null_mut());
             // SAFETY: both pointers are valid, and the argument belongs to the running call. The engine converts

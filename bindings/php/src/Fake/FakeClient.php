@@ -30,7 +30,8 @@ use Cfgstore\SubjectCookie;
  * - A flag that is off or has no rule is evaluated as by the extension. Rules are neither checked nor evaluated: such a
  *   flag gives the caller's default, and flagDetails() has the error GENERAL.
  * - Reads see the newest revision, also under a web server, unless you call beginRequest(), pin() or view().
- * - A call that waits takes real time. A watch can go back 1,000 revisions.
+ * - A call that waits takes real time. A watch can go back 1,000 revisions, and by default starts at the newest
+ *   one instead of the last read.
  *
  * Without the extension, the package declares its interfaces, exceptions, Entry, Change and FlagDetails. It declares
  * neither Client nor cfgstore_get(), so that a host without the extension fails and does not run on made-up values.
@@ -221,7 +222,7 @@ final class FakeClient implements ExtendedClientInterface
     }
 
     /** The fake has no releases, so the subject has no effect. */
-    public function setSubject(\Stringable|string|int $subject): void
+    public function setSubject(\Stringable|string|int|null $subject): void
     {
         Check::size('the subject', strlen((string) $subject), SubjectCookie::MAX_BYTES);
     }
