@@ -14,6 +14,7 @@ use Cfgstore\Laravel\Cache\Store;
 use Cfgstore\Laravel\Import\ImportCommand;
 use Cfgstore\Laravel\Maintenance\DownFile;
 use Cfgstore\Laravel\Maintenance\Driver;
+use Cfgstore\ReaderInterface;
 use Illuminate\Cache\CacheManager;
 use Illuminate\Contracts\Cache\Repository as Cache;
 use Illuminate\Contracts\Config\Repository as Config;
@@ -72,6 +73,7 @@ final class CfgstoreServiceProvider extends ServiceProvider
         $app->bind(ClientInterface::class, static fn (): ClientInterface => $source->client());
         $app->alias(ClientInterface::class, ExtendedClientInterface::class);
         $app->alias(ClientInterface::class, ExtendedReaderInterface::class);
+        $app->bindIf(ReaderInterface::class, ClientInterface::class);
         $app->extend('cache', fn (object $cache): object => $this->addCacheDriver($cache, $source));
 
         if ($console || \PHP_SAPI === 'frankenphp') {

@@ -43,6 +43,7 @@ class ConfigRepository extends Repository
     private ?Repository $replaced = null;
     /** @var array<array-key, mixed> The items that $replaced was last given. */
     private array $copy = [];
+    private bool $isCopyStale = false;
 
     /** @param array<string, mixed> $items */
     public function __construct(#[\SensitiveParameter] array $items, private Source $source)
@@ -137,13 +138,23 @@ class ConfigRepository extends Repository
         return isset($this->overridden[explode('.', $key, 2)[0]][$key]);
     }
 
-    /** @internal */
-    public function forgetReads(): void
+    /**
+     * @param bool $isIdle Whether a job or request has ended, so that nothing should be read in advance.
+     *
+     * @internal
+     */
+    public function forgetReads(bool $isIdle = false): void
     {
         $this->sections = $this->results = [];
-        if ($this->replaced === null) {
-            return;
+        $this->isCopyStale = true;
+        if ($this->replaced !== null && !$isIdle) {
+            $this->refreshCopy();
         }
+    }
+
+    private function refreshCopy(): void
+    {
+        $this->isCopyStale = false;
         $this->adoptChanges();
         $sections = [];
         if (($stored = $this->source->read('', quiet: true)) !== null) {
@@ -182,7 +193,7 @@ class ConfigRepository extends Repository
     {
         // The other repository can change at any time, so no result is remembered.
         if ($isShared = $this->replaced !== null) {
-            $this->adoptChanges();
+            $this->isCopyStale ? $this->refreshCopy() : $this->adoptChanges();
         }
         // mergeConfigFrom() writes back what it reads, and always passes this default.
         if ($default === [] && Caller::isMergingDefaults()) {

@@ -56,10 +56,13 @@ final class ReplacedRepository
             if (array_key_exists($name, $old) && $old[$name] === $value) {
                 continue;
             }
+            // No path can name this item, so its whole map was set.
+            if ($prefix !== '' && str_contains("$name", '.')) {
+                return [substr($prefix, 0, -1) => $new];
+            }
             $was = $old[$name] ?? [];
-            $isExtendedMap = is_array($was) && is_array($value) && !array_is_list($value)
-                && !array_diff_key($was, $value) && !preg_grep('/\./', array_keys($value));
-            $changes += $isExtendedMap ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
+            $isExtended = is_array($was) && is_array($value) && !array_is_list($value) && !array_diff_key($was, $value);
+            $changes += $isExtended ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
         }
         return $changes;
     }

@@ -83,7 +83,7 @@ final class Source
     public function hold(bool $held): void
     {
         $this->held = $held;
-        $this->reset();
+        $this->reset(isIdle: !$held);
     }
 
     /** Outside a unit of work: drops what was read if the store or the lot in a release has changed. */
@@ -180,11 +180,11 @@ final class Source
         }
     }
 
-    private function reset(): void
+    private function reset(bool $isIdle = false): void
     {
         $this->view = $this->failure = null;
         foreach ($this->repositories as $repository => $attached) {
-            $repository->forgetReads();
+            $repository->forgetReads($isIdle);
         }
     }
 }

@@ -46,6 +46,15 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertStringContainsString('"dont-discover"', $this->shop->read('storage/logs/laravel.log'));
     }
 
+    public function testASetOnAKeptRepositoryLeavesTheRestOfItsMapLive(): void
+    {
+        $this->store->put('/shop/prod/map', ['a' => 1, 'x.y' => 1]);
+        $this->assertSame([2, ['b' => 3]], self::withEarlierProvider($this->shop)->run('
+            app("held")()->set("map.b", 3);
+            Cfgstore::set("map.a", 2);
+            return [config("map.a"), config()->all()["map"]];'));
+    }
+
     public function testNothingIsReportedIfEveryHolderGetsTheNewRepository(): void
     {
         $provider = self::withEarlierProvider($this->shop)->read('config/earlier.php');
