@@ -6,7 +6,6 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde_json::Value;
 use tonic::body::Body;
 use tonic::codegen::http::{StatusCode, request};
-use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 use tower::Service;
 
@@ -42,7 +41,7 @@ pub(crate) async fn fetch(
         return Ok(Some(body));
     }
     if let Some(mut status) = json_status(&body) {
-        *status.metadata_mut() = MetadataMap::from_headers(head.headers);
+        status.metadata_mut().as_mut().extend(head.headers);
         return Err(status);
     }
     let code = match head.status {
