@@ -36,7 +36,7 @@ help:
 	@echo "make audit              Checks the dependencies' advisories, licences and sources (needs access to GitHub)."
 	@echo "make test               Runs the quick tests on the demo's build."
 	@echo "make test-full          Runs the rest of what CI runs, on Debian 12. Without root, it names the tests that it skips."
-	@echo "make test-all           Runs make test and each test-… target below that this machine can run, with one summary (hours)."
+	@echo "make test-all           Runs every test target that this machine can run, with one summary (hours)."
 	@echo "make setup-test         Installs the Debian packages for make test-full. Root can run it without a Rust toolchain."
 	@echo "make test-packages      Installs cfgstore by every route on clean systems (needs root and micromamba)."
 	@echo "make test-platforms     Builds and tests the files for musl and, with qemu, for ARM64 (needs root and micromamba)."

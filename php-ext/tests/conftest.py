@@ -1,6 +1,7 @@
 """Collects FILE.phpt::plain and FILE.phpt::valgrind. PHP_CONFIG names the PHP for which the extension was built."""
 
 import functools
+import os
 import re
 
 import harness
@@ -30,7 +31,7 @@ def functions():
 def run(file, *options):
     for function, use in OPTIONAL.items():
         if function not in functions() and re.search(use, file.read_text(errors="replace")):
-            pytest.skip(f"{PHP_LACKS} {function}()")
+            (pytest.fail if "CFGSTORE_TEST_COMPLETE_PHP" in os.environ else pytest.skip)(f"{PHP_LACKS} {function}()")
     env = harness.environment(CFGSTORE_BUILD_DIR=str(harness.BUILD))
     native.run("php-ext/run-tests.sh", *options, f"tests/{file.name}", env=env)
 

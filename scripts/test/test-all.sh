@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs `make test` and each longer target that this machine can run, also after a failure, and ends with one line for each.
+# Runs each test target that this machine can run, also after a failure, and ends with one line for each.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 summary=() status=0
@@ -16,6 +16,7 @@ run() {
 }
 
 run test
+run test-full
 run test-flags
 run test-releases
 run test-situations

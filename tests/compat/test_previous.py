@@ -53,7 +53,7 @@ def test_c(world, source):
     for file in files:
         program, library = world.dir / file.stem, [f"-L{BUILD}", "-lcfgstore", f"-Wl,-rpath,{BUILD}", "-lpthread"]
         run("cc" if file.suffix == ".c" else "c++", f"-I{source}/include", "-o", program, file, *library)
-        run(program, f"embedded:{program}.store")
+        run(program, f"embedded:{program}.data/store")
         if file.stem != "embedded":
             run(program, world.store().socket)
             run(program, world.store("--listen-client-urls", "http://127.0.0.1:0").url)

@@ -78,7 +78,9 @@ def pytest_runtest_makereport(item, call):
     return report
 
 
-def pytest_terminal_summary(terminalreporter):
+def pytest_terminal_summary(terminalreporter, exitstatus, config):
+    if config.getoption("quick") and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        terminalreporter.line("No such test belongs to `make test`. Try without --quick.")
     for report in terminalreporter.stats.get("skipped", []):
         terminalreporter.line(f"NOT CHECKED {report.nodeid}: {report.longrepr[2].removeprefix('Skipped: ')}")
     for report in terminalreporter.stats.get("passed", []):

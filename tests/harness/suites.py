@@ -9,6 +9,7 @@ ROOT = Path(__file__).resolve().parents[2]
 LINES = (line.split() for line in (ROOT / "tests/suites.txt").read_text().splitlines() if line[:1].isalpha())
 ROWS = {path: set(names) for path, *names in LINES}
 QUICK = [path for path, names in ROWS.items() if names == {"quick"}]
+OPTIONS_WITH_VALUE = "-k", "-m", "--ignore", "--deselect", "--junitxml"
 
 
 def names_of(test):
@@ -21,7 +22,8 @@ def is_quick(test):
 
 def needs(arguments):
     """Returns the names in the rows above and below each path among the arguments. No path means all tests."""
-    paths = [os.path.relpath(word, ROOT) for word in arguments if os.path.exists(word.partition("::")[0])]
+    words = [word for before, word in zip(["", *arguments], arguments) if before not in OPTIONS_WITH_VALUE]
+    paths = [os.path.relpath(word, ROOT) for word in words if os.path.exists(word.partition("::")[0])]
     found = set()
     for path in paths or ["."]:
         found |= names_of(path)
