@@ -7,9 +7,10 @@ import sys
 import tomllib
 
 import pytest
+from compat.workspace import RELEASES
 from harness import BUILD, ROOT, native, run
 
-COMMIT = (ROOT / "tests/compat/releases.txt").read_text().splitlines()[-1].split()[0]
+COMMIT = list(RELEASES)[-1]
 # The parts of the product that the tests take from the source instead of the build, and the scripts that package them.
 PRODUCT = [
     *(path.relative_to(ROOT) for path in ROOT.glob("bindings/*/*") if path.name != "tests"),
