@@ -1406,10 +1406,6 @@
    <file name="core/zookeeper/src/response/encode.rs" role="src"/>
    <file name="ffi/Cargo.toml" role="src"/>
    <file name="ffi/src/lib.rs" role="src"/>
-   <file name="patches/base2histogram/Cargo.toml" role="src"/>
-   <file name="patches/base2histogram/src/lib.rs" role="src"/>
-   <file name="patches/chrono-tz/Cargo.toml" role="src"/>
-   <file name="patches/chrono-tz/src/lib.rs" role="src"/>
    <file name="patches/skeptic/Cargo.toml" role="src"/>
    <file name="patches/skeptic/src/lib.rs" role="src"/>
    <file name="php-ext/Cargo.toml" role="src"/>

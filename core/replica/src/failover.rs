@@ -159,7 +159,7 @@ impl Failover {
     async fn poll(&self, id: u64, view: &View) -> Option<VoteResponse<TypeConfig>> {
         let vote = Vote::new(view.vote.leader_id.term + 1, self.peers.own_id());
         let mut poll = VoteRequest::new(vote, view.last);
-        poll.leadership_transfer = true;
+        poll.leadership_transfer_from = Some(view.vote);
         let peer = self.peers.peer(id, None);
         let (channel, generation) = self.peers.channel(&peer, &peer.raft).ok()?;
         let request = self.peers.request(&peer, convert::from_vote_request(&poll, true));

@@ -2,8 +2,7 @@
 
 use cfgstore_proto::cfgstore::peer::v1 as pb;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use tonic::Status;
 
@@ -103,34 +102,21 @@ fn done(last: Option<LogId>) -> pb::Done {
     }
 }
 
-pub(crate) fn from_append_response(response: &AppendEntriesResponse<TypeConfig>) -> pb::AppendResponse {
-    use pb::append_response::Result as R;
-    respond(match response {
-        // The sender already knows the last log id of its request.
-        AppendEntriesResponse::Success => R::Done(done(None)),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            R::Partial(last.as_ref().map(from_log_id).unwrap_or_default())
-        }
-        AppendEntriesResponse::Conflict => R::Conflict(done(None)),
-        AppendEntriesResponse::HigherVote(vote) => R::HigherVote(from_vote(vote)),
-    })
-}
-
-pub(crate) fn from_stream_result(result: StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn from_append_result(result: AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as R;
     respond(match result {
         Ok(last) => R::Done(done(last)),
-        Err(StreamAppendError::Conflict(log_id)) => R::Conflict(done(Some(log_id))),
-        Err(StreamAppendError::HigherVote(vote)) => R::HigherVote(from_vote(&vote)),
+        Err(AppendError::Conflict { log_id, .. }) => R::Conflict(done(Some(log_id))),
+        Err(AppendError::HigherVote(vote)) => R::HigherVote(from_vote(&vote)),
     })
 }
 
 /// Converts the response to an append request for the entries after `previous` up to `last`.
-pub(crate) fn to_stream_result(
+pub(crate) fn to_append_result(
     response: pb::AppendResponse,
     previous: Option<LogId>,
     last: Option<LogId>,
-) -> Result<StreamAppendResult<TypeConfig>, Status> {
+) -> Result<AppendResult<TypeConfig>, Status> {
     use pb::append_response::Result as R;
     match response.result.ok_or_else(|| missing("result"))? {
         R::Done(done) => Ok(Ok(done.last.map(to_log_id).or(last))),
@@ -139,9 +125,9 @@ pub(crate) fn to_stream_result(
         R::Conflict(done) => {
             let log_id = done.last.map(to_log_id).or(previous);
             let log_id = log_id.ok_or_else(|| missing("log id of a conflict"))?;
-            Ok(Err(StreamAppendError::Conflict(log_id)))
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
         }
-        R::HigherVote(vote) => Ok(Err(StreamAppendError::HigherVote(to_vote(Some(vote))?))),
+        R::HigherVote(vote) => Ok(Err(AppendError::HigherVote(to_vote(Some(vote))?))),
         R::Failure(reason) => Err(Status::internal(reason)),
     }
 }
@@ -151,14 +137,15 @@ pub(crate) fn from_vote_request(request: &VoteRequest<TypeConfig>, pre: bool) ->
         vote: Some(from_vote(&request.vote)),
         last: request.last_log_id.as_ref().map(from_log_id),
         pre,
-        leader_transfer: request.leadership_transfer,
+        leader_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
 pub(crate) fn to_vote_request(request: &pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, Status> {
-    let mut vote = VoteRequest::new(to_vote(request.vote)?, request.last.map(to_log_id));
-    vote.leadership_transfer = request.leader_transfer;
-    Ok(vote)
+    Ok(VoteRequest::new(
+        to_vote(request.vote)?,
+        request.last.map(to_log_id),
+    ))
 }
 
 pub(crate) fn from_vote_response(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {

@@ -15,7 +15,7 @@ use cfgstore_store::FeatureLevel;
 use cfgstore_tls::ServerTls;
 use futures_util::{Stream, StreamExt};
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesResponse, StreamAppendError};
+use openraft::raft::AppendError;
 use tokio::task::JoinHandle;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -183,10 +183,10 @@ impl raft_server::Raft for RaftService {
         let responses = self.0.raft.stream_append(requests);
         let responses = responses.map(move |response| match response {
             Ok(result) => {
-                if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+                if !matches!(result, Err(AppendError::HigherVote(_))) {
                     contact.note();
                 }
-                Ok(convert::from_stream_result(result))
+                Ok(convert::from_append_result(result))
             }
             Err(fatal) => Err(ended(&fatal)),
         });
@@ -200,23 +200,29 @@ impl raft_server::Raft for RaftService {
         let request = convert::to_append(request.into_inner())?;
         let response = self.0.raft.append_entries(request).await;
         let response = response.map_err(|error| ended(&error))?;
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             self.0.contact.note();
         }
         Ok(Response::new(pb::AppendResponse {
             no_space: self.0.space.is_full(),
-            ..convert::from_append_response(&response)
+            ..convert::from_append_result(response)
         }))
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let request = request.into_inner();
-        let vote = convert::to_vote_request(&request)?;
+        let mut vote = convert::to_vote_request(&request)?;
         let response = if request.pre && request.leader_transfer {
             self.0.failover.respond(vote).await.map_err(RaftError::Fatal)
         } else if request.pre {
             self.0.raft.pre_vote(vote).await
         } else {
+            if request.leader_transfer {
+                // The message does not name the leader that hands over, but each term has only one.
+                let own = self.0.raft.with_raft_state(|state| *state.vote_ref()).await.ok();
+                let term = vote.vote.leader_id.term;
+                vote.leadership_transfer_from = own.filter(|own| own.leader_id.term + 1 == term);
+            }
             self.0.raft.vote(vote).await
         };
         let response = response.map_err(|error| ended(&error))?;

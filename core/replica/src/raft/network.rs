@@ -16,8 +16,8 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{LogIdOptionExt, OptionalSend, RaftNetworkFactory};
 use tokio::sync::{mpsc, watch};
@@ -155,14 +155,14 @@ impl PeerNetwork {
         &self,
         request: AppendEntriesRequest<TypeConfig>,
         limit: Duration,
-    ) -> Rpc<StreamAppendResult<TypeConfig>> {
+    ) -> Rpc<AppendResult<TypeConfig>> {
         let (previous, last) = range(&request);
         let message = convert::from_append(&request);
         let append =
             |mut client: RaftClient<PeerChannel>, message| async move { client.append_once(message).await };
         let response = self.call(limit, message, append).await?;
         self.peer.counters.no_space.store(response.no_space, Relaxed);
-        convert::to_stream_result(response, previous, last).map_err(|status| rpc_error(&status))
+        convert::to_append_result(response, previous, last).map_err(|status| rpc_error(&status))
     }
 
     async fn request_vote(
@@ -212,21 +212,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<TypeConfig>> {
-        let (_, last) = range(&request);
-        Ok(match self.append_once(request, option.hard_ttl()).await? {
-            Ok(upto) if upto == last => AppendEntriesResponse::Success,
-            Ok(upto) => AppendEntriesResponse::PartialSuccess(upto),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    ) -> Rpc<AppendResult<TypeConfig>> {
+        self.append_once(request, option.hard_ttl()).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -362,7 +356,7 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
     /// Returns the next response. An error closes the stream.
-    async fn next(state: Option<Self>) -> Option<(Rpc<StreamAppendResult<TypeConfig>>, Option<Self>)> {
+    async fn next(state: Option<Self>) -> Option<(Rpc<AppendResult<TypeConfig>>, Option<Self>)> {
         let mut this = state?;
         match this.next_response().await {
             // openraft does not purge entries that a stream is sending. Closing the stream lets it purge them
@@ -390,7 +384,7 @@ where
         }
     }
 
-    async fn next_response(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>, End> {
+    async fn next_response(&mut self) -> Result<Option<AppendResult<TypeConfig>>, End> {
         loop {
             if let Some(request) = self.held_back.take() {
                 let bytes = payload_bytes(&request);
@@ -419,7 +413,7 @@ where
                     };
                     self.in_flight_bytes -= oldest.bytes;
                     self.network.peer.counters.succeeded();
-                    let result = convert::to_stream_result(response, oldest.previous, oldest.last)?;
+                    let result = convert::to_append_result(response, oldest.previous, oldest.last)?;
                     return Ok(Some(result));
                 }
             }

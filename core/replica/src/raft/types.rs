@@ -95,7 +95,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Batches, u64, MemberNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, MemberNode>;
+    type Payload = EntryPayload<Batches, Membership>;
     type Entry = openraft::impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
