@@ -2,8 +2,10 @@
 
 import os
 from contextvars import ContextVar
+from enum import Enum
 from types import TracebackType
 from typing import Any, Iterator, Literal, Mapping, Optional, Sequence, Type, TypeVar, Union, final, overload
+from uuid import UUID
 
 __all__ = [
     "Canceled", "Change", "Client", "Compacted", "Conflict", "Corrupt", "Denied", "DoubleBarrier", "Entry", "Error",
@@ -19,7 +21,7 @@ trace_headers: ContextVar[Optional[Mapping[str, str]]]
 _Key = Union[str, bytes]
 _Json = Any
 _Instance = dict[str, _Json]
-_Context = Union[Mapping[str, object], str, int, None]
+_Context = Union[Mapping[str, object], str, int, Enum, UUID, None]
 _D = TypeVar("_D")
 _R = TypeVar("_R", bound=Reader)
 

@@ -2,6 +2,9 @@
 #include "php.h"
 #include "SAPI.h"
 #include "zend_attributes.h"
+#include "zend_enum.h"
+#include "zend_exceptions.h"
+#include "zend_interfaces.h"
 
 #if PHP_VERSION_ID < 80200
 # define zend_atomic_bool_load(flag) (*(flag))
@@ -78,4 +81,35 @@ void cfg_array_insert(HashTable *array, const char *key, size_t length, zval *va
 {
 	Z_TRY_ADDREF_P(value);
 	zend_symtable_str_update(array, key, length, value);
+}
+
+/* Returns the value of an enum case, or its name if it has none. Returns NULL for anything else. */
+zval *cfg_enum_value(zval *value)
+{
+	if (Z_TYPE_P(value) != IS_OBJECT || !(Z_OBJCE_P(value)->ce_flags & ZEND_ACC_ENUM)) {
+		return NULL;
+	}
+	zend_object *object = Z_OBJ_P(value);
+	return object->ce->enum_backing_type == IS_UNDEF ? zend_enum_fetch_case_name(object) : zend_enum_fetch_case_value(object);
+}
+
+/*
+ * Sets result to the string that an object stands for, if any. Collections, dates and Eloquent's models are Stringable
+ * too, but a rule would silently misread their strings. Only exit() leaves an exception behind.
+ */
+void cfg_string_value(zval *object, zval *result)
+{
+	const zend_class_entry *ce = Z_OBJCE_P(object);
+	const zend_class_entry *date = zend_hash_str_find_ptr(CG(class_table), ZEND_STRL("datetimeinterface"));
+	if (!ce->__tostring || instanceof_function(ce, zend_ce_traversable) || (date && instanceof_function(ce, date))) {
+		return;
+	}
+	zend_string *text = zval_try_get_string(object);
+	if (text && instanceof_function(ce, zend_ce_arrayaccess) && (ZSTR_VAL(text)[0] == '{' || ZSTR_VAL(text)[0] == '[')) {
+		zend_string_release(text);
+	} else if (text) {
+		ZVAL_STR(result, text);
+	} else if (EG(exception) && instanceof_function(EG(exception)->ce, zend_ce_throwable)) {
+		zend_clear_exception();
+	}
 }

@@ -9,6 +9,7 @@ foreach (['a', 'b'] as $letter) {
     $last = $client->put('large', array_fill(1, 500, str_repeat($letter, 1000)));
 }
 $client->put('small', 1);
+$client->put('flags/f', ['state' => 'ENABLED', 'variants' => ['a' => 1], 'targeting' => ['var' => 'targetingKey']]);
 $busy = $client->lock('busy', ttl: 3000.0);
 putenv("LAST=$last");
 putenv('USE_ZEND_ALLOC=1'); // valgrind turns it off, and memory_limit with it
@@ -56,6 +57,7 @@ match ($place) {
     'jsonSerialize()' => $transaction->put('never', [1, new Callback($stop)]),
     'assignment' => $client['never'] = new Callback($stop),
     '__toString()' => $client->put('never', str_repeat('x', 1_000_000), comment: new Callback($stop)),
+    'flag()' => $client->flag('f', 0, new Callback($stop)),
     'lock()' => [after_signal($stop), $client->lock('busy', wait: 60.0)],
     'watch()' => [after_signal($stop), $client->watch('never', 60.0)->rewind()],
     'get()' => [fill_memory(), $client->get('large')],
@@ -70,7 +72,8 @@ PHP;
 
 $cases = ['jsonSerialize(), exit', 'jsonSerialize(), time limit', 'assignment, fatal error', '__toString(), fatal error',
     'lock(), exit', 'lock(), memory limit', 'lock(), time limit', 'watch(), fatal error', 'get(), memory limit',
-    'getBytes(), memory limit', 'all(), memory limit', 'history(), memory limit', 'blame(), memory limit', 'next(), memory limit'];
+    'getBytes(), memory limit', 'all(), memory limit', 'history(), memory limit', 'blame(), memory limit', 'next(), memory limit',
+    'flag(), fatal error'];
 $messages = ['exit' => "exit\n", 'fatal error' => 'Cannot redeclare', 'time limit' => 'Maximum execution time',
     'memory limit' => 'Allowed memory size'];
 foreach ($cases as $case) {
@@ -110,3 +113,4 @@ ok - all(), memory limit
 ok - history(), memory limit
 ok - blame(), memory limit
 ok - next(), memory limit
+ok - flag(), fatal error

@@ -3,8 +3,10 @@
 import collections
 import copy
 import datetime
+import enum
 import logging
 import runpy
+import uuid
 
 import cfgstore
 import harness
@@ -80,3 +82,13 @@ def test_the_provider_serves_every_type(config):
             assert (details.value, details.reason, details.error_code) == (7, "ERROR", error)
     finally:
         api.shutdown()
+
+
+def test_enums_uuids_and_sets_count_as_their_values(config):
+    user, plan = uuid.UUID(int=7), enum.Enum("Plan", {"PRO": "pro"}).PRO
+    rule = {"or": [{"in": ["pro", {"var": "plans"}]}, {"==": [{"var": "targetingKey"}, str(user)]}]}
+    config.put("flags/f", {"state": "ENABLED", "variants": {"true": True, "false": False}, "targeting": rule})
+    for context in user, {"targetingKey": user}, {"plans": plan}, {"plans": {plan}}:
+        assert config.flag("f", False, context) is True
+    assert config.flag("f", True, uuid.UUID(int=8)) is False
+    assert config.flag_details("f", False, object()).error == "INVALID_CONTEXT"

@@ -1302,7 +1302,9 @@ namespace Cfgstore {
          * It never throws. A flag that is missing, off, invalid, unreadable or of another type than $default gives
          * $default. Null accepts every type.
          *
-         * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'.
+         * @param mixed $context The user's id, or an array of attributes, with the id as 'targetingKey'. An enum
+         *                       counts as its value, or its name if it has none, and a Stringable as its string.
+         *                       Collections, dates, Eloquent models and other objects give INVALID_CONTEXT.
          */
         public function flag(string $name, #[\SensitiveParameter] mixed $default = false, mixed $context = null): mixed {}
 

@@ -3,7 +3,10 @@
 use cfgstore_local::flags::{Code, Context, Fault, Kind, MAX_CONTEXT_BYTES, Outcome, Shape};
 use pyo3::exceptions::PyException;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyMapping, PyString, PyTuple};
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{
+    PyBool, PyDict, PyFloat, PyFrozenSet, PyInt, PyList, PyMapping, PySet, PyString, PyTuple, PyType,
+};
 
 use crate::argument::{Fallback, borrow_key};
 use crate::exit::protect_thread;
@@ -60,7 +63,7 @@ impl FlagDetails {
             }
             found => found?,
         };
-        let wanted = match Attribute(default.clone()).shape() {
+        let wanted = match Attribute(default.clone()).plain_shape() {
             _ if default.is_instance_of::<PyString>() => Kind::Text,
             Shape::Null => Kind::Null,
             Shape::Bool(_) => Kind::Bool,
@@ -96,9 +99,46 @@ impl FlagDetails {
 
 struct Attribute<'py>(Bound<'py, PyAny>);
 
-impl Attribute<'_> {
+impl<'py> Attribute<'py> {
     fn is_list(&self) -> bool {
         self.0.is_instance_of::<PyList>() || self.0.is_instance_of::<PyTuple>()
+    }
+
+    /// Returns the value of an enum, or the string of a UUID. Every object has a `str()`, so that proves nothing.
+    #[cold]
+    fn converted(&self) -> Option<Bound<'py, PyAny>> {
+        static ENUM: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+        static UUID: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+        let (value, py) = (&self.0, self.0.py());
+        if value.is_instance(ENUM.import(py, "enum", "Enum").ok()?).ok()? {
+            return value.getattr("value").ok();
+        }
+        let is_uuid = value.is_instance(UUID.import(py, "uuid", "UUID").ok()?).ok()?;
+        is_uuid.then(|| value.str().ok().map(Bound::into_any))?
+    }
+
+    fn plain_shape(&self) -> Shape<'static, impl Iterator<Item = Self> + use<'py>> {
+        let value = &self.0;
+        let shape = if let Ok(text) = value.cast::<PyString>() {
+            let is_short = value.len().is_ok_and(|length| length <= MAX_CONTEXT_BYTES);
+            let text = is_short.then(|| text.to_cow().ok()).flatten();
+            text.map(|text| Shape::Text(text.into_owned().into_bytes().into()))
+        } else if let Ok(flag) = value.cast::<PyBool>() {
+            Some(Shape::Bool(flag.is_true()))
+        } else if value.is_instance_of::<PyInt>() {
+            (value.extract().map(Shape::Int))
+                .or_else(|_| value.extract().map(Shape::Float))
+                .ok()
+        } else if let Ok(number) = value.cast::<PyFloat>() {
+            Some(Shape::Float(number.value()))
+        } else if self.is_list() || value.is_instance_of::<PySet>() || value.is_instance_of::<PyFrozenSet>() {
+            (value.try_iter().ok()).map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
+        } else if value.is_none() {
+            Some(Shape::Null)
+        } else {
+            value.cast::<PyMapping>().ok().map(|_| Shape::Object)
+        };
+        shape.unwrap_or(Shape::Other)
     }
 }
 
@@ -117,30 +157,15 @@ impl Context<'static> for Attribute<'_> {
     }
 
     fn is_foreign(&self) -> bool {
-        !self.0.is_instance_of::<PyString>() && matches!(self.shape(), Shape::Other)
+        !self.0.is_instance_of::<PyString>() && matches!(self.plain_shape(), Shape::Other)
     }
 
     fn shape(&self) -> Shape<'static, impl Iterator<Item = Self>> {
-        let value = &self.0;
-        let shape = if let Ok(text) = value.cast::<PyString>() {
-            let is_short = value.len().is_ok_and(|length| length <= MAX_CONTEXT_BYTES);
-            let text = is_short.then(|| text.to_cow().ok()).flatten();
-            text.map(|text| Shape::Text(text.into_owned().into_bytes().into()))
-        } else if let Ok(flag) = value.cast::<PyBool>() {
-            Some(Shape::Bool(flag.is_true()))
-        } else if value.is_instance_of::<PyInt>() {
-            (value.extract().map(Shape::Int))
-                .or_else(|_| value.extract().map(Shape::Float))
-                .ok()
-        } else if let Ok(number) = value.cast::<PyFloat>() {
-            Some(Shape::Float(number.value()))
-        } else if self.is_list() {
-            (value.try_iter().ok()).map(|items| Shape::List(items.map_while(Result::ok).map(Attribute)))
-        } else if value.is_none() {
-            Some(Shape::Null)
-        } else {
-            value.cast::<PyMapping>().ok().map(|_| Shape::Object)
-        };
-        shape.unwrap_or(Shape::Other)
+        match self.plain_shape() {
+            Shape::Other => self
+                .converted()
+                .map_or(Shape::Other, |value| Attribute(value).plain_shape()),
+            shape => shape,
+        }
     }
 }

@@ -212,7 +212,8 @@ impl Reader {
     /// Returns the value of the flag in the key "flags/NAME" of the first layer that has it. It raises no Error: a flag
     /// that is missing, off, invalid, unreadable or of another type than default gives default. None accepts every type.
     ///
-    /// context is the user's id, or a mapping of attributes, with the id as "targetingKey".
+    /// context is the user's id, or a mapping of attributes, with the id as "targetingKey". An Enum counts as its
+    /// value, a UUID as its string, and a set as a list.
     #[pyo3(
         signature = (name, default=Fallback::Raise, context=None),
         text_signature = "($self, name, default=False, context=None)"

@@ -22,7 +22,7 @@ pub trait Context<'a>: Sized {
     /// Returns a member of an object, or the item of a list whose index is `name`.
     fn member(&self, name: &str) -> Option<Self>;
 
-    /// Returns the value itself.
+    /// Returns the value itself, or the one that an enum or a UUID stands for.
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>>;
 
     /// Returns whether JSON lacks the type of the value. The size of the value must not affect the cost.
@@ -75,7 +75,15 @@ impl Budget {
     fn walk<'a, C: Context<'a>>(&mut self, context: &C, path: &str) -> Result<Value<'a>, Fault> {
         let mut found: Option<C> = None;
         for name in path.split(['.']) {
-            match (found.as_ref().unwrap_or(context).member(name), &found) {
+            let member = found.as_ref().unwrap_or(context).member(name);
+            // Programs also pass `app.version` as one name. The nested attribute wins, because flagd reads only that.
+            if member.is_none()
+                && name.len() < path.len()
+                && let Some(flat) = context.member(path)
+            {
+                return self.convert(&flat, 0);
+            }
+            match (member, &found) {
                 (Some(member), _) => found = Some(member),
                 (None, Some(parent)) if name == "length" => {
                     return Ok(match self.convert(parent, 0)? {
@@ -86,7 +94,10 @@ impl Budget {
                         _ => Value::Null,
                     });
                 }
-                (None, parent) if parent.as_ref().unwrap_or(context).is_foreign() => return Err(foreign()),
+                (None, Some(parent)) if parent.is_foreign() => return Err(foreign()),
+                (None, None) if context.is_foreign() && matches!(context.shape(), Shape::Other) => {
+                    return Err(foreign());
+                }
                 (None, _) => return Ok(Value::Null),
             }
         }

@@ -16,7 +16,7 @@ use crate::engine::class::{Class, data_class};
 use crate::engine::convert::{ToPhp, Type, convert};
 use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result, boundary};
-use crate::read::CompiledFlag;
+use crate::read::{CompiledFlag, Stringables};
 use crate::stats;
 
 data_class! {
@@ -106,10 +106,10 @@ fn cached<O: Origin>(frame: &mut ExecuteData, result: &mut Zval) -> Option<()> {
     })
 }
 
-/// Leaves a fault and a panic to the slow path, which reports them.
+/// Leaves a `Stringable`, a fault and a panic to the slow path.
 #[inline(never)]
 fn evaluate(flag: &CompiledFlag, default: &Zval, context: &Zval, result: &mut Zval) -> Option<()> {
-    let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context))).ok()?;
+    let outcome = catch_unwind(AssertUnwindSafe(|| flag.evaluate(default, context, |_| None))).ok()?;
     outcome
         .fault()
         .is_none()
@@ -127,11 +127,12 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
     };
     boundary(|| {
         let details = with_optional(rest, |default, context| {
-            let message = match details(origin, name, default, context) {
-                Err(Failure::Store(error)) => error.message,
-                Err(Failure::Other(other)) => other.1,
-                other => return other,
-            };
+            let message =
+                match Stringables::resolve(|strings| details(origin, name, default, context, strings)) {
+                    Err(Failure::Store(error)) => error.message,
+                    Err(Failure::Other(other)) => other.1,
+                    other => return other,
+                };
             Ok(FlagDetails::new(
                 Shared::copy_of(default),
                 &Fault::new(Code::General, message).into(),
@@ -151,7 +152,13 @@ extern "C" fn read<O: Origin, const HAS_DETAILS: bool>(frame: &mut ExecuteData, 
     });
 }
 
-fn details(origin: &impl Origin, name: &ZendStr, default: &Zval, context: &Zval) -> Result<FlagDetails> {
+fn details(
+    origin: &impl Origin,
+    name: &ZendStr,
+    default: &Zval,
+    context: &Zval,
+    strings: &Stringables,
+) -> Result<FlagDetails> {
     let (reader, name) = (origin.reader()?.of_flags(), zval::bytes(name));
     let Some(flag) = reader.flag(name)? else {
         return Ok(FlagDetails::new(
@@ -159,7 +166,8 @@ fn details(origin: &impl Origin, name: &ZendStr, default: &Zval, context: &Zval)
             &Fault::not_found(&reader.scope.prefixed(name)).into(),
         ));
     };
-    let (outcome, mut value) = (flag.evaluate(default, context), Zval::new());
+    let outcome = flag.evaluate(default, context, |object| strings.get(object));
+    let mut value = Zval::new();
     flag.deliver(&outcome, default, &mut value);
     Ok(FlagDetails::new(Shared::new(value), &outcome))
 }

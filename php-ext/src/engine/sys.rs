@@ -62,6 +62,8 @@ unsafe extern "C" {
     pub fn cfg_mark_sensitive(function: *mut zend_function, index: u32);
     pub fn cfg_array_find(array: &ZendHashTable, key: *const u8, length: usize) -> Option<&Zval>;
     pub fn cfg_array_insert(array: &mut ZendHashTable, key: *const u8, length: usize, value: &Zval);
+    pub safe fn cfg_enum_value(value: &Zval) -> Option<&Zval>;
+    pub fn cfg_string_value(object: &Zval, result: &mut Zval);
     pub fn cfg_encode(value: *const Zval) -> *mut ZendStr;
     pub fn cfg_decode(value: *mut Zval, bytes: *const u8, length: usize, block: Option<&mut Block>) -> bool;
     pub fn cfg_stream_open(result: *mut Zval, descriptor: c_int) -> bool;

@@ -27,7 +27,7 @@ impl CompiledFlag {
             flag,
         };
         if compiled.flag.as_ref().is_ok_and(Flag::is_constant) {
-            let outcome = compiled.evaluate(&Zval::new(), &Zval::new());
+            let outcome = compiled.evaluate(&Zval::new(), &Zval::new(), |_| None);
             compiled.constant = outcome
                 .fault()
                 .is_none()
@@ -50,11 +50,20 @@ impl CompiledFlag {
         (kind(value) == kind(default) || default.is_null()).then_some(value)
     }
 
-    /// This runs no PHP code, and takes no request memory.
+    /// This runs no PHP code, and takes no request memory. `string_of` converts the objects that are not enums.
     #[inline]
-    pub fn evaluate(&self, default: &Zval, context: &Zval) -> Outcome<'_> {
+    pub fn evaluate<'a>(
+        &self,
+        default: &Zval,
+        context: &'a Zval,
+        string_of: impl Fn(&Zval) -> Option<&'a [u8]> + Copy,
+    ) -> Outcome<'_> {
         match &self.flag {
-            Ok(flag) => flag.evaluate(kind(default), Attribute(context), cfgstore_os::now_unix_ms),
+            Ok(flag) => flag.evaluate(
+                kind(default),
+                Attribute(context, string_of),
+                cfgstore_os::now_unix_ms,
+            ),
             Err(fault) => fault.clone().into(),
         }
     }
@@ -85,14 +94,15 @@ fn kind(value: &Zval) -> Kind {
     }
 }
 
-/// An object is refused, because reading it could run PHP code.
-struct Attribute<'a>(&'a Zval);
+/// The properties of an object are refused, because reading them could run PHP code.
+struct Attribute<'a, F>(&'a Zval, F);
 
-impl<'a> Context<'a> for Attribute<'a> {
+impl<'a, F: Fn(&Zval) -> Option<&'a [u8]> + Copy> Context<'a> for Attribute<'a, F> {
     #[inline]
     fn member(&self, name: &str) -> Option<Self> {
         Some(Attribute(
             zval::find(zval::as_array(self.0)?, name.as_bytes())?.dereference(),
+            self.1,
         ))
     }
 
@@ -102,20 +112,24 @@ impl<'a> Context<'a> for Attribute<'a> {
 
     #[inline]
     fn shape(&self) -> Shape<'a, impl Iterator<Item = Self>> {
-        let value = self.0;
+        let value = match self.is_foreign() {
+            true => sys::cfg_enum_value(self.0).unwrap_or(self.0),
+            false => self.0,
+        };
         if let Some(text) = zval::as_string(value) {
             return Shape::Text(zval::bytes(text).into());
         }
         match zval::as_array(value) {
             // The test for a list may visit every item, and so many exceed the limit anyway.
             Some(array) if array.len() > MAX_CONTEXT_BYTES / 16 || sys::cfg_is_list(array) => {
-                Shape::List(zval::entries(array).map(|(_, item)| Attribute(item)))
+                Shape::List(zval::entries(array).map(|(_, item)| Attribute(item, self.1)))
             }
             Some(_) => Shape::Object,
             None if value.is_null() => Shape::Null,
             None => (value.long().map(Shape::Int))
                 .or_else(|| value.bool().map(Shape::Bool))
                 .or_else(|| value.double().map(Shape::Float))
+                .or_else(|| self.1(value).map(|text| Shape::Text(text.into())))
                 .unwrap_or(Shape::Other),
         }
     }

@@ -31,6 +31,20 @@ final class FlagsTest extends ShopTestCase
             PHP));
     }
 
+    public function testTheTemplateOfTheManualServesGuests(): void
+    {
+        self::$host->cfgctl('flag', 'init', '/shop/prod/flags/checkout', '--when=plan = pro');
+        preg_match('/^\{% if flag.*/m', file_get_contents(__DIR__ . '/../../../../docs/symfony.md'), $example);
+        $shop = new Shop(self::$host->env() + ['TEMPLATE' => "$example[0]on{% endif %}"]);
+        $this->assertSame(['', 'on'], $shop->run(<<<'PHP'
+            $loader = new Twig\Loader\ArrayLoader(['page' => getenv('TEMPLATE')]);
+            $twig = new Twig\Environment($loader, ['strict_variables' => true]);
+            $twig->addExtension(new Cfgstore\Symfony\TwigExtension($container->get('cfgstore.config')));
+            $render = fn (?array $user) => $twig->render('page', ['app' => ['user' => $user]]);
+            return [$render(null), $render(['id' => 1, 'plan' => 'pro'])];
+            PHP));
+    }
+
     public function testAMissingStoreGivesTheDefaultAndAMissingExtensionThrows(): void
     {
         $code = '
