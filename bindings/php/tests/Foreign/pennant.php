@@ -38,6 +38,15 @@ namespace Laravel\Pennant\Contracts {
     }
 }
 
+namespace Laravel\Pennant\Events {
+    final class UnknownFeatureResolved
+    {
+        public function __construct(public string $feature, public mixed $scope)
+        {
+        }
+    }
+}
+
 namespace Laravel\Pennant {
     /** It also stands for the object that Pennant puts around a driver. */
     final class FeatureManager

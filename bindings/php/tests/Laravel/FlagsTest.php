@@ -27,6 +27,8 @@ final class FlagsTest extends ShopTestCase
             'writes' => array_fill(0, 3, 'UnsupportedException'),
             'stored' => ['colour', 'f', 'invalid', 'off'],
             'flushes' => 1,
+            'unknown' => [['feature' => 'x', 'scope' => 1]],
+            'model as id' => 'INVALID_CONTEXT',
         ], $this->shop->run(self::PRELUDE . '
             class User extends Illuminate\Database\Eloquent\Model {}
             class SalesTeam extends Illuminate\Database\Eloquent\Model {}
@@ -38,6 +40,8 @@ final class FlagsTest extends ShopTestCase
             }
             require_once ' . var_export(__DIR__ . '/../Package/Outcome.php', true) . ';
             $writes = [fn () => $driver->set("f", 1, 1), fn () => $driver->setForAllScopes("f", 1)];
+            $unknown = collect();
+            app("events")->listen(fn (Laravel\Pennant\Events\UnknownFeatureResolved $it) => $unknown->push($it));
             $driver->purge(null);
             event(new Illuminate\Queue\Events\Looping("database", "default"));
             return [
@@ -53,7 +57,39 @@ final class FlagsTest extends ShopTestCase
                 ),
                 "stored" => $driver->stored(),
                 "flushes" => $manager->flushes,
+                "unknown" => $unknown,
+                "model as id" => Cfgstore::flagDetails("f", false, $user(42))->error,
             ];'));
+    }
+
+    public function testAMorphMapChangesOnlyTheIdsThatWereWrong(): void
+    {
+        $this->assertSame([
+            '7 buyer:7 7 sales_team:7',
+            '7 7 staff.user:7 sales_team:7',
+            '7 7 Staff.User.user:7 sales_team:7',
+            'a.user:7 buyer:7 b.user:7 sales_team:7',
+            '7 buyer:7 b.user:7 sales_team:7',
+        ], $this->shop->run(<<<'PHP'
+            eval('namespace Web; class User extends \Illuminate\Database\Eloquent\Model {}
+                class Buyer extends User { function getMorphClass() { return "user"; } }
+                namespace Staff; class User extends \Web\User {} class SalesTeam extends User {}');
+            $ids = function (array $map, ?string $user = null): string {
+                config(['auth.providers.users.model' => $user]);
+                Illuminate\Database\Eloquent\Relations\Relation::enforceMorphMap($map, false);
+                return implode(' ', array_map(
+                    fn ($class) => \Cfgstore\Laravel\Pennant\ModelId::of((new $class())->forceFill(['id' => 7])),
+                    ['Web\User', 'Web\Buyer', 'Staff\User', 'Staff\SalesTeam'],
+                ));
+            };
+            return [
+                $ids([]),
+                $ids(['staff' => 'Staff\User', 'user' => 'Web\User', 'team' => 'Staff\SalesTeam']),
+                $ids(['user' => 'Web\User']),
+                $ids(['a' => 'Web\User', 'b' => 'Staff\User']),
+                $ids(['b' => 'Staff\User'], 'Web\User'),
+            ];
+            PHP));
     }
 
     public function testAUnitReadsOneRevisionAlsoWithAnOlderPennant(): void

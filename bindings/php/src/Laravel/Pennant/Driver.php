@@ -9,16 +9,16 @@ use Cfgstore\Laravel\Source;
 use Illuminate\Contracts\Container\Container;
 use Illuminate\Database\Eloquent\Model;
 use Illuminate\Queue\Events\Looping;
-use Illuminate\Support\Str;
+use Illuminate\Support\Facades\Event;
 use Laravel\Pennant\Contracts;
+use Laravel\Pennant\Events\UnknownFeatureResolved;
 use Laravel\Pennant\FeatureManager;
 
 /**
  * Gives Pennant the flags of the request's view. It stores nothing for a scope.
  *
- * A model whose class is named `User` has its key as its id. Another model has its class name in snake case and its
- * key, such as `sales_team:7`. Null has no id, and any other scope has what Pennant makes of it. A `targetingKey` among
- * the attributes replaces the id.
+ * ModelId names a model. Null has no id, and any other scope has what Pennant makes of it. A `targetingKey` among the
+ * attributes replaces the id.
  *
  * A resolver's result is not stored, so a Lottery draws again in each request. Feature::all() includes the stored flags
  * if Pennant has the interface DefinesFeaturesExternally.
@@ -87,9 +87,16 @@ class Driver implements Contracts\Driver, Contracts\CanListStoredFeatures
         $context = ($this->source->flagAttributes?->__invoke($scope) ?? []) + ['targetingKey' => $this->id($scope)];
         // Null accepts variants of every type.
         $details = $this->source->flags()->flagDetails($feature, null, $context);
-        return $details->error === 'FLAG_NOT_FOUND' && isset($this->resolvers[$feature])
-            ? $this->resolvers[$feature]($scope)
-            : $details->value ?? false;
+        if ($details->error !== 'FLAG_NOT_FOUND') {
+            return $details->value ?? false;
+        }
+        if (isset($this->resolvers[$feature])) {
+            return $this->resolvers[$feature]($scope);
+        }
+        if (class_exists(UnknownFeatureResolved::class)) {
+            Event::dispatch(new UnknownFeatureResolved($feature, $scope));
+        }
+        return false;
     }
 
     public function set(string $feature, mixed $scope, mixed $value): void
@@ -112,14 +119,12 @@ class Driver implements Contracts\Driver, Contracts\CanListStoredFeatures
     {
     }
 
-    /** People type these ids, so a model's is shorter than Pennant's `App\Models\User|42`. */
     private function id(mixed $scope): ?string
     {
         if (!$scope instanceof Model || $scope instanceof Contracts\FeatureScopeSerializeable) {
             return $scope === null ? null : $this->manager->serializeScope($scope);
         }
-        $kind = Str::snake(class_basename($scope));
-        return $scope->getKey() === null ? null : ($kind === 'user' ? '' : "$kind:") . $scope->getKey();
+        return ModelId::of($scope);
     }
 
     private static function readOnly(string $feature, string $options): UnsupportedException
