@@ -134,3 +134,46 @@ def test_an_invalid_flag_of_another_client_gives_the_default_a_reason_and_a_metr
     pool = harness.Fpm(world, f"cfgstore.data_dir={host.dir}", workers=1)
     assert [pool.respond(page)[1] for _ in range(2)] == ["abPARSE_ERROR"] * 2
     harness.eventually(lambda: 'cfgstore_php_flag_errors_total{pool="shop"} 4\n' in host.ctl("metrics"))
+
+
+def warnings(host, *arguments, **options):
+    return refusal(host, *arguments, code=0, **options)
+
+
+def test_what_list_prints_is_read_back(host):
+    typed = "country not in ('DE', 'a, b') AND 'first name' != 'x\u202e\t\\' && roles contains 7,staff and v = 2.10"
+    host.ctl("flag", "init", KEY, "--when", typed)
+    host.ctl("flag", "init", KEY + "2", "--when", host.ctl("flag", "list", "/shop/").split("for all with ")[1])
+    assert host.ctl("get", KEY) == host.ctl("get", KEY + "2")
+    assert "write version>= 17.10" in warnings(host, "set", KEY, "--when", "ios >= 17.10")
+
+
+def test_ids_come_from_lines_and_the_first_ones_get_a_warning(host):
+    host.ctl("flag", "init", KEY, "--on")
+    said = warnings(host, "set", KEY, "--add-user", "\ufeff11\r\n12\n\n13,14\n")
+    assert "Before: on for everybody. After: on for 4 listed users." in said
+    assert warnings(host, "set", KEY, "--remove-user", "11\n12\n13") == ""
+    assert '"1 2" is taken as one id' in warnings(host, "set", KEY, "--add-user", "1 2")
+
+
+def test_eval_warns_of_a_list_that_is_compared_as_one_value(host):
+    host.ctl("flag", "init", KEY, "--when", "roles != banned and teams in 1,2 and tags contains a and app.v = 2")
+    said = warnings(host, "eval", KEY, 'roles=["user","banned"]', "teams=[1,2]", 'tags=["a"]')
+    assert [f'"{name}" is a list' in said for name in ("roles", "teams", "tags")] == [True, True, False]
+    assert "taken as a string" in warnings(host, "eval", KEY, "roles=[user,banned]")
+    assert host.ctl("flag", "eval", KEY, "teams=1", 'tags=["a"]', "app.v=2", "app=shop").startswith("true")
+
+
+def test_a_list_of_flags_is_imported_with_warnings_about_splits(host):
+    def imported(*flags, code=0):
+        return refusal(host, "import", "-", "/shop/", stdin=json.dumps({"flags": flags}), code=code)
+
+    flag = json.loads(OWN) | {"key": "checkout"}
+    assert "the same key" in imported(flag, flag, code=2)
+    assert "at flags.1: expected" in imported(flag, json.loads(OWN), code=2)
+    assert imported(flag) == ""
+    assert json.loads(host.ctl("get", KEY)) == json.loads(OWN)
+    for by, depends_on_type in ({"var": "account"}, True), ({"cat": [{"var": "account"}]}, False):
+        said = imported(flag | {"targeting": {"fractional": [by, ["on"], ["off"]]}})
+        assert "before October 2026" in said
+        assert ('7 and "7"' in said) == depends_on_type

@@ -1,7 +1,7 @@
 //! `/console/flags` checks, edits and tries the definitions in its request, so that the page needs no second evaluator.
 //! It reaches no store, and therefore needs no token.
 
-use cfgstore_flags::{Flag, Form, Invalid, parse_context, summary, switch};
+use cfgstore_flags::{Condition, Flag, Form, Invalid, audience_warning, parse_context, summary, switch};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -17,6 +17,8 @@ struct Question {
     /// These two are applied to the definition first.
     enabled: Option<bool>,
     form: Option<Form>,
+    /// The definition before the edit, for a warning about the audience.
+    before: Option<String>,
     /// JSON text, for which the flag is evaluated.
     context: Option<String>,
 }
@@ -41,16 +43,27 @@ fn answer(question: Question) -> Result<Value, Invalid> {
     let mut definition = question
         .definition
         .map_or_else(|| Form::NEW.to_vec(), String::into_bytes);
+    let mut warnings = Vec::new();
     if let Some(form) = question.form {
+        warnings.extend(form.conditions.iter().filter_map(Condition::warning));
+        warnings.extend(Form::warning_of_users(&form.users));
         definition = form.write(&definition)?;
     }
     if let Some(is_on) = question.enabled {
         definition = switch(&definition, is_on)?;
     }
     let flag = Flag::compile(question.name.as_bytes(), &definition)?;
+    warnings.extend(
+        question
+            .before
+            .and_then(|before| audience_warning(before.as_bytes(), &definition)),
+    );
     let trial = question.context.map(|context| {
         let (outcome, steps) = match parse_context(context.as_bytes()) {
-            Ok(context) => flag.explain(&context, cfgstore_os::now_unix_ms),
+            Ok(context) => {
+                warnings.extend(flag.warnings(&context));
+                flag.explain(&context, cfgstore_os::now_unix_ms)
+            }
             Err(fault) => (fault.into(), Vec::new()),
         };
         json!({
@@ -69,5 +82,6 @@ fn answer(question: Question) -> Result<Value, Invalid> {
         "audience": audience,
         "form": Form::read(&definition),
         "trial": trial,
+        "warnings": warnings,
     }))
 }

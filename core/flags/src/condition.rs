@@ -7,72 +7,92 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::context::TARGETING_KEY;
+use crate::flag::MAX_DEFINITION_BYTES;
+use crate::operand::{self, Literal, is_among, word};
 use crate::outcome::Invalid;
 use crate::value::quoted;
 
 const EXPECTED: &str = "expected ATTRIBUTE OPERATOR VALUE with spaces between them, such as 'country = DE'; the \
-    operators are =, !=, <, <=, >, >=, in, starts_with, ends_with, and version>= and the like";
+    operators are =, !=, <, <=, >, >=, in, not in, contains, not contains, starts_with, ends_with, and version>= and \
+    the like";
+const EXPECTED_NUMBER: &str = "expected a number; to compare versions, write version>= and the like";
+const LIST_OPERATORS: [&str; 4] = ["in", "not in", "contains", "not contains"];
+const ORDER_OPERATORS: [&str; 4] = ["<", "<=", ">", ">="];
 
-/// A test of one attribute.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A test of one attribute. What it displays parses to the same condition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Condition {
     /// A name, or a path such as `user.plan`.
     pub attribute: String,
-    /// Such as `=`, `in` or `version>=`.
+    /// Such as `=`, `not in` or `version>=`.
     pub operator: String,
-    /// A list for `in` has commas.
+    /// As it is typed, with its quotes. A list has commas.
     pub value: String,
 }
 
+/// Conditions that were typed with `and` between them.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions {
+    /// Each as a stored flag would give it back.
+    pub all: Vec<Condition>,
+    /// See [`Condition::warning`].
+    pub warnings: Vec<String>,
+}
+
+fn refusal(text: &str, cause: &str) -> Invalid {
+    Invalid::at("", format!("{}: {cause}", quoted(text)))
+}
+
 impl Condition {
+    /// `contains` repeats its attribute for each value, so a short request could otherwise build a huge rule.
+    pub(crate) fn check_size(all: &[Condition]) -> Result<(), Invalid> {
+        let size = |it: &Condition| {
+            (it.attribute.len() + r#"{"in":["",{"var":""}]}"#.len()) * it.value.split(',').count()
+        };
+        let sizes = all
+            .iter()
+            .filter(|it| it.operator.ends_with("contains"))
+            .map(size);
+        match sizes.sum::<usize>() > MAX_DEFINITION_BYTES {
+            true => Err(Invalid::at(
+                "",
+                "the rule is too large; expected fewer values after `contains`",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Uses only flagd's operators, so that readers of every version can evaluate the rule.
     pub(crate) fn to_rule(&self) -> Result<Json, Invalid> {
-        let invalid = |cause| Invalid::at("", format!("{}: {cause}", quoted(&self.to_string())));
-        let (attribute, operator, value) = (self.attribute.trim(), &*self.operator, self.value.trim());
-        let (var, scalar) = (json!({ "var": attribute }), scalar(value));
-        // An id is a text, and JsonLogic would compare it as a float.
-        let is_id =
-            scalar.is_number() && (attribute == TARGETING_KEY || value.len() > 15 && !value.contains('.'));
-        let is_several = scalar == value && [",", " and ", " or "].iter().any(|joint| value.contains(joint));
+        let invalid = |cause: &str| refusal(&self.to_string(), cause);
+        let (attribute, operator) = (self.attribute.trim(), &*self.operator);
+        if attribute.is_empty() {
+            return Err(invalid(EXPECTED));
+        }
+        Condition::check_size(std::slice::from_ref(self))?;
+        let (items, rest) = operand::read(&self.value, LIST_OPERATORS.contains(&operator))
+            .map_err(|cause| invalid(&cause))?;
+        let ([first, ..], "") = (&items[..], rest.trim()) else {
+            return Err(invalid(
+                "expected one value or list; add a further condition, or use quotes",
+            ));
+        };
+        let var = json!({ "var": attribute });
         Ok(match operator {
-            _ if attribute.is_empty() || value.is_empty() => return Err(invalid(EXPECTED)),
-            "=" | "==" | "!=" | "starts_with" | "ends_with" if is_several => {
-                return Err(invalid(
-                    "expected one value; use `in`, a further condition, or double quotes",
-                ));
+            "=" | "==" => equality(["==", "==="], attribute, first),
+            "!=" => equality(["!=", "!=="], attribute, first),
+            "in" => is_in(var, &items),
+            "not in" => json!({ "!": [is_in(var, &items)] }),
+            "contains" => contains(&var, &items),
+            "not contains" => json!({ "!": [contains(&var, &items)] }),
+            "starts_with" | "ends_with" => json!({ operator: [var, first.text] }),
+            _ if ORDER_OPERATORS.contains(&operator) => {
+                let number = first.number().ok_or_else(|| invalid(EXPECTED_NUMBER))?;
+                // JsonLogic would take a missing attribute for 0.
+                json!({ operator: [{ "var": [attribute, "none"] }, number] })
             }
-            "=" | "==" if is_id => json!({ "===": [{ "cat": [var] }, value] }),
-            "!=" if is_id => json!({ "!==": [{ "cat": [var] }, value] }),
-            "=" | "==" => json!({ "==": [var, scalar] }),
-            "!=" => json!({ "!=": [var, scalar] }),
-            // JsonLogic would take a missing attribute for 0.
-            "<" | "<=" | ">" | ">="
-                if scalar.is_number() && !(attribute.contains("version") && scalar.is_f64()) =>
-            {
-                json!({ operator: [{ "var": [attribute, "none"] }, scalar] })
-            }
-            "<" | "<=" | ">" | ">=" => {
-                return Err(invalid(
-                    "expected a number; to compare versions, write version>= and the like",
-                ));
-            }
-            "in" => {
-                let items = Vec::from_iter(value.split(',').map(str::trim));
-                if value.contains('"')
-                    || items
-                        .iter()
-                        .any(|item| ["", "true", "false", "null"].contains(item))
-                {
-                    return Err(invalid(
-                        "expected texts or numbers with commas between them, and no quotes",
-                    ));
-                }
-                // `in` compares types, and programs hold an id as a number or as a text.
-                let has_number = items.iter().any(|item| item.parse::<i64>().is_ok());
-                json!({ "in": [if has_number { json!({ "cat": [var] }) } else { var }, items] })
-            }
-            "starts_with" | "ends_with" => json!({ operator: [var, text(value)] }),
             _ => match operator.strip_prefix("version") {
-                Some(comparison) => json!({ "sem_ver": [var, comparison, value] }),
+                Some(comparison) => json!({ "sem_ver": [var, comparison, first.text] }),
                 None => return Err(invalid(EXPECTED)),
             },
         })
@@ -81,25 +101,37 @@ impl Condition {
     /// Returns the condition that may have this rule. The caller must compare the two.
     pub(crate) fn guess(rule: &Json) -> Option<Condition> {
         let (name, arguments) = rule.as_object()?.iter().next()?;
-        let var = &arguments[0].pointer("/cat/0").unwrap_or(&arguments[0])["var"];
-        let written = |value: &Json| match value.as_str() {
-            Some(text) if scalar(text) == *value && text.chars().all(is_plain) && !text.is_empty() => {
-                text.to_owned()
-            }
-            _ => value.to_string(),
+        let as_text = arguments[0].pointer("/cat/0");
+        let mut var = &as_text.unwrap_or(&arguments[0])["var"];
+        let list = |items: &mut dyn Iterator<Item = &Json>, may_be_number| {
+            let texts = items.filter_map(Json::as_str);
+            Vec::from_iter(texts.map(|text| operand::write(text, may_be_number))).join(",")
         };
         let (operator, value) = match (name.as_str(), &arguments[1]) {
-            ("===", Json::String(id)) => ("=".to_owned(), id.clone()),
-            ("!==", Json::String(id)) => ("!=".to_owned(), id.clone()),
-            ("==", value) => ("=".to_owned(), written(value)),
-            ("in", Json::Array(items)) => {
-                let items = items.iter().map(Json::as_str).collect::<Option<Vec<_>>>()?;
-                ("in".to_owned(), items.join(","))
+            ("!", _) => {
+                let mut negated = Condition::guess(&arguments[0])?;
+                negated.operator.insert_str(0, "not ");
+                return Some(negated);
             }
-            ("sem_ver", Json::String(comparison)) => {
-                (format!("version{comparison}"), arguments[2].as_str()?.into())
+            ("or", _) => {
+                var = &arguments[0]["in"][1]["var"];
+                let mut items = arguments.as_array()?.iter().map(|test| &test["in"][0]);
+                ("contains".to_owned(), list(&mut items, true))
             }
-            (name, value) => (name.to_owned(), written(value)),
+            ("in", Json::Array(items)) => ("in".to_owned(), list(&mut items.iter(), as_text.is_some())),
+            ("sem_ver", Json::String(comparison)) => (
+                format!("version{comparison}"),
+                operand::write(arguments[2].as_str()?, true),
+            ),
+            (name, value) => {
+                let operator = match name {
+                    "==" | "===" => "=",
+                    "!==" => "!=",
+                    other => other,
+                };
+                let text = value.as_str().map(|text| operand::write(text, as_text.is_some()));
+                (operator.to_owned(), text.unwrap_or_else(|| value.to_string()))
+            }
         };
         Some(Condition {
             attribute: var.get(0).unwrap_or(var).as_str()?.to_owned(),
@@ -107,42 +139,147 @@ impl Condition {
             value,
         })
     }
+
+    /// Returns a newly typed condition as a stored flag would give it back.
+    pub(crate) fn normalized(mut self) -> Result<Condition, Invalid> {
+        // As numbers, the versions 2.1 and 2.10 are equal. `to_rule` allows that, so that stored rules stay editable.
+        let is_decimal =
+            serde_json::from_str(&self.value).is_ok_and(|number: serde_json::Number| number.is_f64());
+        let name = self.attribute.to_lowercase().replace("conversion", "");
+        if is_decimal && name.contains("version") && !LIST_OPERATORS.contains(&&*self.operator) {
+            if ORDER_OPERATORS.contains(&&*self.operator) {
+                return Err(refusal(&self.to_string(), EXPECTED_NUMBER));
+            }
+            self.value = Json::from(self.value.trim()).to_string();
+        }
+        Ok(Condition::guess(&self.to_rule()?).unwrap_or(self))
+    }
+
+    /// Warns of a typed limit such as 2.10, which is right for a price and wrong for a version.
+    pub fn warning(&self) -> Option<String> {
+        let (operator, value) = (&*self.operator, self.value.trim());
+        let (number, decimals) = (value.parse::<f64>().ok()?, value.split_once('.')?.1);
+        (ORDER_OPERATORS.contains(&operator) && decimals.ends_with('0') && !decimals.starts_with('0')).then(
+            || format!("{value} is the number {number}; if it is a version, write version{operator} {value}"),
+        )
+    }
+
+    /// Splits off the first condition of a text.
+    fn read(text: &str) -> Result<(Condition, &str), Invalid> {
+        let (attribute, rest) = match (operand::string(text), word(text)) {
+            (Some(found), _) => found,
+            (None, (name, rest)) if is_name(name) => (name.to_owned(), rest),
+            _ => return Err(refusal(text, EXPECTED)),
+        };
+        let (operator, value) = match word(rest) {
+            (not, rest) if is_among(not, &["not"]) => (format!("not {}", word(rest).0), word(rest).1),
+            (operator, rest) => (operator.to_owned(), rest),
+        };
+        if value.is_empty() {
+            return Err(refusal(text, EXPECTED));
+        }
+        let operator = operator.to_ascii_lowercase();
+        let (_, rest) = operand::read(value, LIST_OPERATORS.contains(&&*operator))
+            .map_err(|cause| refusal(text, &cause))?;
+        let value = value[..value.len() - rest.len()].trim().to_owned();
+        Ok((
+            Condition {
+                attribute,
+                operator,
+                value,
+            },
+            rest,
+        ))
+    }
 }
 
-/// Numbers, booleans and quoted texts are JSON, and all else is a text.
-fn scalar(value: &str) -> Json {
-    let is_scalar = !value.starts_with(['[', '{']) && value != "null";
-    let parsed = is_scalar.then(|| serde_json::from_str(value).ok());
-    parsed.flatten().unwrap_or_else(|| value.into())
+/// Returns whether an attribute needs no quotes. `$user->plan` and `count(roles)` would never be found.
+fn is_name(text: &str) -> bool {
+    let is_syntax = |letter| "$()[]{}=<>!&|,+*%'\"`‘“„".contains(letter);
+    !text.strip_prefix("$flagd.").unwrap_or(text).contains(is_syntax)
 }
 
-fn is_plain(letter: char) -> bool {
-    !letter.is_whitespace() && letter != ','
+fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
+    let (var, text) = (json!({ "var": attribute }), &value.text);
+    match value.scalar().map(|scalar| (scalar.to_string(), scalar)) {
+        Some((_, Json::Null)) => json!({ strict: [var, null] }),
+        // An id is a text, and JsonLogic would compare it as a float.
+        Some((_, Json::Number(_)))
+            if attribute == TARGETING_KEY || text.len() > 15 && !text.contains('.') =>
+        {
+            json!({ strict: [{ "cat": [var] }, text] })
+        }
+        Some((printed, scalar)) if printed == *text => json!({ loose: [var, scalar] }),
+        // As a string, 2.10 still equals the number 2.1, but not the version "2.1".
+        _ => json!({ loose: [var, text] }),
+    }
 }
 
-fn text(value: &str) -> String {
-    scalar(value).as_str().unwrap_or(value).to_owned()
+fn is_in(var: Json, items: &[Literal]) -> Json {
+    // `in` compares types, and programs hold an id as a number or as a text.
+    let is_number = |item: &Literal| item.text.parse::<i64>().is_ok() || item.number().is_some();
+    let var = if items.iter().any(is_number) {
+        json!({ "cat": [var] })
+    } else {
+        var
+    };
+    json!({ "in": [var, Vec::from_iter(items.iter().map(|item| &item.text))] })
+}
+
+fn contains(var: &Json, items: &[Literal]) -> Json {
+    // A rule cannot convert the items of a list, so it looks for a number in both types.
+    let spellings = items.iter().flat_map(|Literal { text, .. }| {
+        let number = text
+            .parse::<serde_json::Number>()
+            .ok()
+            .filter(|number| number.to_string() == *text);
+        std::iter::once(json!(text)).chain(number.map(Json::Number))
+    });
+    json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, var] }))) })
+}
+
+impl FromStr for Conditions {
+    type Err = Invalid;
+
+    fn from_str(mut text: &str) -> Result<Conditions, Invalid> {
+        let mut conditions = Conditions::default();
+        loop {
+            let (typed, rest) = Condition::read(text.trim())?;
+            conditions.warnings.extend(typed.warning());
+            conditions.all.push(typed.normalized()?);
+            match word(rest) {
+                ("", _) => return Ok(conditions),
+                (joint, next) if is_among(joint, &["and", "&&"]) && !word(next).1.is_empty() => text = next,
+                _ => {
+                    let cause = "expected `and` and a further condition; use `in` for alternatives, and quotes around a string";
+                    return Err(refusal(rest.trim(), cause));
+                }
+            }
+        }
+    }
 }
 
 impl FromStr for Condition {
     type Err = Invalid;
 
-    /// Returns the condition as a stored flag would give it back, so that the two are equal.
     fn from_str(text: &str) -> Result<Condition, Invalid> {
-        let (attribute, rest) = text.trim().split_once(' ').unwrap_or((text, ""));
-        let (operator, value) = rest.trim().split_once(' ').unwrap_or((rest, ""));
-        let [attribute, operator, value] = [attribute, operator, value].map(str::to_owned);
-        let typed = Condition {
-            attribute,
-            operator,
-            value,
-        };
-        Ok(Condition::guess(&typed.to_rule()?).unwrap_or(typed))
+        match Condition::read(text.trim())? {
+            (typed, "") => typed.normalized(),
+            _ => Err(refusal(text, "expected one condition")),
+        }
     }
 }
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(format!("{} {} {}", self.attribute, self.operator, self.value).trim())
+        let Condition {
+            attribute,
+            operator,
+            value,
+        } = self;
+        match operand::is_word(attribute) && is_name(attribute) {
+            true => write!(f, "{attribute} {operator} {value}"),
+            false => write!(f, "{} {operator} {value}", json!(attribute)),
+        }
     }
 }

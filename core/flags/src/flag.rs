@@ -104,7 +104,7 @@ pub struct Flag {
     /// In the order of their names.
     variants: Vec<Variant>,
     default: Value<'static>,
-    rule: Option<Rule>,
+    pub(crate) rule: Option<Rule>,
     mistake: Option<Invalid>,
 }
 

@@ -12,6 +12,7 @@ use crate::condition::Condition;
 use crate::context::TARGETING_KEY;
 use crate::flag::{parse, targeting};
 use crate::outcome::Invalid;
+use crate::value::quoted;
 
 /// Who gets the variant `on` instead of `off`: the users, and the share of those who meet all conditions.
 ///
@@ -72,6 +73,15 @@ impl Form {
         Some(form)
     }
 
+    /// Returns a warning for the first of `users` that looks like several ids, or like one in quotes.
+    pub fn warning_of_users(users: &[String]) -> Option<String> {
+        let is_odd = |id: &&String| id.contains([' ', '\t', ';', '"']) || id.starts_with(['\'', '[', '(']);
+        let id = quoted(users.iter().find(is_odd)?);
+        Some(format!(
+            "{id} is taken as one id; separate ids with commas or line breaks, without quotes or brackets"
+        ))
+    }
+
     /// Returns the default variant and the rule.
     fn fields(&self) -> Result<(&'static str, Option<Json>), Invalid> {
         let is_plain = self.users.is_empty() && self.conditions.is_empty();
@@ -123,32 +133,16 @@ impl Form {
         }
         // Removing the last user or condition must not turn a flag on for everybody.
         let is_emptied = *self == Form::default() && before.share.is_none() && before != *self;
-        let (default, rule) = if is_emptied { ("off", None) } else { self.fields()? };
+        Condition::check_size(&self.conditions)?;
+        let (mut form, stored) = (self.clone(), HashSet::<&Condition>::from_iter(&before.conditions));
+        for condition in form.conditions.iter_mut().filter(|it| !stored.contains(&**it)) {
+            *condition = condition.clone().normalized()?;
+        }
+        let (default, rule) = if is_emptied { ("off", None) } else { form.fields()? };
         let definition = set(definition, "defaultVariant", &default.into())?;
         match rule {
             Some(rule) => set(&definition, "targeting", &rule),
             None => Ok(edit::remove(&definition, b"targeting").unwrap_or(definition)),
-        }
-    }
-
-    fn audience(&self) -> String {
-        let conditions = Vec::from_iter(self.conditions.iter().map(Condition::to_string)).join(" and ");
-        let others = match (self.share, conditions.is_empty()) {
-            (Some(0.0), true) => None,
-            (None, true) if !self.users.is_empty() => None,
-            (None | Some(100.0), true) => return "everybody".to_owned(),
-            (Some(share), true) => Some(format!("{share}% of all users")),
-            (None | Some(100.0), false) => Some(format!("all with {conditions}")),
-            (Some(share), false) => Some(format!("{share}% of those with {conditions}")),
-        };
-        let users = match &self.users[..] {
-            [] => None,
-            [user] => Some(format!("the user {user}")),
-            users => Some(format!("{} listed users", users.len())),
-        };
-        match (users, others) {
-            (Some(users), Some(others)) => format!("{users}, and for {others}"),
-            (users, others) => users.or(others).unwrap_or_else(|| "nobody".to_owned()),
         }
     }
 }
@@ -183,16 +177,4 @@ pub fn switch(definition: &[u8], is_on: bool) -> Result<Vec<u8>, Invalid> {
         "state",
         &json!(if is_on { "ENABLED" } else { "DISABLED" }),
     )
-}
-
-/// Returns whether a valid flag is on, and for whom, such as `for 10% of all users`.
-pub fn summary(definition: &[u8]) -> (bool, String) {
-    let members = parse(definition).unwrap_or_default();
-    let field = |name: &str| members.get(name).unwrap_or(&Json::Null);
-    let audience = match (Form::read(definition), targeting(&members)) {
-        (Some(form), _) => format!("for {}", form.audience()),
-        (None, Some(_)) => "by a rule of its own".to_owned(),
-        (None, None) => format!("with the variant {}", field("defaultVariant")),
-    };
-    (field("state") == "ENABLED", audience)
 }

@@ -6,22 +6,26 @@
 
 #![forbid(unsafe_code)]
 
+mod audience;
 mod bucket;
 mod condition;
 mod context;
 mod evaluation;
 mod flag;
 mod form;
+mod operand;
 mod operators;
 mod outcome;
 mod rule;
 mod value;
+mod warnings;
 
+pub use audience::{audience, audience_warning, summary};
 pub use bucket::hash_of_subject;
-pub use condition::Condition;
+pub use condition::{Condition, Conditions};
 pub use context::{Context, MAX_CONTEXT_BYTES, Shape, parse_context};
 pub use flag::{Flag, Kind, MAX_DEFINITION_BYTES, Variant};
-pub use form::{Form, summary, switch};
+pub use form::{Form, switch};
 pub use outcome::{Code, Fault, Invalid, Outcome, Reason};
 
 /// The flags of a reader are the keys below its prefix and this.

@@ -1,6 +1,9 @@
 //! The frozen bucketing, the refusals, the limits and the forms. `tests/flags` compares the operators with flagd's.
 
-use cfgstore_flags::{Code, Condition, Flag, Form, Kind, hash_of_subject, parse_context, summary, switch};
+use cfgstore_flags::{
+    Code, Conditions, Flag, Form, Kind, audience, audience_warning, hash_of_subject, parse_context, summary,
+    switch,
+};
 use serde_json::{Value, json};
 
 fn definition(rule: Value) -> Vec<u8> {
@@ -211,6 +214,24 @@ fn a_condition_means_what_it_says() {
         ("a in 1,2", json!(2), json!(3)),
         ("a starts_with 49", json!("4930"), json!(null)),
         ("a version>= 2.10", json!("v2.10.1"), json!("2.9")),
+        ("a version>= '2.10'", json!("2.10"), json!("2.9")),
+        ("a != 'free'", json!("pro"), json!("free")),
+        ("a = O'Brien", json!("O'Brien"), json!("O")),
+        ("a = New York", json!("New York"), json!("New")),
+        ("a = null", json!(null), json!(0)),
+        ("a != null", json!("null"), json!(null)),
+        ("a = 2.10", json!("2.10"), json!("2.1")),
+        ("a = 9.90", json!(9.9), json!(9)),
+        ("a in [DE,AT]", json!("DE"), json!("[DE")),
+        (r#"a IN ('x and y', "b,c")"#, json!("b,c"), json!("b")),
+        ("a in CA, OR , AND", json!("OR"), json!("WA")),
+        ("a in 0.5,1.5", json!(0.5), json!(1)),
+        ("a not in 1,2", json!(null), json!(2)),
+        ("a contains x,y", json!(["z", "y"]), json!(["xy"])),
+        ("a contains 7", json!([7]), json!([77])),
+        ("a contains 7", json!(["7"]), json!(null)),
+        ("a contains @shop", json!("x@shop.test"), json!("shop")),
+        ("a not contains x,y", json!([]), json!(["z", "x"])),
     ] {
         let definition = switch(&form(&[], &[condition], None).write(Form::NEW).unwrap(), true).unwrap();
         let results = [matches, differs].map(|value| evaluate(&definition, &json!({ "a": value })));
@@ -223,12 +244,36 @@ fn a_condition_means_what_it_says() {
         "a like b",
         "a > 2.1.0",
         "a = b,c",
-        "a = b and c = d",
+        "a in b,c or d = e",
+        "a = b || c",
+        "a = b&&c",
+        "a = b & c = d",
+        "a in b, c=d",
+        "a = b and",
+        "a = Trinidad and Tobago",
+        "(a = b)",
+        "$user->plan = pro",
+        "a = 'b",
+        "a = 'b' c",
+        "a = “b”",
+        "a = [b]",
+        "a = True",
+        "a != NULL",
+        "a = = b",
+        "a in [b,c",
+        "a in []",
+        "a in DE AT",
+        "a in 1\n2",
+        "appVersion >= 2.10",
+        &format!("a contains {}1", "1,".repeat(3_000)),
         "a in true",
-        r#"a in "b,c""#,
     ] {
         assert!(
-            wrong.parse::<Condition>().unwrap_err().cause.contains("expected"),
+            wrong
+                .parse::<Conditions>()
+                .unwrap_err()
+                .cause
+                .contains("expected"),
             "{wrong}"
         );
     }
@@ -243,4 +288,92 @@ fn no_edit_widens_a_flag_by_accident_or_rewrites_a_foreign_rule() {
     let foreign = definition(json!({"fractional": [{"var": "email"}, ["on", 1], ["off", 1]]}));
     assert!(Form::read(&foreign).is_none() && Form::default().write(&foreign).is_err());
     assert_eq!(switch(&switch(&foreign, false).unwrap(), true).unwrap(), foreign);
+}
+
+fn enabled(form: &Form) -> Vec<u8> {
+    switch(&form.write(Form::NEW).unwrap(), true).unwrap()
+}
+
+/// The rules include those that earlier releases stored for misread conditions, which must stay editable.
+#[test]
+fn a_printed_audience_parses_to_the_same_rule() {
+    #[rustfmt::skip]
+    const PIECES: [&str; 32] = [
+        "a", "DE", "7", "0", "2.10", ".5", "-", "e3", " ", ",", "'", "\"", "\\", "[", "]", "(", ")", " and ", "or", "not",
+        "&&", "=", "null", "True", "true", "\n", "\u{a0}", "\u{202e}", "ü", "$", ";", "12345678901234567890123",
+    ];
+    for seed in 0..1_000 {
+        let mut draws = (0_u32..).map(|draw| hash_of_subject(seed, &draw.to_be_bytes()) as usize);
+        let mut below = |limit: usize| draws.next().unwrap() % limit;
+        let rules = Vec::from_iter((0..=below(3)).map(|index| {
+            let [name, one, other] = [(); 3].map(|()| String::from_iter((0..below(4)).map(|_| PIECES[below(32)])));
+            let name = format!("{}#{index}", name.trim());
+            let var = json!({ "var": name });
+            match below(9) {
+                0 => json!({"==": [var, one]}),
+                1 => json!({"!=": [var, below(999) as f64 / 10.0]}),
+                2 => json!({"!==": [var, null]}),
+                3 => json!({"<": [{"var": [name, "none"]}, below(99)]}),
+                4 => json!({"ends_with": [var, one]}),
+                5 => json!({"in": [var, ["0.5", one + "x"]]}),
+                6 => json!({"!": [{"in": [{"cat": [var]}, [one, "7", other]]}]}),
+                7 => json!({"or": [{"in": [one + "x", var]}]}),
+                _ => json!({"!": [{"or": [{"in": ["7", var]}, {"in": [7, var]}, {"in": [format!("x{one}"), var]}]}]}),
+            }
+        }));
+        let stored = definition(json!({"if": [{"and": rules}, "on", "off"]}));
+        let printed = audience(&stored);
+        let parsed = printed
+            .trim_start_matches("on for all with ")
+            .parse::<Conditions>();
+        let conditions = parsed
+            .unwrap_or_else(|error| panic!("seed {seed}: {rules:?}: {error}"))
+            .all;
+        let written = enabled(&Form {
+            conditions,
+            ..Form::default()
+        });
+        let [written, stored] = [written, stored].map(|text| serde_json::from_slice::<Value>(&text).unwrap());
+        assert_eq!(written, stored, "seed {seed}: {printed}");
+    }
+}
+
+#[test]
+fn a_version_is_a_string_in_a_new_condition_and_a_stored_one_stays() {
+    let stored = definition(json!({"if": [{"and": [{"==": [{"var": "version"}, 2.1]}]}, "on", "off"]}));
+    let (form, context) = (Form::read(&stored).unwrap(), json!({"version": "2.10"}));
+    assert_eq!(form.write(&stored).unwrap(), stored);
+    assert_eq!(evaluate(&enabled(&form), &context), Ok(false));
+}
+
+#[test]
+fn only_an_unexpected_change_of_the_audience_gets_a_warning() {
+    let (everybody, bob, some) = (
+        Form::default(),
+        form(&["bob"], &[], None),
+        form(&[], &[], Some(5.0)),
+    );
+    let germans = |share| form(&[], &["country = DE"], share);
+    for (before, after, effect) in [
+        (
+            &everybody,
+            &bob,
+            Some("Before: on for everybody. After: on for the user bob."),
+        ),
+        (&germans(Some(5.0)), &some, Some("opens the flag")),
+        (&germans(None), &everybody, Some("After: on for nobody.")),
+        (&some, &everybody, Some("After: on for everybody.")),
+        (&some, &bob, Some("from everybody else")),
+        (&everybody, &some, None),
+        (&everybody, &germans(None), None),
+        (&bob, &form(&["bob", "eve"], &[], None), None),
+        (&bob, &everybody, None),
+    ] {
+        let before = enabled(before);
+        match (audience_warning(&before, &after.write(&before).unwrap()), effect) {
+            (Some(warning), Some(effect)) => assert!(warning.contains(effect), "{warning}"),
+            (warning, effect) => assert_eq!(warning.as_deref(), effect),
+        }
+    }
+    assert_eq!(audience_warning(Form::NEW, &enabled(&bob)), None);
 }

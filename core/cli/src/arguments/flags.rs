@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use cfgstore_flags::Condition;
+use cfgstore_flags::Conditions;
 use clap::{Args, Subcommand};
 
 use super::Intent;
@@ -14,7 +14,12 @@ pub enum FlagCommand {
     /// Turn a flag on or off, or change who gets it
     ///
     /// The listed users get the flag, and so does the share of those who meet all conditions. A flag without users,
-    /// conditions and a share is on for everybody. Removing its last user or condition sets the share to 0%.
+    /// conditions and a share is on for everybody, so adding the first user takes it from all others.
+    ///
+    /// After the last condition is removed, the share applies to all users. Without a share, only the listed users keep
+    /// the flag, and if none is left, the share becomes 0%.
+    ///
+    /// In both cases, the command warns with the audience before and after. On a terminal, it asks first.
     ///
     /// Changing who gets a flag does not turn it on. The options never rewrite a rule that they cannot express.
     Set(FlagEdit),
@@ -30,7 +35,7 @@ pub enum FlagCommand {
     Eval {
         /// The flag, such as /shop/flags/checkout
         key: String,
-        /// Attributes, such as country=DE; a number, true and false are JSON
+        /// Attributes, such as country=DE; a number, true, false and a list such as `["staff"]` are JSON
         #[arg(value_name = "NAME=VALUE")]
         attributes: Vec<String>,
         /// The user's id, which is the attribute targetingKey
@@ -46,11 +51,12 @@ pub enum FlagCommand {
     /// bits exact, and rounds a larger one.
     ///
     /// Shares and mixed types work as in `openfeature-flagd-core` 2.0, whose hash is `MurmurHash3` of CBOR. That hash
-    /// will never change here. Older versions of flagd choose other users.
+    /// will never change here. flagd's evaluators from before October 2026 choose other users.
     ///
     /// Unlike that evaluator, cfgstore refuses the loops (map, filter, reduce, all, some, none) and computed names of
     /// attributes. It takes an integer `targetingKey` as text, and `var` takes no character from a text. It never finds
-    /// an object equal to another, or a list `==` to another, and does not hash an object.
+    /// an object equal to another, or a list `==` to another, and does not hash an object. If the path `a.b` finds
+    /// nothing, it reads the attribute of that very name.
     Import {
         /// The file, in JSON or as a .yaml file; - reads it from standard input
         file: PathBuf,
@@ -81,18 +87,19 @@ pub struct FlagEdit {
     /// Give it to this share of the users, such as 10%; those who have it keep it as the share grows
     #[arg(long, value_parser = share, value_name = "SHARE")]
     pub share: Option<f64>,
-    /// Give it to these users
+    /// Add these users to its list; commas or line breaks separate the ids
     #[arg(long, value_delimiter = ',', value_parser = user, value_name = "ID,…")]
     pub add_user: Vec<String>,
     /// Take these users from its list
     #[arg(long, value_delimiter = ',', value_parser = user, value_name = "ID,…")]
     pub remove_user: Vec<String>,
-    /// Add a condition, such as 'country in DE,AT', 'age >= 18' or 'app version>= 2.1'
+    /// Add a condition, such as 'country in DE,AT', 'age >= 18 and roles contains staff' or 'app version>= 2.1'
     ///
-    /// For a missing attribute, only `!=`, `= false` and `= 0` hold. In a comparison of numbers, false counts as 0. The
-    /// attribute `$flagd.timestamp` is the present Unix time.
+    /// Put single or double quotes around a value or an attribute that could be read as syntax. For a missing attribute,
+    /// only `= null`, `= false`, `= 0` and the negations of other tests hold. In a comparison of numbers, false counts
+    /// as 0. The attribute `$flagd.timestamp` is the present Unix time.
     #[arg(long, value_name = "CONDITION")]
-    pub when: Vec<Condition>,
+    pub when: Vec<Conditions>,
     /// Remove the conditions on an attribute, before --when adds any; use both to replace one
     #[arg(long, value_name = "ATTRIBUTE")]
     pub remove_when: Vec<String>,
@@ -102,6 +109,9 @@ pub struct FlagEdit {
     /// Take the definition of one flag from a file; - reads it from standard input
     #[arg(long)]
     pub file: Option<PathBuf>,
+    /// Do not ask before an unexpected change of the audience
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub intent: Intent,
 }
@@ -116,6 +126,6 @@ fn share(text: &str) -> Result<f64, &'static str> {
 
 fn user(text: &str) -> Result<String, &'static str> {
     Some(text.trim().to_owned())
-        .filter(|id| !id.is_empty())
+        .filter(|id| !id.is_empty() && id != "\u{feff}")
         .ok_or("an id must not be empty")
 }

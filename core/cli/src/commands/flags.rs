@@ -3,6 +3,7 @@
 mod edit;
 mod file;
 
+use std::fmt::Display;
 use std::process::ExitCode;
 
 use cfgstore_client::{Client, KeyValue, Range};
@@ -37,15 +38,23 @@ pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> 
                 members.ok_or_else(|| Failure::invalid("--context must be a JSON object".to_owned()))?;
             for attribute in &attributes {
                 let (path, value) = assignment(attribute, "country=DE; name the user with --for")?;
-                let (first, rest) = path.split_once('.').unwrap_or((path, ""));
-                let parts = rest.split('.').filter(|part| !part.is_empty());
-                let place = parts.fold(members.entry(first).or_insert(Value::Null), |place, part| {
-                    if !place.is_object() {
-                        *place = json!({});
+                if value.as_str().is_some_and(|text| text.starts_with('[')) {
+                    warn([format!(
+                        "{path} is taken as a string; write a list as '{path}=[\"a\",\"b\"]'"
+                    )]);
+                }
+                // The plain name serves where the path is taken, as in `app=shop app.version=2`.
+                members.insert(path.to_owned(), value.clone());
+                if let Some((first, rest)) = path.split_once('.') {
+                    let root = members.entry(first).or_insert(Value::Null);
+                    let place = rest.split('.').try_fold(root, |place, part| match place {
+                        Value::Null | Value::Object(_) => Some(&mut place[part]),
+                        _ => None,
+                    });
+                    if let Some(place) = place {
+                        *place = value;
                     }
-                    &mut place[part]
-                });
-                *place = value;
+                }
             }
             members.extend(id.map(|id| ("targetingKey".to_owned(), id.into())));
             evaluate(client, &key, &context, output).await?;
@@ -95,6 +104,12 @@ fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Fail
         .ok()
         .filter(|json: &Value| !json.is_f64() || !value.ends_with('0') || value.ends_with(".0"));
     Ok((name, parsed.unwrap_or_else(|| value.into())))
+}
+
+fn warn(warnings: impl IntoIterator<Item = impl Display>) {
+    for warning in warnings {
+        stderr::say(&format!("warning: {warning}"));
+    }
 }
 
 fn refusal(key: &str, invalid: &Invalid) -> Failure {
@@ -162,6 +177,7 @@ fn list(flags: &[Stored], output: &mut Output) -> Result<(), Failure> {
 async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Output) -> Result<(), Failure> {
     let (name, stored) = (name_of(key)?, existing(client, key).await?);
     let flag = Flag::compile(name.as_bytes(), &stored.value).map_err(|invalid| refusal(key, &invalid))?;
+    warn(flag.warnings(context));
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
     let mut json: Value = serde_json::from_str(&outcome.to_json("null")).unwrap_or_default();
     let value = match outcome.variant {

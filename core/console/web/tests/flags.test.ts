@@ -61,6 +61,18 @@ test("a flag is created, tried before it is saved, and listed", async ({ world, 
   await inspect(page, "flags");
 });
 
+test("the editor warns of a lost audience and of a list", SLOW, async ({ world, prefix, open }) => {
+  await world.put(`${prefix}flags/beta`, PLAIN);
+  const page = await open(address(prefix, "beta"));
+  await fill(page, { Users: "bob" });
+  await sees(page, "Before: on for everybody. After: on for the user bob.");
+  await button(page, "Add a condition").click();
+  await fill(page, { Attribute: "roles", Operand: "'staff'", Attributes: 'roles=["user","staff"]' });
+  await sees(result(page), '"roles" is a list');
+  await field(page, "Operator").selectOption("contains");
+  await sees(result(page), "true (variant on)");
+});
+
 test("a rule of its own stays as written, and an invalid one is refused", SLOW, async (task) => {
   const { world, prefix, open, inspect } = task;
   const key = `${prefix}flags/limit`;

@@ -1,14 +1,15 @@
 //! `cfgctl flag init` and `cfgctl flag set`.
 
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use cfgstore_client::paths::{edit, json};
-use cfgstore_client::{Client, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, Txn};
 use cfgstore_common::printable;
-use cfgstore_flags::{Flag, Form, Invalid, summary, switch};
-use serde_json::json;
+use cfgstore_flags::{Flag, Form, Invalid, audience, audience_warning, summary, switch};
+use serde_json::{Value, json};
 
-use super::{assignment, existing, name_of, refusal};
+use super::{assignment, existing, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::failure::Failure;
 use crate::input::Input;
@@ -32,6 +33,7 @@ pub async fn run(
         }
         false => (existing(client, key).await).map(|kv| (kv.mod_revision, kv.lease, kv.value.to_vec()))?,
     };
+    let before = definition.clone();
     if let Some(file) = &edit.file {
         definition = Input::of_file(file)?.any_document()?.into_bytes();
     }
@@ -47,13 +49,25 @@ pub async fn run(
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
         definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
     }
-    let definition = apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid))?;
+    let (definition, flag) =
+        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid))?;
     let state = match summary(&definition) {
-        (true, audience) => format!("on {audience}"),
+        (true, _) => audience(&definition),
         (false, audience) => format!("off; --on turns it on {audience}"),
     };
     if Form::read(&definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
         stderr::hint("the share is 0%, so its conditions give the flag to nobody; set one with --share");
+    }
+    warn(edit.when.iter().flat_map(|when| &when.warnings));
+    warn(Form::warning_of_users(&ids(&edit.add_user)));
+    if edit.file.is_some() {
+        warn(flag.warnings(&Value::Null));
+    }
+    if !is_new && let Some(warning) = audience_warning(&before, &definition) {
+        warn([warning]);
+        if !edit.yes && !edit.intent.proposes {
+            confirm()?;
+        }
     }
     let txn = Txn::new()
         .if_revision(key, revision)
@@ -71,6 +85,22 @@ pub async fn run(
     Ok(ExitCode::SUCCESS)
 }
 
+fn confirm() -> Result<(), Failure> {
+    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+        return Ok(());
+    }
+    eprint!("Write it? [y/N] ");
+    let answer = io::stdin()
+        .lines()
+        .next()
+        .and_then(Result::ok)
+        .unwrap_or_default();
+    match &*answer.trim().to_lowercase() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Error::new(ErrorKind::Canceled, "nothing is written").into()),
+    }
+}
+
 /// Returns whether the edit is more than a switch.
 fn changes_more(edit: &FlagEdit) -> bool {
     changes_form(edit) || edit.file.is_some() || !edit.variant.is_empty()
@@ -81,7 +111,12 @@ fn changes_form(edit: &FlagEdit) -> bool {
         || edit.add_user.len() + edit.remove_user.len() + edit.when.len() + edit.remove_when.len() > 0
 }
 
-fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Invalid> {
+fn apply(
+    edit: &FlagEdit,
+    name: &str,
+    mut definition: Vec<u8>,
+    is_new: bool,
+) -> Result<(Vec<u8>, Flag), Invalid> {
     if changes_form(edit) {
         definition = change(Form::read(&definition), edit)?.write(&definition)?;
     }
@@ -93,7 +128,7 @@ fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> 
     if !edit.off || changes_more(edit) {
         flag.check()?;
     }
-    Ok(definition)
+    Ok((definition, flag))
 }
 
 fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
@@ -103,8 +138,15 @@ fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
     };
     let own = "this flag has a rule or variants of its own; change it with --file";
     let mut form = form.ok_or_else(|| invalid(own.to_owned()))?;
+    // A stored id may contain line breaks, and must be removable.
+    let (mut removed, lists): (Vec<_>, Vec<_>) = edit
+        .remove_user
+        .iter()
+        .cloned()
+        .partition(|id| form.users.contains(id));
+    add(&mut removed, &ids(&lists));
     // A misspelt name would otherwise look like a success.
-    for user in &edit.remove_user {
+    for user in &removed {
         if form.users.extract_if(.., |listed| listed == user).count() == 0 {
             return Err(invalid(format!("the user {user} is not in its list")));
         }
@@ -121,10 +163,24 @@ fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
             )));
         }
     }
-    add(&mut form.users, &edit.add_user);
-    add(&mut form.conditions, &edit.when);
+    add(&mut form.users, &ids(&edit.add_user));
+    for when in &edit.when {
+        add(&mut form.conditions, &when.all);
+    }
     form.share = edit.share.or(form.share);
     Ok(form)
+}
+
+/// An argument may be the content of a file, with its byte order mark and one id on each line.
+fn ids(arguments: &[String]) -> Vec<String> {
+    let lines = arguments
+        .iter()
+        .flat_map(|text| text.trim_start_matches('\u{feff}').split(['\r', '\n']));
+    lines
+        .map(str::trim)
+        .filter(|id| !id.is_empty())
+        .map(str::to_owned)
+        .collect()
 }
 
 fn add<T: Clone + PartialEq>(list: &mut Vec<T>, further: &[T]) {

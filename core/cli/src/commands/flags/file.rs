@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use cfgstore_client::{Apply, Client, Txn};
 use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{Stored, refusal};
+use super::{Stored, refusal, warn};
 use crate::arguments::Intent;
 use crate::failure::Failure;
 use crate::input::Input;
@@ -30,16 +30,25 @@ pub async fn import(
     let input = Input::of_file(path)?;
     let file: Value =
         serde_json::from_str(&input.any_document()?).map_err(|error| input.invalid(&error.to_string()))?;
-    let flags = file["flags"].as_object().filter(|flags| !flags.is_empty());
-    let flags =
-        flags.ok_or_else(|| input.invalid("it has no flags; expected {\"flags\": {\"NAME\": {…}}}"))?;
-    let mut apply = Apply::default();
-    for (name, flag) in flags {
-        let definition = standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid))?;
+    let flags = by_name(&file["flags"]).map_err(|cause| input.invalid(&cause))?;
+    let (mut apply, mut has_split) = (Apply::default(), false);
+    for (name, flag) in &flags {
+        let (definition, flag) =
+            standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid))?;
+        warn(
+            flag.warnings(&Value::Null)
+                .iter()
+                .map(|warning| format!("{name}: {warning}")),
+        );
+        has_split |= flag.has_split();
         apply
             .entries
             .push((format!("{folder}{name}").into_bytes(), definition.into()));
     }
+    warn(has_split.then_some(
+        "flagd's evaluators from before October 2026 bucket users differently; if you migrate from one, each \
+        \"fractional\" keeps its percentages, but chooses other users",
+    ));
     (apply.comment, apply.dry_run) = (intent.comment, intent.proposes);
     let applied = client.apply(&apply).await?;
     if intent.proposes && !applied.changes.is_empty() {
@@ -67,8 +76,30 @@ pub async fn import(
     Ok(ExitCode::SUCCESS)
 }
 
+/// flagd takes an object of flags, or a list in which each has its `key`.
+fn by_name(flags: &Value) -> Result<Map<String, Value>, String> {
+    let mut named = flags.as_object().cloned().unwrap_or_default();
+    for (index, flag) in flags.as_array().into_iter().flatten().enumerate() {
+        let mut flag = flag.as_object().cloned().unwrap_or_default();
+        let Some(Value::String(name)) = flag.shift_remove("key") else {
+            return Err(format!(
+                "at flags.{index}: expected a flag with its name as \"key\""
+            ));
+        };
+        if named.insert(name, flag.into()).is_some() {
+            return Err(format!(
+                "at flags.{index}: an earlier flag has the same key; import each flag set below its own prefix"
+            ));
+        }
+    }
+    match named.is_empty() {
+        true => Err("it has no flags; expected {\"flags\": {\"NAME\": {…}}}".to_owned()),
+        false => Ok(named),
+    }
+}
+
 /// Returns the definition with what it shares with the other flags of its file.
-fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<String, Invalid> {
+fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<(String, Flag), Invalid> {
     let invalid = |place: &str, cause| Invalid {
         place: place.to_owned(),
         cause,
@@ -92,8 +123,9 @@ fn standalone(name: &str, mut flag: Value, file: &Value) -> Result<String, Inval
         }
     }
     let definition = flag.to_string();
-    Flag::compile(name.as_bytes(), definition.as_bytes())?.check()?;
-    Ok(definition)
+    let flag = Flag::compile(name.as_bytes(), definition.as_bytes())?;
+    flag.check()?;
+    Ok((definition, flag))
 }
 
 fn expand(

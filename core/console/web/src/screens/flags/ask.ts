@@ -19,6 +19,8 @@ interface Question {
   definition?: string;
   enabled?: boolean;
   form?: FlagForm;
+  /** The definition before the edit, for a warning about the audience. */
+  before?: string;
   context?: string;
 }
 
@@ -28,6 +30,7 @@ export interface Answer {
   problem?: string | null;
   enabled?: boolean;
   audience?: string;
+  warnings?: string[];
   form?: FlagForm | null;
   trial?: { value: string | null; variant: string | null; reason: string; message: string | null; steps: string[] };
 }

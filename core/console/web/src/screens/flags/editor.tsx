@@ -7,8 +7,8 @@ import { Card, Checkbox, ErrorNotice } from "../../ui";
 import { type EditFormProps, EditView } from "../key/edit-form";
 import { useEdit } from "../key/use-edit";
 import { type Answer, ask } from "./ask";
-import { Audience, type Fields, fieldsOf, formOf } from "./fields";
-import { audienceOf, State } from "./list";
+import { Audience, type Fields, fieldsOf, formOf, Warnings } from "./fields";
+import { audienceOf, MAX_SENT_LENGTH, State } from "./list";
 import { Trial } from "./trial";
 
 /** What the user has entered in the form, and the definition to which that applies. */
@@ -19,9 +19,9 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   const editing = useEdit(source);
   const { text, format, baseRevision, key } = editing.edit;
   const definition = format === "compact" ? compact(text) : text;
-  const check = useLoad(async (signal) => ({ ...(await ask({ name, definition }, signal)), text }), [text, format], {
-    live: false,
-  });
+  const before = source.start && toText(source.start)?.slice(0, MAX_SENT_LENGTH);
+  const review = async (signal: AbortSignal) => ({ ...(await ask({ name, definition, before }, signal)), text });
+  const check = useLoad(review, [text, format, before], { live: false });
   // The last answer stays until the next one, so that the form does not jump at each key.
   const last = useRef<Answer & { text?: string }>({});
   last.current = check.data ?? last.current;
@@ -56,8 +56,7 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   }
   const unapplied = !!input && !result;
   // As in cfgctl, a mistake that another client has written must not stand in the way of turning the flag off.
-  const onlyTurnsOff =
-    input?.enabled === false && !input.fields && source.start && input.definition === toText(source.start);
+  const onlyTurnsOff = input?.enabled === false && !input.fields && before && input.definition === before;
   const refused = unapplied || !check.data || (!!check.data.problem && !onlyTurnsOff);
   const problem = text && shown.problem && `This flag is invalid: ${visible(shown.problem)}`;
   const overrides = { discard, unsaved: editing.unsaved || unapplied, error: editing.error || check.error || problem };
@@ -82,6 +81,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
                 <State {...shown} /> <strong>{audienceOf(shown)}</strong>
                 {overrides.unsaved && " Not in effect until you save it."}
               </p>
+              <Warnings warnings={shown.warnings} />
+              <Warnings warnings={applied.data?.warnings} />
             </fieldset>
           ) : (
             <p class="muted">The form needs a valid definition.</p>

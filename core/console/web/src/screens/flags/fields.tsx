@@ -1,10 +1,12 @@
-import { Button, Field, Select, TextField } from "../../ui";
+import { visible } from "../../lib/values";
+import { Button, Field, Notice, Select, TextField } from "../../ui";
 import type { Condition, FlagForm } from "./ask";
 
 const COMPARISONS = ["=", "!=", "<", "<=", ">", ">="];
+const LIST_OPERATORS = ["in", "not in", "contains", "not contains"];
 const OPERATORS = [
   ...COMPARISONS,
-  "in",
+  ...LIST_OPERATORS,
   "starts_with",
   "ends_with",
   ...[...COMPARISONS, "^", "~"].map((sign) => `version${sign}`),
@@ -25,6 +27,18 @@ export function formOf({ users, share, conditions }: Fields): FlagForm {
   // NaN would be sent as null, which means everybody. The server refuses -1, and says what a share is.
   const number = Number(/^\s*(\d{1,3}\.?\d*|\.\d+)\s*%?\s*$/.exec(share)?.[1] ?? -1);
   return { users: idsOf(users), conditions, share: share.trim() ? number : null };
+}
+
+export function Warnings({ warnings = [] }: { warnings?: string[] }) {
+  return (
+    <>
+      {warnings.map((warning) => (
+        <Notice key={warning} tone="warn">
+          Warning: {visible(warning)}
+        </Notice>
+      ))}
+    </>
+  );
 }
 
 export function Audience({ fields, onChange }: { fields: Fields; onChange: (fields: Fields) => void }) {
@@ -54,7 +68,7 @@ export function Audience({ fields, onChange }: { fields: Fields; onChange: (fiel
             <TextField
               mono
               label="Operand"
-              placeholder={condition.operator === "in" ? "DE,AT" : "DE"}
+              placeholder={LIST_OPERATORS.includes(condition.operator) ? "DE,AT" : "DE"}
               {...field("value")}
             />
             <Button kind="quiet" onClick={() => replace(at)}>

@@ -15,7 +15,7 @@ import { type Answer, ask, askAll } from "./ask";
 
 const MAX_FLAGS = 50_000;
 /** A value that is cut here is still too long for a flag, and fits into a request. */
-const MAX_SENT_LENGTH = 100_000;
+export const MAX_SENT_LENGTH = 100_000;
 const FOLDER = /^(.*\/)?flags\//s;
 
 /** As for cfgctl, the prefix may lack its last slash, or name the folder itself. */

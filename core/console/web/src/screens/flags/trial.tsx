@@ -3,7 +3,7 @@ import { isJson, visible } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { Card, ErrorNotice, Field, TextField } from "../../ui";
 import { type Answer, ask } from "./ask";
-import { linesOf } from "./fields";
+import { linesOf, Warnings } from "./fields";
 
 /** The leaves are JSON text, so that numbers keep their digits. */
 type Tree = string | Map<string, Tree>;
@@ -12,6 +12,7 @@ const jsonOf = (tree: Tree): string =>
   typeof tree === "string" ? tree : `{${[...tree].map(([name, part]) => `${JSON.stringify(name)}:${jsonOf(part)}`)}}`;
 
 function withValue(tree: Tree | undefined, [name, ...rest]: string[], json: string): Tree {
+  if (name !== undefined && typeof tree === "string") return tree;
   const members = tree instanceof Map ? tree : new Map<string, Tree>();
   return name === undefined ? json : members.set(name, withValue(members.get(name), rest, json));
 }
@@ -22,7 +23,9 @@ function contextOf(id: string, attributes: string): string {
   for (const line of linesOf(attributes)) {
     const [, path, value = ""] = /^([^=]+?)\s*=\s*(.*)/.exec(line) ?? [];
     if (!path) throw new Error(`"${line}" is not NAME=VALUE, such as country=DE.`);
-    withValue(tree, path.split("."), isJson(value) ? value : JSON.stringify(value));
+    // As a number, the version 2.10 would be 2.1.
+    const json = isJson(value) && !/^-?\d+\.\d+0$/.test(value) ? value : JSON.stringify(value);
+    withValue(tree.set(path, json), path.split("."), json);
   }
   return jsonOf(id ? tree.set("targetingKey", JSON.stringify(id)) : tree);
 }
@@ -39,7 +42,7 @@ export function Trial({ name, definition }: { name: string; definition: string }
   return (
     <Card title="Try a user">
       <TextField mono label="Id" hint="The result includes your unsaved edits." value={id} onChange={setId} />
-      <Field label="Attributes" hint={'One on each line, such as country=DE, user.age=30 or app="2.10".'}>
+      <Field label="Attributes" hint={'One on each line, such as country=DE, user.age=30 or roles=["staff"].'}>
         <textarea
           class="mono"
           rows={2}
@@ -51,6 +54,7 @@ export function Trial({ name, definition }: { name: string; definition: string }
       <output class="flag-result" aria-label="Result">
         {reason && <strong>{visible(value ? `${value} (variant ${variant})` : "The caller's default")}</strong>}
         {reason && <code>{visible([`Reason: ${reason}`, message ?? [], steps ?? []].flat().join("\n"))}</code>}
+        <Warnings warnings={last.current?.warnings} />
         <ErrorNotice error={error} />
       </output>
     </Card>
