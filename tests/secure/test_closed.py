@@ -152,7 +152,7 @@ def test_every_port_refuses_data_until_auth_init(world, member):
     assert NEXT_STEP in host.log()
     eventually(lambda: NEXT_STEP in agent.log())
     eventually(lambda: b'"error_code":"AUTH_DISABLED"' in agent.request("POST", "/v3/kv/put", {"key": "YQ=="}).body)
-    for report in host.try_ctl("doctor").stdout, member.remote("doctor"):
+    for report in host.try_ctl("doctor").stdout, agent.try_ctl("doctor").stdout, member.remote("doctor"):
         assert re.search(f"^problem +cluster .*{NEXT_STEP}.* -> run it there", report, re.MULTILINE), report
 
     plain = host.try_ctl("member", "add", "b", "--peer-urls", "http://127.0.0.2:1")

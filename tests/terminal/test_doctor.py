@@ -321,6 +321,18 @@ def test_space(store):
         expect_only(host.doctor(before=WITHOUT_LANGUAGES), "problem space /dev/shm is short", short)
 
 
+def test_a_mirror_without_space_is_not_current_and_the_log_exists(store):
+    with new_host(store) as host:
+        host.sh("mount -o remount,size=4M /dev/shm")
+        server = host.start("sh -c 'exec cfgstored --data-dir own 2>/dev/null'")
+        put = "cfgctl --timeout 60 --no-start --endpoints unix://$PWD/own/cfgstore.sock put"
+        host.sh(f"{put} a 1; ! cat /dev/zero >/dev/shm/filler")
+        host.sh(f"for n in 1 2 3 4 5 6; do {put} k$n $(printf %0100000d 1); done")
+        set_control_group(host, server, "/system.slice/cfgstore-agent.service")
+        stale = "problem mirror .* is stale .*cannot be written.*`journalctl -u cfgstore-agent.service`"
+        host.wait_until(lambda: has(host.doctor("--data-dir own", WITHOUT_LANGUAGES), stale))
+
+
 def test_a_frozen_server_and_its_stale_mirror(store):
     with new_host(store) as host:
         host.sh("cfgctl --timeout 60 put a 1; echo cfgstore.stale_after=0.001 | tee -a /etc/php/*/cli/conf.d/*.ini")

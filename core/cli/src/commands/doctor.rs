@@ -23,7 +23,7 @@ use std::io::{self, IsTerminal};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cfgstore_client::Options;
 
@@ -79,17 +79,19 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
         let runtime = runtime.map_err(|error| format!("cannot be started: {error}"))?;
         Ok(runtime.block_on(probe::examine(Program::cfgctl(), &connection, options, true)))
     });
-    let answer = own.recv_timeout(probe_limit(timeout));
-    let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
-    report.extend(answer.unwrap_or_else(|why| failed_probe("cfgctl", &why)));
+    let (began, mut others) = (Instant::now(), Vec::new());
     for programs in programs.chunks(PARALLEL_PROBES) {
         thread::scope(|scope| {
             let start = |program| scope.spawn(move || run_probe(program, timeout));
             for probe in programs.iter().map(start).collect::<Vec<_>>() {
-                report.extend(probe.join().expect("running a probe does not panic"));
+                others.push(probe.join().expect("running a probe does not panic"));
             }
         });
     }
+    let answer = own.recv_timeout(probe_limit(timeout).saturating_sub(began.elapsed()));
+    let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
+    report.extend(answer.unwrap_or_else(|why| failed_probe("cfgctl", &why)));
+    others.into_iter().for_each(|other| report.extend(other));
     compare_stores(&mut report);
     versions::compare(&mut report);
     report

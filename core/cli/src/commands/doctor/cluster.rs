@@ -1,5 +1,7 @@
 //! The members of a store: their leader, alarms, warnings and versions.
 
+use std::time::Duration;
+
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use tokio::task::JoinSet;
 
@@ -26,7 +28,11 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
     };
     let answer = async {
         let client = Client::new(options)?;
-        Ok::<_, Error>((client.status().await?, client))
+        let status = tokio::select! {
+            status = client.status() => status?,
+            Some(error) = refusal_of_closed(client.options()) => return Err(error),
+        };
+        Ok::<_, Error>((status, client))
     };
     let (status, client) = match answer.await {
         Ok(answer) => answer,
@@ -86,6 +92,23 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         }
     }
     Some(client.cluster_id()).filter(|id| *id != 0)
+}
+
+/// Finds out early that an agent's members wait for `auth init`. A client retries that error until its timeout.
+async fn refusal_of_closed(options: &Options) -> Option<Error> {
+    let call_timeout = Duration::from_secs(1);
+    let client = Client::new(Options {
+        call_timeout,
+        ..options.clone()
+    })
+    .ok()?;
+    loop {
+        tokio::time::sleep(call_timeout).await;
+        let error = client.status().await.err()?;
+        if error.code == Some(ErrorCode::AuthDisabled) {
+            return Some(error);
+        }
+    }
 }
 
 async fn examine_alarms(client: &Client, store: &str, report: &mut Report) {

@@ -81,6 +81,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
         .await
     };
     let status = status.await;
+    let read_log = |paths: &HostPaths| service::read_log(server.as_ref(), paths);
     match &status {
         // The server tells a process without access only the reason. A login may still admit it.
         Ok(Some(agent)) if agent.pid == 0 => {
@@ -94,7 +95,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
             if agent.data_dir.is_absolute() {
                 paths = HostPaths::new(&agent.data_dir);
             }
-            examine_process(agent, &paths, report);
+            examine_process(agent, &paths, &read_log(&paths), report);
         }
         // etcd has no mirror and no data directory that a client knows.
         Ok(None) => return true,
@@ -109,7 +110,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
                 socket.display(),
                 error.message
             ),
-            &match server.map(|server| server.id) {
+            &match server.as_ref().map(|server| server.id) {
                 Some(pid) => format!("{}; if it stays so, run `kill -9 {pid}`", read_log(&paths)),
                 None => read_log(&paths),
             },
@@ -118,7 +119,7 @@ pub async fn examine(program: &Program, options: &Options, report: &mut Report) 
     let agent = status.ok().flatten();
     let mirror_dir = agent.as_ref().map(|agent| agent.mirror_dir.as_path());
     let link = mirror_of(options, &paths, mirror_dir);
-    let mirror_bytes = examine_mirror(program, options, &paths, &link, report);
+    let mirror_bytes = examine_mirror(program, options, agent.as_ref(), &read_log(&paths), &link, report);
     examine_space(
         &paths,
         mirror_dir.or(options.mirror_dir.as_deref()),
@@ -137,18 +138,7 @@ fn report_refusal(program: &str, why: &str, report: &mut Report) {
     );
 }
 
-fn read_log(paths: &HostPaths) -> String {
-    if paths.belongs_to_service() {
-        "look for the cause with `journalctl -u cfgstored`".to_owned()
-    } else {
-        format!(
-            "look for the cause with `tail {}`, or in the log of its service",
-            quoted(paths.log())
-        )
-    }
-}
-
-fn examine_process(agent: &AgentStatus, paths: &HostPaths, report: &mut Report) {
+fn examine_process(agent: &AgentStatus, paths: &HostPaths, read_log: &str, report: &mut Report) {
     let dir = paths.data_dir().display();
     report.ok(Check::Server, format!("process {} serves {dir}", agent.pid));
     report.version(&format!("the server in {dir}"), &agent.version);
@@ -159,7 +149,7 @@ fn examine_process(agent: &AgentStatus, paths: &HostPaths, report: &mut Report) 
             (Level::Warning, "reports an error")
         };
         let message = format!("the server in {dir} {what} ({})", agent.last_error);
-        report.add(level, Check::Mirror, message, &read_log(paths));
+        report.add(level, Check::Mirror, message, read_log);
     }
     if let Some(warning) = outdated_warning(agent) {
         let remedy = format!(
@@ -209,7 +199,8 @@ fn mirror_of(options: &Options, paths: &HostPaths, reported: Option<&Path>) -> P
 fn examine_mirror(
     program: &Program,
     options: &Options,
-    paths: &HostPaths,
+    agent: Option<&AgentStatus>,
+    read_log: &str,
     link: &Path,
     report: &mut Report,
 ) -> u64 {
@@ -236,7 +227,7 @@ fn examine_mirror(
             return 0;
         }
         Err(error) => {
-            report.problem(Check::Mirror, format!("{name}: {error}"), &read_log(paths));
+            report.problem(Check::Mirror, format!("{name}: {error}"), read_log);
             return 0;
         }
     };
@@ -246,11 +237,26 @@ fn examine_mirror(
     );
     let limit = program
         .setting("stale_after")
-        .and_then(|secs| Duration::try_from_secs_f64(secs.parse().ok()?).ok());
+        .and_then(|secs| Duration::try_from_secs_f64(secs.parse().ok()?).ok())
+        .filter(|limit| !limit.is_zero())
+        .unwrap_or(STALE_AFTER);
     let (mirror, revision) = (link.display(), snapshot.revision());
-    let remedy = format!("make the server and its members reachable; {}", read_log(paths));
+    let remedy = format!("make the server and its members reachable; {read_log}");
+    let is_updated = agent.is_some_and(|agent| agent.last_error.is_empty());
     match age {
-        Some(age) if age <= limit.unwrap_or(STALE_AFTER) => {
+        _ if agent.is_some_and(|agent| agent.publish_failed) => {
+            let message =
+                format!("{mirror} is stale (revision {revision}, and changes cannot be written to it)");
+            report.problem(Check::Mirror, message, read_log);
+        }
+        Some(age) if age <= limit && !is_updated => {
+            let message = format!(
+                "{mirror} may be out of date (revision {revision}, confirmed {} s ago)",
+                age.as_secs()
+            );
+            report.warning(Check::Mirror, message, &remedy);
+        }
+        Some(age) if age <= limit => {
             report.ok(
                 Check::Mirror,
                 format!("{mirror} is current (revision {revision})"),

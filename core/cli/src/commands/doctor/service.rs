@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::RequireEndpoints;
 use cfgstore_client::autostart::{PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT};
+use cfgstore_client::host::HostPaths;
 
 use super::finding::{Check, Report};
 use crate::server_process::Process;
@@ -33,6 +34,23 @@ pub fn restart(process: &Process) -> String {
     match service_of(process) {
         Some(unit) => format!("run `systemctl restart {}`", quoted(unit)),
         None => format!("restart process {}", process.id),
+    }
+}
+
+/// Says where to read a server's log. Only one that a client has started writes it to its data directory.
+pub fn read_log(server: Option<&Process>, paths: &HostPaths) -> String {
+    let stderr = server.and_then(|server| fs::read_link(format!("/proc/{}/fd/2", server.id)).ok());
+    let unit =
+        (server.and_then(service_of)).or_else(|| paths.belongs_to_service().then(|| "cfgstored".to_owned()));
+    // Only the server's user can see its descriptors.
+    let has_own_unit = unit.as_ref().is_some_and(|unit| unit.starts_with("cfgstore"));
+    let file = stderr.or_else(|| (!has_own_unit).then(|| paths.log()));
+    match (file.filter(|file| file.is_file()), unit) {
+        (Some(file), _) => format!("look for the cause with `tail {}`", quoted(file)),
+        (None, Some(unit)) => format!("look for the cause with `journalctl -u {}`", quoted(unit)),
+        (None, None) => {
+            "look for the cause in the server's standard error, such as its container's log".to_owned()
+        }
     }
 }
 
