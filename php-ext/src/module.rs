@@ -97,6 +97,7 @@ extern "C" fn startup(_type: i32, module: i32) -> i32 {
         }
         unit::hook_server();
         find_clock();
+        cfgstore_local::share_outages();
         api::register()
     })
 }

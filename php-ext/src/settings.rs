@@ -20,7 +20,7 @@ use crate::{keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<27> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<28> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.require_endpoints", c"auto", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
@@ -32,6 +32,7 @@ static ENTRIES: IniEntryDefs<27> = IniEntryDefs::new([
     entry(c"cfgstore.client_name", c"", Permission::System),
     entry(c"cfgstore.autostart", c"1", Permission::System),
     entry(c"cfgstore.timeout", c"5", Permission::All),
+    entry(c"cfgstore.fail_fast", c"auto", Permission::All),
     entry(c"cfgstore.value_mode", c"auto", Permission::System),
     entry(c"cfgstore.consistency", c"auto", Permission::All),
     entry(c"cfgstore.release", c"auto", Permission::All),
@@ -70,6 +71,8 @@ pub struct Settings {
     pub security: security::Configured,
     pub autostart: Cell<bool>,
     pub timeout: Cell<Duration>,
+    /// `None` stands for "auto", which depends on the unit of work.
+    pub fail_fast: Cell<Option<bool>>,
     pub immutable_values: Cell<bool>,
     pub revision_per_request: Cell<bool>,
     /// Whether each request decides `revision_per_request`, because php-cgi also runs scripts, and
@@ -143,6 +146,10 @@ impl Settings {
             b"cfgstore.trace" => self.trace.set(parse_switch(value)?),
             b"cfgstore.stats" => self.stats.set(parse_switch(value)?),
             b"cfgstore.timeout" => self.timeout.set(parse_seconds(value)?),
+            b"cfgstore.fail_fast" => self.fail_fast.set(match value {
+                b"auto" => None,
+                _ => Some(parse_switch(value).map_err(|_| r#""auto", on or off"#)?),
+            }),
             b"cfgstore.value_mode" => self.immutable_values.set(match value {
                 b"auto" => variables_end_with_request(),
                 b"immutable" => true,

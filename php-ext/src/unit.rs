@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::ffi::c_int;
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_local::releases::ReleaseMode;
@@ -47,6 +47,19 @@ impl Unit {
     #[inline(always)]
     pub fn stays_at_revision(&self) -> bool {
         globals().settings.revision_per_request.get() || self.0.get() == State::Called
+    }
+
+    /// Returns `cfgstore.fail_fast`, with "auto" resolved. A queue's worker waits, because it would otherwise fail
+    /// all its jobs within seconds.
+    pub fn fails_fast(&self) -> bool {
+        static SERVES_HTTP: LazyLock<bool> = LazyLock::new(|| {
+            std::env::var_os("RR_MODE").map_or_else(
+                || std::env::var_os("LARAVEL_OCTANE").is_some(),
+                |mode| mode == "http",
+            )
+        });
+        let automatic = || is_web_request() || (self.0.get() == State::Called && *SERVES_HTTP);
+        globals().settings.fail_fast.get().unwrap_or_else(automatic)
     }
 
     /// Returns `cfgstore.release`, with "auto" resolved.

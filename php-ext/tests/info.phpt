@@ -39,6 +39,7 @@ cfgstore.keyring => no value => no value
 cfgstore.client_name => no value => no value
 cfgstore.autostart => 1 => 1
 cfgstore.timeout => 5 => 5
+cfgstore.fail_fast => auto => auto
 cfgstore.value_mode => immutable => immutable
 cfgstore.consistency => auto => auto
 cfgstore.release => auto => auto

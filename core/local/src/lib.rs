@@ -7,6 +7,7 @@
 //! The PHP extension has one `Source` per thread. The C library and the Python module use [`Store`], which
 //! shares a `Source` between threads. `docs/c-and-python.md` describes its guarantees.
 
+mod breaker;
 mod error;
 mod min_revision;
 pub mod releases;
@@ -15,11 +16,12 @@ mod source;
 mod store;
 mod sys;
 
+pub use breaker::share_outages;
 pub use cfgstore_flags as flags;
 pub use cfgstore_mirror::Entry;
 pub use error::from_mirror;
 pub use min_revision::MinRevision;
-pub use source::{Heartbeat, SILENT_MS, Settings, Source, View, path_setting};
+pub use source::{Heartbeat, Need, SILENT_MS, Settings, Source, View, path_setting};
 pub use store::{
     Compiled, Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store, Watch,
     interruptible,

@@ -1,6 +1,7 @@
 //! The mirror of one store, and the connections to its agent.
 
 mod follow;
+mod outage;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,8 @@ use cfgstore_client::{
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
 use crate::error::from_mirror;
+pub use outage::Need;
+use outage::Outage;
 
 /// An agent counts as dead after this many milliseconds without a heartbeat. It sends one every second.
 pub const SILENT_MS: u64 = 3_000;
@@ -79,6 +82,7 @@ pub struct Source {
     agent_error: Option<String>,
     data_dir: PathBuf,
     socket: PathBuf,
+    outage: Outage,
 }
 
 /// Describes the current snapshot, so that a caller can check cheaply whether it is still the newest.
@@ -149,8 +153,8 @@ impl Source {
         })
     }
 
-    /// `mode` applies to the connections to the agent.
-    pub(crate) fn with_options(options: Options, mode: Mode) -> Result<Source, Error> {
+    /// Creates a source for a client's options. `mode` applies to the connections to the agent.
+    pub fn with_options(options: Options, mode: Mode) -> Result<Source, Error> {
         let socket = match &options.address {
             Address::Unix(socket) => socket.clone(),
             _ => options.host_paths().socket(),
@@ -182,6 +186,7 @@ impl Source {
             restart_not_before: None,
             last_error: None,
             agent_error: None,
+            outage: Outage::default(),
         })
     }
 
@@ -332,9 +337,9 @@ impl Source {
         if self.starts_the_store() && self.is_silent() {
             return;
         }
-        let agent = self
-            .publisher(STATUS_TIMEOUT)
-            .and_then(|client| client.agent_status());
+        let agent = self.guarded(Need::Agent, STATUS_TIMEOUT, |source, limit| {
+            source.publisher(limit)?.agent_status()
+        });
         if let Ok(Some(agent)) = agent {
             self.record_agent_error(agent);
         }

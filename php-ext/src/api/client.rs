@@ -408,7 +408,7 @@ impl Client {
             let json = json.filter(|json| json != "[]").unwrap_or_default();
             let response = self
                 .session()?
-                .run(async |client| client.call_json(method.0, json).await);
+                .ask_agent(async |client| client.call_json(method.0, json).await);
             response.map(Stored::Bytes)
         })
     }
@@ -545,6 +545,7 @@ impl Client {
     fn sync(&self) -> Return<i64> {
         method(|| {
             let session = self.session()?;
+            session.check_outage(cfgstore_local::Need::Quorum)?;
             session.catch_up()?;
             session.scope.store.refresh()
         })

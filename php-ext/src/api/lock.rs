@@ -5,6 +5,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use cfgstore_client::{ErrorKind, LockOptions, blocking};
+use cfgstore_local::Need;
 use ext_php_rs::{php_class, php_impl};
 
 use super::session::Session;
@@ -67,7 +68,7 @@ impl RequestLocks {
             .filter_map(Weak::upgrade)
         {
             // Nobody is left to hear that a lock was lost, and dropping it releases it in any case.
-            let _ = state.take().map(|mut lock| lock.release());
+            let _ = state.take().map(|mut lock| state.release_taken(&mut lock));
         }
     }
 
@@ -99,7 +100,9 @@ pub fn acquire(session: &Session, name: &[u8], ttl: f64, wait: f64) -> Result<Ob
         return Err(invalid("the lock has no name; name at least one byte"));
     }
     let options = options(ttl, wait)?;
-    let lock = session.call(|client| client.lock(session.scope.prefixed(name), &options))?;
+    let lock = session.call_waiting(options.wait, |client| {
+        client.lock(session.scope.prefixed(name), &options)
+    })?;
     session.catch_up()?;
     LockState::new(session, lock).to_object()
 }
@@ -185,16 +188,41 @@ impl LockState {
         let Some(mut lock) = self.take() else {
             return Ok(());
         };
-        interrupts::allowing(|| lock.release())
+        interrupts::allowing(|| self.release_taken(&mut lock))
+    }
+
+    /// During an outage, a web request waits just long enough to learn that the lock was lost. Closing the
+    /// connection releases it in any case.
+    fn release_taken(&self, lock: &mut blocking::Lock) -> cfgstore_client::Result<()> {
+        let Session { scope, timeout } = &self.session;
+        // No signal handler may run while the source is borrowed.
+        let checked = blocking::interruptible(
+            || true,
+            || scope.store.source_for_wait().check_outage(Need::Quorum, *timeout),
+        );
+        if checked.is_ok() {
+            return lock.release();
+        }
+        blocking::interruptible(|| false, || lock.release()).map_err(|error| match error.kind {
+            ErrorKind::Canceled => cfgstore_client::Error::new(
+                ErrorKind::Timeout,
+                "the store is unreachable and has not confirmed the release; the lock ends when it is back",
+            ),
+            _ => error,
+        })
     }
 
     /// Changes the mode of a reader-writer lock. To a signal handler that runs meanwhile, the lock is not held.
-    fn convert(&self, change: impl FnOnce(&mut blocking::Lock) -> cfgstore_client::Result<()>) -> Result {
+    fn convert(
+        &self,
+        wait: Duration,
+        change: impl FnOnce(&mut blocking::Lock) -> cfgstore_client::Result<()>,
+    ) -> Result {
         let Some(mut lock) = self.lock.take() else {
             return self.check_not_released();
         };
         self.is_lent.set(true);
-        let changed = self.session.call(|_| change(&mut lock));
+        let changed = self.session.call_waiting(wait, |_| change(&mut lock));
         if self.is_lent.take() {
             self.lock.replace(Some(lock));
         }
@@ -231,12 +259,12 @@ impl Lock {
     fn upgrade(&self, wait: Optional<f64>) -> Return {
         method(|| {
             let wait = duration("wait", wait.0)?;
-            self.state()?.convert(|lock| lock.upgrade(wait))?;
+            self.state()?.convert(wait, |lock| lock.upgrade(wait))?;
             self.state()?.session.catch_up()
         })
     }
 
     fn downgrade(&self) -> Return {
-        method(|| self.state()?.convert(blocking::Lock::downgrade))
+        method(|| self.state()?.convert(Duration::ZERO, blocking::Lock::downgrade))
     }
 }

@@ -2,6 +2,7 @@
 //! its lock.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use cfgstore_client::{self as client, LockOptions, blocking};
 use ext_php_rs::{php_class, php_impl};
@@ -66,10 +67,15 @@ impl<T> Held<T> {
     }
 
     /// Makes the recipe's last call, and ends the lock if the call succeeds.
-    fn finish(&self, call: impl AsyncFnOnce(client::Client, &T) -> client::Result<()>) -> Result {
+    fn finish(
+        &self,
+        wait: Duration,
+        call: impl AsyncFnOnce(client::Client, &T) -> client::Result<()>,
+    ) -> Result {
         self.lock.check_not_released()?;
-        self.session
-            .run(async |client| call(client, &self.recipe).await)?;
+        self.session.call_waiting(wait, |client| {
+            client.run(async |client| call(client, &self.recipe).await)
+        })?;
         self.lock.discard();
         Ok(())
     }
@@ -94,7 +100,7 @@ pub fn acquire(
     call: impl FnOnce(&blocking::Client, &[u8], &LockOptions) -> client::Result<blocking::Lock>,
 ) -> Result<Object<Lock>> {
     let name = session.full_name(name)?;
-    let lock = session.call(|client| call(client, &name, &options))?;
+    let lock = session.call_waiting(options.wait, |client| call(client, &name, &options))?;
     session.catch_up()?;
     LockState::new(&session, lock).to_object()
 }
@@ -118,7 +124,7 @@ impl LeaderLatch {
             held.lock.check()?;
             if !held
                 .session
-                .call(|client| client.await_leadership(&held.recipe, wait))?
+                .call_waiting(wait, |client| client.await_leadership(&held.recipe, wait))?
             {
                 return Ok(None);
             }
@@ -141,7 +147,9 @@ impl DoubleBarrier {
         options: LockOptions,
     ) -> Result<Object<DoubleBarrier>> {
         let name = session.full_name(name)?;
-        let entered = session.call(|client| client.double_barrier(&name, parties, &options))?;
+        let entered = session.call_waiting(options.wait, |client| {
+            client.double_barrier(&name, parties, &options)
+        })?;
         session.catch_up()?;
         let held = Held::new(session, entered);
         let lock = held.lock.to_object()?;
@@ -157,7 +165,9 @@ impl DoubleBarrier {
     fn leave(&self, wait: Optional<f64>) -> Return {
         method(|| {
             let (held, wait) = (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
-            held.finish(async |client, barrier| client.leave_barrier(barrier, wait).await)?;
+            held.finish(wait, async |client, barrier| {
+                client.leave_barrier(barrier, wait).await
+            })?;
             held.session.catch_up()
         })
     }
@@ -166,7 +176,8 @@ impl DoubleBarrier {
 impl Job {
     pub fn take(session: Session, queue: &[u8], options: LockOptions) -> Result<Option<Object<Job>>> {
         let queue = session.full_name(queue)?;
-        let Some(taken) = session.call(|client| client.take_job(&queue, &options))? else {
+        let Some(taken) = session.call_waiting(options.wait, |client| client.take_job(&queue, &options))?
+        else {
             return Ok(None);
         };
         session.catch_up()?;
@@ -185,7 +196,9 @@ impl Job {
     }
 
     fn complete(&self) -> Return {
-        method(|| Held::of(&self.held)?.finish(async |client, job| client.complete_job(job).await))
+        method(|| {
+            Held::of(&self.held)?.finish(Duration::ZERO, async |client, job| client.complete_job(job).await)
+        })
     }
 
     fn release(&self) -> Return {
@@ -210,7 +223,8 @@ impl Share {
         method(|| {
             let (Held { recipe, session, .. }, wait) =
                 (Held::of(&self.held)?, lock::duration("wait", wait.0)?);
-            let client::Assignment { parts, revision } = session.call(|_| recipe.rebalance(wait))?;
+            let client::Assignment { parts, revision } =
+                session.call_waiting(wait, |_| recipe.rebalance(wait))?;
             session
                 .scope
                 .store

@@ -130,7 +130,7 @@ impl Services {
     /// The agent answers once its mirror shows the change, so later reads only have to leave their revision.
     fn change(&self, call: impl AsyncFnOnce(Client) -> ClientResult<ServiceChange>) -> Result<String> {
         let session = self.session()?;
-        let ServiceChange { id, pending } = session.run(call)?;
+        let ServiceChange { id, pending } = session.ask_agent(call)?;
         session.scope.store.release_view();
         self.pending
             .replace(Some(pending).filter(|reason| !reason.is_empty()));
@@ -211,7 +211,7 @@ impl Services {
         method(|| {
             let local = self
                 .session()?
-                .run(async |client| client.local_services().await)?;
+                .ask_agent(async |client| client.local_services().await)?;
             Ok(Stored::Bytes(to_json(&local.instances).into()))
         })
     }

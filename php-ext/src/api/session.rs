@@ -1,7 +1,7 @@
 //! Requests to the store on behalf of a client.
 
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Client;
@@ -10,6 +10,7 @@ use cfgstore_client::trace::within;
 use cfgstore_client::{
     DeleteOptions, PathOptions, PutOptions, Range, Result as ClientResult, checked_comment, checked_ttl,
 };
+use cfgstore_local::Need;
 
 use crate::failure::{Result, invalid};
 use crate::interrupts;
@@ -25,8 +26,54 @@ pub struct Session {
 }
 
 impl Session {
-    /// Sends a request. A tracer may run before it, and signal handlers while it waits.
+    /// Fails if this is a web request, and an outage has outlasted the timeout.
+    pub fn check_outage(&self, need: Need) -> Result {
+        interrupts::deferring(|| {
+            self.scope
+                .store
+                .source_for_wait()
+                .check_outage(need, self.timeout)
+        })
+    }
+
+    /// Sends a request that needs the members, unless [`Session::check_outage`] fails.
     pub fn call<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+        self.call_waiting(Duration::ZERO, request)
+    }
+
+    /// Like [`Session::call`], for a request with a `wait`. A caller who asks to wait also does so during an outage.
+    pub fn call_waiting<T>(
+        &self,
+        wait: Duration,
+        request: impl FnOnce(&Client) -> ClientResult<T>,
+    ) -> Result<T> {
+        if wait.is_zero() {
+            self.check_outage(Need::Quorum)?;
+        }
+        self.send_recorded(Need::Quorum, request)
+    }
+
+    /// Like [`Session::run`], for a request that the host's server may answer without a majority.
+    pub fn ask_agent<T>(
+        &self,
+        request: impl AsyncFnOnce(cfgstore_client::Client) -> ClientResult<T>,
+    ) -> Result<T> {
+        self.check_outage(Need::Agent)?;
+        self.send_recorded(Need::Agent, |client| client.run(request))
+    }
+
+    fn send_recorded<T>(&self, need: Need, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
+        self.send(|client| {
+            let began = Instant::now();
+            let result = request(client);
+            let source = self.scope.store.source_for_wait();
+            source.record_call(need, self.timeout, began.elapsed(), result.as_ref().err());
+            result
+        })
+    }
+
+    /// Sends a request. A tracer may run before it, and signal handlers while it waits.
+    pub fn send<T>(&self, request: impl FnOnce(&Client) -> ClientResult<T>) -> Result<T> {
         let context = trace::context()?;
         let client = self.scope.store.source().client(self.timeout)?;
         interrupts::allowing(|| within(context, || request(&client)))
@@ -74,7 +121,7 @@ impl Session {
 
     /// Ensures that later reads see everything that other clients have written so far.
     pub fn catch_up(&self) -> Result {
-        let current = self.call(Client::store_revision)?;
+        let current = self.send_recorded(Need::Quorum, Client::store_revision)?;
         self.scope.store.require(current.revision, current.cluster_id);
         self.scope.store.drop_ended_releases();
         Ok(())

@@ -36,7 +36,7 @@ impl Status {
     /// Opens the mirror if it exists, and waits at most half a second for the agent. It starts nothing.
     pub fn of(store: &Store) -> Result<Status> {
         interrupts::deferring(|| {
-            let mut source = store.source();
+            let mut source = store.source_for_wait();
             source.peek();
             source.refresh_last_error();
             Ok(())

@@ -92,6 +92,13 @@ impl Store {
         self.source.borrow_mut()
     }
 
+    /// Like [`Store::source`], for a use that may wait.
+    pub fn source_for_wait(&self) -> RefMut<'_, Source> {
+        let mut source = self.source();
+        source.set_fail_fast(globals().unit.fails_fast());
+        source
+    }
+
     /// Returns the snapshot of the view. The source does not stay borrowed, so the caller may create PHP values.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.source().snapshot().expect("a view has a snapshot").clone()
@@ -258,12 +265,17 @@ impl Store {
     fn advance(&self, started_ms: u64) -> Result {
         let timeout = globals().settings.timeout.get();
         let min_revision = &self.request.min_revision;
+        let mut is_repeated = false;
         let newest = interrupts::deferring(|| {
             self.invalidate();
-            let left = timeout.saturating_sub(Duration::from_millis(now_ms() - started_ms));
-            let result = self
-                .source()
-                .advance(started_ms, min_revision.get().unwrap_or_default(), left);
+            // Outages are recorded for each timeout, so a tick of the clock must not change it.
+            let left = match std::mem::replace(&mut is_repeated, true) {
+                true => timeout.saturating_sub(Duration::from_millis(now_ms() - started_ms)),
+                false => timeout,
+            };
+            let result =
+                self.source_for_wait()
+                    .advance(started_ms, min_revision.get().unwrap_or_default(), left);
             if result
                 .as_ref()
                 .is_err_and(|error| error.kind == ErrorKind::Timeout && error.maybe_committed)

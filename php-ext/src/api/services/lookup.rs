@@ -111,6 +111,6 @@ fn find(session: &Session, query: Query, datacenter: &str, fallback: bool) -> Re
         fallback,
         ..query
     };
-    let found = session.run(async |client| client.find_service_by_agent(&query).await)?;
+    let found = session.ask_agent(async |client| client.find_service_by_agent(&query).await)?;
     Instances::decode(Listing::new(found), false).map(Rc::new)
 }

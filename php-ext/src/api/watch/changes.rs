@@ -51,7 +51,7 @@ impl Changes {
     }
 
     pub fn with_options(session: Session, options: WatchOptions) -> Result<Changes> {
-        let watch = session.call(|client| client.watch(options))?;
+        let watch = session.send(|client| client.watch(options))?;
         let queue = RefCell::new(Queue {
             watch,
             pending: VecDeque::new(),

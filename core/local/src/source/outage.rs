@@ -1,0 +1,194 @@
+//! Keeps web requests from waiting through an outage, where they would occupy all workers of their pool.
+//!
+//! An outage is suspected if the mirror has not been confirmed for a whole timeout, or if a call has waited that long.
+//! Neither proves it: writes also work while shared memory is full. So only a failed trial makes the [`Breaker`]
+//! refuse callers. The trial is never the caller's write, whose outcome would then be unknown.
+
+use std::time::{Duration, Instant};
+
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::{Address, Error, ErrorKind};
+use cfgstore_mirror::boot_ms;
+
+use super::{SILENT_MS, Source, millis, open};
+use crate::breaker::{Breaker, TRIAL_MS};
+use crate::sys::is_bound;
+
+/// What a call waits for. Each can fail while the others work.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// A response from the host's own server.
+    Agent,
+    /// A majority of the members.
+    Quorum,
+    /// A check of the password.
+    Login,
+    /// The host's first copy of the keys.
+    Copy,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Outage {
+    fails_fast: bool,
+    /// The newest heartbeat seen, so that a process which only writes need not open the mirror each time.
+    confirmed_boot_ms: u64,
+    /// This process's last failure for each [`Need`], which explains a refusal.
+    causes: [Option<Error>; 4],
+}
+
+impl Source {
+    /// Sets whether waits are skipped once an outage has outlasted their timeout. By default, they are not.
+    pub fn set_fail_fast(&mut self, fails_fast: bool) {
+        self.outage.fails_fast = fails_fast;
+    }
+
+    /// Fails if a call with this timeout should not be sent.
+    pub fn check_outage(&mut self, need: Need, timeout: Duration) -> Result<(), Error> {
+        let Some(breaker) = self.breaker(need, timeout) else {
+            return Ok(());
+        };
+        if !breaker.is_open(boot_ms()) && !self.mirror_shows_outage(need, timeout) {
+            return Ok(());
+        }
+        let tried = self.guarded(need, timeout, |source, limit| {
+            source.client(limit)?.run(async |client| {
+                if need == Need::Agent {
+                    return client.agent_status().await.map(drop);
+                }
+                client.store_revision().await?;
+                // No lease has this id, but the request passes through the log, and so notices a hung disk.
+                client.lease_revoke(0).await
+            })
+        });
+        match tried {
+            Err(error) if is_outage(&error) => {
+                let message = format!(
+                    "nothing was sent, because the store has been unreachable for more than {:.1} s; try again \
+                     later, and run `cfgctl doctor` on this host",
+                    timeout.as_secs_f64()
+                );
+                Err(Error::new(error.kind, message).with_code(error.code))
+            }
+            Err(error) if error.kind == ErrorKind::Canceled => Err(error),
+            // The call itself reports any other error.
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the outcome of a call, for [`Source::check_outage`].
+    pub fn record_call(&self, need: Need, timeout: Duration, took: Duration, error: Option<&Error>) {
+        match (self.breaker(need, timeout), error) {
+            (Some(breaker), Some(error)) if is_outage(error) => {
+                breaker.call_failed(boot_ms(), millis(Some(took)))
+            }
+            (Some(breaker), None) => breaker.end_pause(),
+            _ => {}
+        }
+    }
+
+    /// Runs a wait that has no effect. During an outage, it gets less than `timeout`, or does not run at all.
+    pub(super) fn guarded<T>(
+        &mut self,
+        need: Need,
+        timeout: Duration,
+        wait: impl FnOnce(&mut Source, Duration) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let Some(breaker) = self.breaker(need, timeout) else {
+            return wait(self, timeout);
+        };
+        let is_shown = self.mirror_shows_outage(need, timeout);
+        let is_trial = is_shown || breaker.is_open(boot_ms());
+        let limit = match is_trial {
+            true => Duration::from_millis(
+                breaker
+                    .admit(boot_ms(), is_shown)
+                    .ok_or_else(|| self.refusal(need, breaker.kind()))?,
+            ),
+            false => timeout,
+        };
+        let began = Instant::now();
+        let result = wait(self, limit);
+        let cause = result.as_ref().err().filter(|error| is_outage(error));
+        match cause {
+            Some(error) if is_trial => breaker.trial_failed(boot_ms(), error.kind),
+            Some(_) => breaker.call_failed(boot_ms(), millis(Some(began.elapsed()))),
+            None if result
+                .as_ref()
+                .is_err_and(|error| error.kind == ErrorKind::Canceled) => {}
+            None => breaker.close(),
+        }
+        self.outage.causes[need as usize] = cause.cloned();
+        result
+    }
+
+    fn breaker(&self, need: Need, timeout: Duration) -> Option<Breaker> {
+        let timeout_ms = millis(Some(timeout));
+        if !self.outage.fails_fast || timeout_ms <= TRIAL_MS {
+            return None;
+        }
+        // The pools of one php-fpm may differ in what they can reach.
+        let login = self.options.credentials.as_ref().map(|login| &login.user);
+        let caller = (cfgstore_os::effective_user_id(), login, self.options.autostart);
+        Breaker::of((need, &self.socket, caller), timeout_ms)
+    }
+
+    fn refusal(&self, need: Need, kind: ErrorKind) -> Error {
+        let own = self.outage.causes[need as usize].clone();
+        own.filter(|error| error.kind == kind).unwrap_or_else(|| {
+            let socket = self.socket.display();
+            Error::new(
+                kind,
+                format!("the server at {socket} is not serving; start cfgstored, or run `cfgctl doctor`"),
+            )
+        })
+    }
+
+    fn mirror_shows_outage(&mut self, need: Need, timeout: Duration) -> bool {
+        let limit = timeout.max(Duration::from_millis(SILENT_MS));
+        if Duration::from_millis(boot_ms().saturating_sub(self.outage.confirmed_boot_ms)) < limit {
+            return false;
+        }
+        if self.reader.is_none() {
+            self.locate();
+        }
+        // The open mirror may have been replaced since the last read.
+        let Ok(reader) = open(&self.mirror_path) else {
+            return false;
+        };
+        let Some(silence) = reader.silence() else {
+            return false;
+        };
+        if reader.heartbeat_age().is_some_and(|age| age < limit) {
+            self.outage.confirmed_boot_ms = reader.heartbeat_boot_ms();
+            return false;
+        }
+        (need != Need::Agent || silence >= limit) && !self.may_be_starting(limit)
+    }
+
+    /// Returns whether a server started less than `limit` ago, or would be started by a call. The age of its mirror
+    /// then says nothing about it.
+    fn may_be_starting(&self, limit: Duration) -> bool {
+        let own = self
+            .private_agent
+            .as_ref()
+            .map(|agent| (agent.host_paths().socket(), true));
+        let is_startable = !matches!(self.options.address, Address::Unix(_))
+            && !HostPaths::new(&self.data_dir).belongs_to_service();
+        own.into_iter()
+            .chain([(self.socket.clone(), is_startable)])
+            .any(|(socket, is_startable)| {
+                if !is_bound(&socket) {
+                    return is_startable && self.options.autostart;
+                }
+                let bound_at = socket.metadata().and_then(|file| file.modified());
+                bound_at.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < limit))
+            })
+    }
+}
+
+fn is_outage(error: &Error) -> bool {
+    matches!(
+        error.kind,
+        ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::NotSynced
+    ) && !error.is_busy
+}
