@@ -109,6 +109,9 @@ pub struct Exec {
     /// `CFGSTORE_*`.
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     pub allow: Vec<String>,
+    /// Fail if the store is unreachable, instead of using this host's copy of the keys
+    #[arg(long)]
+    pub fresh: bool,
     /// Print the names of the variables, and run nothing
     #[arg(long)]
     pub dry_run: bool,

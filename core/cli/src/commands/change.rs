@@ -5,6 +5,7 @@ mod draft;
 mod edit;
 mod editor;
 mod exec;
+mod host_copy;
 mod merge;
 mod text;
 mod variables;

@@ -13,6 +13,7 @@ use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
 use cfgstore_common::printable;
 use serde_json::json;
 
+use super::host_copy::HostCopy;
 use super::variables::{DOTENV_KEY, Variable, Variables};
 use crate::arguments::Exec;
 use crate::failure::Failure;
@@ -25,7 +26,14 @@ pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Resu
     let prefixes: Vec<String> = arguments.prefix.iter().map(|prefix| closed(prefix)).collect();
     let layers = prefixes.iter().map(|prefix| prefix.clone().into_bytes());
     let layers = Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?;
-    let (revision, keys) = read(client, &layers).await?;
+    let (revision, keys) = match read(client, &layers).await {
+        Err(error)
+            if !arguments.fresh && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) =>
+        {
+            read_host_copy(client, &layers, error, output)?
+        }
+        read => read?,
+    };
     // This is more likely a wrong prefix than a program without settings.
     if keys.is_empty() {
         return Ok(hints::report_empty(client, &prefixes[0], output).await);
@@ -80,14 +88,44 @@ pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Resu
 type Keys = BTreeMap<Vec<u8>, Vec<(usize, KeyValue)>>;
 
 /// Reads all layers at one revision.
-async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Failure> {
-    let (mut revision, mut keys) = (0, Keys::new());
-    for (layer, prefix) in layers.prefixes().iter().enumerate() {
+async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Error> {
+    let (mut revision, mut found) = (0, Vec::new());
+    for prefix in layers.prefixes() {
         let read = client.range(&Range::prefix(prefix).revision(revision)).await?;
         if revision == 0 {
             revision = read.revision;
         }
-        for kv in read.kvs {
+        found.push(read.kvs);
+    }
+    Ok((revision, by_name(layers, found)))
+}
+
+/// Fails with `outage` if the host has no copy of the keys.
+fn read_host_copy(
+    client: &Client,
+    layers: &Layers,
+    outage: Error,
+    output: &mut Output,
+) -> Result<(i64, Keys), Error> {
+    let Some(copy) = HostCopy::open(client.options().clone()) else {
+        return Err(outage);
+    };
+    let found = layers.prefixes().iter().map(|prefix| copy.below(prefix));
+    let keys = by_name(layers, found.collect::<Result<_, _>>()?);
+    if keys.is_empty() {
+        return Err(outage);
+    }
+    let (revision, age) = (copy.revision(), copy.describe_age());
+    output.warn(&format!(
+        "warning: using this host's copy (revision {revision}, {age}): {outage}"
+    ));
+    Ok((revision, keys))
+}
+
+fn by_name(layers: &Layers, of_layers: Vec<Vec<KeyValue>>) -> Keys {
+    let mut keys = Keys::new();
+    for (layer, (prefix, kvs)) in layers.prefixes().iter().zip(of_layers).enumerate() {
+        for kv in kvs {
             let name = &kv.key[prefix.len()..];
             if is_promotion_list(&kv.key, &kv.value) {
                 continue;
@@ -99,7 +137,7 @@ async fn read(client: &Client, layers: &Layers) -> Result<(i64, Keys), Failure> 
             }
         }
     }
-    Ok((revision, keys))
+    keys
 }
 
 fn check_opened(kv: &KeyValue) -> Result<(), Error> {

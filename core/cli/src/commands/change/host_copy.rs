@@ -1,0 +1,102 @@
+//! Reads this host's mirror as an application does, for use while the store is unreachable.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::blocking::Mode;
+use cfgstore_client::{Address, Error, ErrorKind, KeyValue, LiveKeyring, Options};
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_local::{MinRevision, Source, from_mirror};
+use cfgstore_mirror::Snapshot;
+
+use crate::clients::has_never_run;
+use crate::value::to_line;
+
+/// The paths of `cfgstore-agent.service`, which cannot be asked for its mirror while it is down.
+const SERVICE_SOCKET: &str = "/run/cfgstore/agent.sock";
+const SERVICE_MIRROR: &str = "/var/lib/cfgstore-agent/mirror";
+
+pub struct HostCopy {
+    snapshot: Arc<Snapshot>,
+    stale_ms: u64,
+    keyring: Option<Arc<LiveKeyring>>,
+}
+
+impl HostCopy {
+    /// Returns `None` if the host has no copy that these options may read.
+    pub fn open(mut options: Options) -> Option<HostCopy> {
+        if let Address::Members(members) = options.address {
+            options.address = Address::Agent(members);
+        }
+        // After a reboot, an agent publishes the copy on its disk. A new one would have nothing.
+        let has_agent = matches!(options.address, Address::Agent(_));
+        if has_agent && has_never_run(&options) {
+            return None;
+        }
+        options.autostart &= has_agent;
+        if matches!(&options.address, Address::Unix(socket) if socket == Path::new(SERVICE_SOCKET)) {
+            options.mirror_dir = Some(PathBuf::from(SERVICE_MIRROR)).filter(|link| link.is_symlink());
+        }
+        // A blocking client refuses to work on a runtime's thread.
+        let opening = std::thread::spawn(move || {
+            let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
+            let mut source = Source::with_options(options, Mode::NoThread).ok()?;
+            let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
+            Some(HostCopy {
+                snapshot: source.snapshot()?.clone(),
+                stale_ms,
+                keyring,
+            })
+        });
+        opening.join().ok()?
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.snapshot.revision()
+    }
+
+    pub fn describe_age(&self) -> String {
+        match self.stale_ms {
+            u64::MAX => "of unknown age".to_owned(),
+            ms => format!("confirmed {} s ago", ms / 1000),
+        }
+    }
+
+    /// Returns all keys below a prefix, decrypted.
+    pub fn below(&self, prefix: &[u8]) -> Result<Vec<KeyValue>, Error> {
+        if !self.snapshot.covers_prefix(prefix) {
+            let message = format!(
+                "the store is unreachable, and this user may not read all keys below {} in this host's copy",
+                to_line(prefix)
+            );
+            return Err(Error::new(ErrorKind::Denied, message));
+        }
+        let mut found = Vec::new();
+        for entry in self.snapshot.iter_prefix(prefix) {
+            let entry = entry.map_err(|error| from_mirror(&error))?;
+            if is_reserved(entry.key) {
+                continue;
+            }
+            let (plain, unopened) = match self
+                .keyring
+                .as_ref()
+                .map(|ring| ring.open(entry.key, entry.value))
+            {
+                Some(Ok(plain)) => (plain, None),
+                Some(Err(error)) => (None, Some(Box::new(error.into()))),
+                None => (None, None),
+            };
+            found.push(KeyValue {
+                key: Bytes::copy_from_slice(entry.key),
+                value: plain.unwrap_or_else(|| entry.value.to_vec()).into(),
+                unopened,
+                create_revision: entry.create_revision,
+                mod_revision: entry.mod_revision,
+                version: entry.version,
+                lease: 0,
+            });
+        }
+        Ok(found)
+    }
+}
