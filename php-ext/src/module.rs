@@ -132,8 +132,8 @@ extern "C" fn request_shutdown(_type: i32, _module: i32) -> i32 {
 
 /// Runs after all PHP code. A session handler can still read after `request_shutdown`.
 extern "C" fn after_request() -> i32 {
-    globals().unit.php_request_ends();
-    let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed();
+    let reported_failure = globals().unit.php_request_ends();
+    let has_failed = sys::cfg_take_failed_status() || globals().stats.has_failed() || reported_failure;
     globals().stats.set_outcome(has_failed);
     ignore_panic(|| globals().lottery.end(has_failed));
     ignore_panic(|| globals().stats.end());

@@ -32,21 +32,27 @@ enum State {
 }
 
 #[derive(Default)]
-pub struct Unit(Cell<State>);
+pub struct Unit {
+    state: Cell<State>,
+    /// Set by `endRequest(failed: true)` in a request that the script cannot end.
+    reported_failure: Cell<bool>,
+}
 
 impl Unit {
     pub fn php_request_begins(&self) {
-        self.0.set(State::Request);
+        self.state.set(State::Request);
     }
 
-    pub fn php_request_ends(&self) {
-        self.0.set(State::Idle);
+    /// Returns whether the script has reported a failure.
+    pub fn php_request_ends(&self) -> bool {
+        self.state.set(State::Idle);
+        self.reported_failure.take()
     }
 
     /// Returns whether reads stay at the revision of the first one.
     #[inline(always)]
     pub fn stays_at_revision(&self) -> bool {
-        globals().settings.revision_per_request.get() || self.0.get() == State::Called
+        globals().settings.revision_per_request.get() || self.state.get() == State::Called
     }
 
     /// Returns `cfgstore.fail_fast`, with "auto" resolved. A queue's worker waits, because it would otherwise fail
@@ -73,7 +79,7 @@ impl Unit {
 
     /// Returns whether something runs that keeps its lots to its end, and whose result is counted.
     pub fn draws_lots(&self) -> bool {
-        match self.0.get() {
+        match self.state.get() {
             State::Idle | State::Between => false,
             State::Called | State::Served => true,
             State::Request => {
@@ -84,7 +90,7 @@ impl Unit {
 
     /// Implements `beginRequest()`. Frameworks call it under every server, so it leaves a web request whole.
     pub fn begin(&self) {
-        match self.0.get() {
+        match self.state.get() {
             State::Idle | State::Served => {}
             State::Request if is_web_request() => {}
             _ => self.open(State::Called),
@@ -93,14 +99,16 @@ impl Unit {
 
     /// Implements `endRequest()`.
     pub fn end(&self, has_failed: bool) {
-        if self.0.get() == State::Called {
+        if self.state.get() == State::Called {
             self.close(has_failed);
+        } else if has_failed && self.draws_lots() {
+            self.reported_failure.set(true);
         }
     }
 
     fn open(&self, state: State) {
         self.close(false);
-        self.0.set(state);
+        self.state.set(state);
         globals().lottery.begin();
         globals().stats.begin();
         globals().locks.begin_unit();
@@ -108,8 +116,9 @@ impl Unit {
 
     fn close(&self, has_failed: bool) {
         let globals = globals();
+        let has_failed = self.reported_failure.take() || has_failed;
         globals.lottery.end(has_failed);
-        if matches!(self.0.replace(State::Between), State::Called | State::Served) {
+        if matches!(self.state.replace(State::Between), State::Called | State::Served) {
             globals.stats.set_outcome(has_failed);
             globals.stats.end();
             globals.locks.end_unit();
@@ -140,7 +149,7 @@ extern "C" fn activate() -> c_int {
     let status = call_replaced(0);
     ignore_panic(|| {
         let globals = globals();
-        if globals.unit.0.get() != State::Idle {
+        if globals.unit.state.get() != State::Idle {
             sys::cfg_reset_exit_status();
             globals.unit.open(State::Served);
             globals.settings.follow_request(true);
@@ -152,7 +161,7 @@ extern "C" fn activate() -> c_int {
 extern "C" fn deactivate() -> c_int {
     ignore_panic(|| {
         let globals = globals();
-        if globals.unit.0.get() != State::Idle {
+        if globals.unit.state.get() != State::Idle {
             // A worker outlives an uncaught exception, so the last error may be that of an earlier request.
             let has_failed = sys::cfg_take_failed_status() || sys::cfg_has_fatal_exit_status();
             globals.unit.close(has_failed);

@@ -40,6 +40,7 @@ $server = php_start('
     ini_set("display_errors", "0");
     ini_set("error_log", "/dev/null");
     worker_request(fn () => throw new Exception());
+    worker_request(fn () => $client->endRequest(failed: true));
     worker_request(fn () => header("Status: 503"));', $settings, options: ['-d', "extension=$library"]);
 for ($n = 2; ($line = fgets($server->output)) !== false; $n++) {
     echo $line;
@@ -47,7 +48,7 @@ for ($n = 2; ($line = fgets($server->output)) !== false; $n++) {
     fwrite($server->input, "\n");
 }
 proc_close($server->handle);
-await('the counts', fn () => pool_counter('franken', 'requests') >= 4);
+await('the counts', fn () => pool_counter('franken', 'requests') >= 5);
 echo pool_counter('franken', 'requests'), ' requests, ', pool_counter('franken', 'request_errors'), " failed\n";
 --EXPECT--
 classic: 1
@@ -58,4 +59,4 @@ between, locks [true,false]: 5
 between: 6
 second request: 7
 second request: 7
-4 requests, 2 failed
+5 requests, 3 failed

@@ -50,7 +50,8 @@ check('paused', $change->pause()->release->paused && !$change->resume()->release
 check('a step ends once', $change->advance()->release->step === 2 && $change->advance()->release->step === 2);
 
 $quiet = ['cfgstore.stats' => 0];
-foreach (['', 'http_response_code(404);', 'http_response_code(503);', 'throw new Error();'] as $end) {
+$report = '$c = new Cfgstore\Client(); $c->endRequest(failed: true); $c->beginRequest(); $c->endRequest();';
+foreach (['', $report, 'http_response_code(404);', 'http_response_code(503);', 'throw new Error();'] as $end) {
     $web = php_start('cfgstore_get("n");' . $end, $quiet, true, ['-q'], true);
     stream_get_contents($web->output);
     proc_close($web->handle);
@@ -59,7 +60,7 @@ $unit = '$c = new Cfgstore\Client(); $c->beginRequest(); $c->cacheKey();';
 php($unit . '$c->endRequest(true);', $quiet);
 php($unit . 'posix_kill(getmypid(), 9);', $quiet);
 php($unit . '$c->endRequest();', ['cfgstore.release' => 'host']);
-echo 'stable, canary, failed: ', json_encode($counted(1, 7)), "\n";
+echo 'stable, canary, failed: ', json_encode($counted(1, 8)), "\n";
 
 $live = $client->changeSet($change->id);
 check('live', $live->release->verdict === ReleaseVerdict::WaitingForTraffic && $live->release->reason !== ''
@@ -96,7 +97,7 @@ ok - children draw their own lots
 ok - and are counted
 ok - paused
 ok - a step ends once
-stable, canary, failed: [0,7,4]
+stable, canary, failed: [0,8,5]
 ok - live
 ok - published
 ok - demanded

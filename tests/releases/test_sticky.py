@@ -61,7 +61,13 @@ class Sticky(harness.SharedCase):
         for _ in range(5):
             next(users, None)
         reason = release.wait_for("WITHDRAWN")["release"]["reason"]
-        self.assertRegex(reason, r"^Requests failed for [4-6] users among the 10% with the change, and for 0 without")
+        self.assertRegex(reason, r"^Requests failed for [3-6] users among the 10% with the change, and for 0 without")
+
+    def test_a_change_that_fails_for_all_of_few_users_is_withdrawn(self):
+        release = self.start("status", "--steps", "100%", "--slow", "1h", "--every", "1ms")
+        for user in "abc" * 4:
+            self.pages(user)
+        self.assertIn("Requests failed for 3 users", release.wait_for("WITHDRAWN")["release"]["reason"])
 
     def test_only_several_users_who_hang_are_a_stall(self):
         release = self.start("hang", "--steps", "100%", "--slow", "100ms")

@@ -1330,8 +1330,8 @@ namespace Cfgstore {
          * a request of php-fpm: all clients stay at the revision of their first read, which tags the trace, and the
          * pool's metrics count it. The call reads nothing, and works without a store.
          *
-         * Under php-fpm and other web servers, the request is the unit already, and this call and endRequest() do
-         * nothing. See docs/workers.md.
+         * Under php-fpm and other web servers, the request is the unit already, and this call does nothing.
+         * See docs/workers.md.
          *
          * A unit applies to all clients of the process, or of the thread. The call also ends any pin(). The memory peak
          * that the metrics report for a unit is that of the process.
@@ -1350,6 +1350,9 @@ namespace Cfgstore {
 
         /**
          * Ends the unit of work, if there is one, and releases the locks that were acquired in it.
+         *
+         * A web request goes on, with its revision and its locks. With $failed, it counts as failed whatever its
+         * status, and a later call does not undo that.
          *
          * @param bool $failed Whether the metrics and running releases count it as failed.
          */

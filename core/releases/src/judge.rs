@@ -9,7 +9,10 @@
 //! adds up. The bound also holds if one host is worse than the others, but assumes that one request's failure does not
 //! cause another's.
 //!
-//! **The ceiling** covers the steps without a lot, and damage that reaches both groups.
+//! **The ceiling** covers the steps without a lot, and damage that reaches both groups. It spares a repair: stable
+//! requests that have failed since the release began, while canary requests work.
+//!
+//! **Few users** never reach the counts of the test or the ceiling, so `by_users` also weighs who had no trouble.
 //!
 //! **A stall** needs its own rule. Each worker that hangs gives one count, so a small pool is full before the test has enough.
 
@@ -25,6 +28,11 @@ pub const CEILING_PERIOD: Duration = Duration::from_secs(60);
 /// A host that has been silent for this long is lost, as by default for `cfgctl put --wait`.
 pub const LOST_AFTER: Duration = Duration::from_secs(300);
 const CEILING_FAILURES: u64 = 20;
+/// Fewer failures, or failing users, may have causes of their own.
+const SEVERAL: u64 = 3;
+/// Users change from unaffected to affected while the judge looks, so Ville's inequality does not apply. The simulation
+/// in the tests checks this margin.
+const ENOUGH_EVIDENCE_OF_USERS: f64 = 10.0 * ENOUGH_EVIDENCE;
 const STALLED_REQUESTS: u64 = 3;
 /// A stall lasts this many times the limit for slow requests.
 const STALL_PERIODS: u32 = 5;
@@ -42,6 +50,17 @@ pub struct Counts {
     pub slow: u64,
 }
 
+impl Counts {
+    /// Returns the counts that prove the lower failure rate.
+    pub fn healthier(self, other: Counts) -> Counts {
+        std::cmp::min_by_key(self, other, |counts| upper_bound(*counts).0)
+    }
+
+    fn failure_rate(self) -> f64 {
+        self.failed as f64 / self.requests.max(1) as f64
+    }
+}
+
 /// The requests of both groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
@@ -52,6 +71,11 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Returns whether requests fail far more often without the change.
+    fn is_repair(self) -> bool {
+        self.stable.failure_rate() > 2.0 * self.canary.failure_rate() + 0.05
+    }
+
     fn combine(self, other: Tally, combine: fn(u64, u64) -> u64) -> Tally {
         let both = |a: Counts, b: Counts| Counts {
             requests: combine(a.requests, b.requests),
@@ -120,6 +144,12 @@ pub struct Facts {
     pub subjects: Tally,
     /// Those of `subjects` whom a host lists.
     pub listed: Tally,
+    /// All users whom a host lists, with or without trouble, at the index of their [`Group`](crate::Group).
+    pub users: [u64; 2],
+    /// Whether requests have set their subject too late to take part.
+    pub has_late_subjects: bool,
+    /// The stable part of [`Facts::counted`] at its [healthiest](Counts::healthier) in the running step.
+    pub best_stable: Counts,
     /// The part of [`Facts::counted`] from the last [`CEILING_PERIOD`].
     pub recent: Tally,
     /// The age of the running step.
@@ -156,13 +186,20 @@ impl Facts {
     /// Returns the counts that the test uses. A user keeps their group, so the steps that follow users are not
     /// independent, and each is tested alone.
     pub fn tested(&self) -> Vec<(Target, Tally)> {
+        // A request that fails early might have been as slow as the repaired ones.
+        let comparable = |mut counted: Tally, all: &Tally| {
+            if all.is_repair() {
+                counted.stable.slow = counted.stable.slow.saturating_add(counted.stable.failed);
+            }
+            counted
+        };
         match self.steps.last() {
-            Some((target, _)) if target.is_sticky() => vec![(target.clone(), self.listed)],
+            Some((target, all)) if target.is_sticky() => vec![(target.clone(), comparable(self.listed, all))],
             _ => Vec::from_iter(
                 self.steps
                     .iter()
                     .filter(|(target, _)| !target.is_sticky())
-                    .cloned(),
+                    .map(|(target, all)| (target.clone(), comparable(*all, all))),
             ),
         }
     }
@@ -183,13 +220,17 @@ pub enum Verdict {
     Failed,
 }
 
+/// Returns the probability that a bad request is a canary request, at the share `p`.
+fn q(ratio: f64, p: f64) -> f64 {
+    ratio * p / (ratio * p + 1.0 - p)
+}
+
 /// Returns the evidence that the candidates cause the requests that `bad` selects.
 pub fn evidence(steps: &[(Target, Tally)], bad: fn(&Counts) -> u64) -> f64 {
     let likelihood_ratio = |ratio: f64| {
         let logarithms = steps.iter().filter_map(|(target, tally)| {
             let p = target.lot()?.fraction();
-            let q = |ratio: f64| ratio * p / (ratio * p + 1.0 - p);
-            let (q, tolerated) = (q(ratio), q(TOLERATED_RATIO));
+            let (q, tolerated) = (q(ratio, p), q(TOLERATED_RATIO, p));
             let of_canary = bad(&tally.canary) as f64 * (q / tolerated).ln();
             Some(of_canary + bad(&tally.stable) as f64 * ((1.0 - q) / (1.0 - tolerated)).ln())
         });
@@ -206,7 +247,11 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
         .filter(|host| host.has_candidates || host.silence < LOST_AFTER)
         .max_by_key(|host| (host.has_candidates, host.silence));
     let missing = awaited.map(|host| format!("host {}", host.name));
-    let (verdict, reason) = by_counts(facts, limits, missing.as_ref().or(facts.missing.as_ref()));
+    let (verdict, mut reason) = by_counts(facts, limits, missing.as_ref().or(facts.missing.as_ref()));
+    if facts.has_late_subjects && verdict != Verdict::Failed {
+        reason += " Some requests set their subject too late, after reading a key of the release, and get the stable \
+                   values. Set it earlier, or use cfgstore.subject_cookie.";
+    }
     let Some(host) = awaited.filter(|_| verdict != Verdict::Failed) else {
         return (verdict, reason);
     };
@@ -232,8 +277,11 @@ pub fn judge(facts: &Facts, limits: &Limits) -> (Verdict, String) {
 }
 
 fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdict, String) {
-    let failure = by_test(facts, limits).or_else(|| by_ceiling(facts.recent, limits.max_errors));
-    if let Some(reason) = failure.or_else(|| by_stall(facts, limits)) {
+    let failure = by_test(facts, limits).or_else(|| by_ceiling(facts, limits.max_errors));
+    if let Some(reason) = failure
+        .or_else(|| by_stall(facts, limits))
+        .or_else(|| by_users(facts, limits))
+    {
         return (Verdict::Failed, reason);
     }
     let tally = facts.steps.last().map(|(_, tally)| *tally).unwrap_or_default();
@@ -241,7 +289,7 @@ fn by_counts(facts: &Facts, limits: &Limits, missing: Option<&String>) -> (Verdi
     let is_sticky = facts.steps.last().is_some_and(|(target, _)| target.is_sticky());
     let about_users = match facts.subjects.canary.failed {
         _ if !is_sticky => String::new(),
-        _ if tally == Tally::default() => {
+        _ if tally == Tally::default() && !facts.has_late_subjects => {
             " A request needs a subject: set cfgstore.subject_cookie, or call setSubject().".into()
         }
         0 => String::new(),
@@ -301,11 +349,8 @@ fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
     let sum = with_lot.fold(Tally::default(), |sum, (_, tally)| sum + *tally);
     let test = |bad: fn(&Counts) -> u64, what: &str| {
         (evidence(&tested, bad) >= ENOUGH_EVIDENCE).then_some(())?;
-        let (canary, stable) = (bad(&sum.canary), bad(&sum.stable));
         let counts = match tested[..] {
-            [(Target::Users(share), _)] => format!(
-                "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
-            ),
+            [(Target::Users(share), _)] => compared_users(share, sum, bad, what),
             _ => compared(sum, bad, what),
         };
         Some(format!("{counts}, which chance hardly explains."))
@@ -314,15 +359,73 @@ fn by_test(facts: &Facts, limits: &Limits) -> Option<String> {
     test(|counts| counts.failed, "failed").or_else(|| test(|counts| counts.slow, &slow))
 }
 
+/// Judges a step that follows few users, once those without trouble have had time to appear.
+fn by_users(facts: &Facts, limits: &Limits) -> Option<String> {
+    let (target @ Target::Users(share), all) = facts.steps.last()? else {
+        return None;
+    };
+    if facts.elapsed < limits.wait.min(CEILING_PERIOD) {
+        return None;
+    }
+    // More users have failed than requests have succeeded, which no amount of reloading causes.
+    let is_down = |counted: Counts| counted.failure_rate() > 0.5;
+    let (counted, most) = (facts.counted(), limits.max_errors);
+    let is_outage =
+        is_down(counted.canary) && (all.stable.failure_rate() <= most.fraction() || is_down(counted.stable));
+    let test = |bad: fn(&Counts) -> u64, is_outage: bool, what: &str| {
+        let [stable, canary] = [&facts.listed.stable, &facts.listed.canary].map(bad);
+        let is_frequent = is_above(
+            Counts {
+                failed: bad(&all.canary),
+                ..all.canary
+            },
+            most,
+        );
+        let is_evident =
+            |share| evidence_of_users(share, [stable, canary], facts.users) >= ENOUGH_EVIDENCE_OF_USERS;
+        (canary >= SEVERAL && is_frequent && (is_outage || target.lot().is_some_and(is_evident))).then(|| {
+            format!(
+                "{}: {}.",
+                compared_users(*share, facts.listed, bad, what),
+                compared(*all, bad, what)
+            )
+        })
+    };
+    let slow = || test(|counts| counts.slow, false, "were slow").filter(|_| !all.is_repair());
+    test(|counts| counts.failed, is_outage, "failed").or_else(slow)
+}
+
+/// Returns the likelihood ratio of "the change decides who is affected" to chance. The arrays are by group.
+fn evidence_of_users(share: Share, affected: [u64; 2], users: [u64; 2]) -> f64 {
+    let p = share.fraction();
+    let unaffected = [0, 1].map(|group| users[group].saturating_sub(affected[group]));
+    let logarithm = |[stable, canary]: [u64; 2], q: f64| {
+        canary as f64 * (q / p).ln() + stable as f64 * ((1.0 - q) / (1.0 - p)).ln()
+    };
+    let at = |ratio: f64| (logarithm(affected, q(ratio, p)) + logarithm(unaffected, q(1.0 / ratio, p))).exp();
+    f64::midpoint(at(16.0), at(256.0))
+}
+
 fn is_above(counts: Counts, max_errors: Share) -> bool {
     counts.failed >= CEILING_FAILURES && counts.failed as f64 > counts.requests as f64 * max_errors.fraction()
 }
 
-fn by_ceiling(recent: Tally, max_errors: Share) -> Option<String> {
-    let groups = [(recent.canary, "with"), (recent.stable, "without")];
-    let (Counts { requests, failed, .. }, group) = groups
-        .into_iter()
-        .find(|(counts, _)| is_above(*counts, max_errors))?;
+fn by_ceiling(facts: &Facts, max_errors: Share) -> Option<String> {
+    let Tally { stable, canary } = facts.recent;
+    let earlier = facts.steps.iter().rev().skip(1);
+    let best = earlier.fold(facts.best_stable, |best, (_, all)| best.healthier(all.stable));
+    let began_in_release = best.failure_rate() <= max_errors.fraction()
+        && 3.0 * upper_bound(best).fraction() < stable.failure_rate();
+    let fails_in_both = canary.failed >= SEVERAL
+        && canary.failure_rate() > max_errors.fraction()
+        && !facts.recent.is_repair();
+    let (Counts { requests, failed, .. }, group) = if is_above(canary, max_errors) {
+        (canary, "with")
+    } else if is_above(stable, max_errors) && (began_in_release || fails_in_both) {
+        (stable, "without")
+    } else {
+        return None;
+    };
     Some(format!(
         "In the last minute, {failed} of {requests} requests {group} the change failed, which is more than {max_errors}."
     ))
@@ -343,6 +446,13 @@ fn compared(tally: Tally, bad: fn(&Counts) -> u64, what: &str) -> String {
         format!("{bad} of {}", counts.requests.max(bad))
     });
     format!("{canary} requests with the change {what}, and {stable} without it")
+}
+
+fn compared_users(share: Share, users: Tally, bad: fn(&Counts) -> u64, what: &str) -> String {
+    let (canary, stable) = (bad(&users.canary), bad(&users.stable));
+    format!(
+        "Requests {what} for {canary} users among the {share} with the change, and for {stable} without it"
+    )
 }
 
 /// Approximates the 95 % limit for the rate of failures, which is 3 in `n` if none of `n` requests has failed.

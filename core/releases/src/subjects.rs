@@ -1,6 +1,6 @@
 //! Counts each user once in a step that follows users, because one who reloads a broken page is no new evidence.
 //!
-//! Workers report a [`Mark`] beside each count of a failed or slow request. A host counts each mark once, and lists its
+//! Workers report a [`Mark`] beside the count of each request. A host counts each mark once, and lists its
 //! lowest ones. The judge's test sees only the union of these lists, which has no duplicates and is a fair sample.
 //!
 //! The ceiling uses the hosts' counts instead, so beyond that sample one subject may count on several hosts. The status
@@ -39,24 +39,29 @@ pub enum Trouble {
     Failed = 0,
     /// It has taken too long.
     Slow = 1,
+    /// It has succeeded in time.
+    None = 2,
+    /// It has set its subject too late to take part.
+    Late = 3,
 }
 
-/// A request of a subject that has failed or was slow.
+/// A request of a subject.
 pub type Mark = (Subject, Trouble);
 
 /// The different marks of one step.
 #[derive(Clone, Debug, Default)]
 pub struct Marks {
-    subjects: [BTreeSet<Subject>; 2],
+    subjects: [BTreeSet<Subject>; 4],
     tally: Tally,
 }
 
 impl Marks {
-    /// Returns whether the mark is new.
+    /// Returns whether the mark is new, and of a failed or slow request.
     pub fn add(&mut self, (subject, trouble): Mark) -> bool {
         let subjects = &mut self.subjects[trouble as usize];
         let is_new = subjects.insert(subject);
-        if subjects.len() > MAX_COUNTED {
+        let is_counted = matches!(trouble, Trouble::Failed | Trouble::Slow);
+        if subjects.len() > if is_counted { MAX_COUNTED } else { MAX_LISTED } {
             subjects.pop_last();
             return false;
         }
@@ -72,13 +77,17 @@ impl Marks {
             _ if !is_new => {}
             Trouble::Failed => (*requests, *failed) = (*requests + 1, *failed + 1),
             Trouble::Slow => *slow += 1,
+            Trouble::None | Trouble::Late => {}
         }
-        is_new
+        is_new && is_counted
     }
 
-    /// Adds the two lists of a host.
-    pub fn add_listed(&mut self, [failed, slow]: [&[u32]; 2]) {
-        for (listed, trouble) in [(failed, Trouble::Failed), (slow, Trouble::Slow)] {
+    /// Adds the lists of a host.
+    pub fn add_listed(&mut self, lists: [&[u32]; 3]) {
+        for (listed, trouble) in lists
+            .into_iter()
+            .zip([Trouble::Failed, Trouble::Slow, Trouble::None])
+        {
             for subject in listed.iter().take(MAX_LISTED) {
                 self.add((Subject(*subject), trouble));
             }
@@ -86,8 +95,26 @@ impl Marks {
     }
 
     /// Returns what a host lists, by [`Trouble`].
-    pub fn listed(&self) -> [Vec<u32>; 2] {
-        (self.subjects.each_ref()).map(|all| all.iter().take(MAX_LISTED).map(|subject| subject.0).collect())
+    pub fn listed(&self) -> [Vec<u32>; 3] {
+        let [failed, slow, mut served, _] = (self.subjects.each_ref())
+            .map(|all| Vec::from_iter(all.iter().take(MAX_LISTED).map(|subject| subject.0)));
+        // A report has room for two full lists, and the third matters only if there are few users.
+        served.truncate(2 * MAX_LISTED - failed.len() - slow.len());
+        [failed, slow, served]
+    }
+
+    /// Returns the number of subjects that have taken part, by [`Group`].
+    pub fn users(&self) -> [u64; 2] {
+        let mut users = [0; 2];
+        for subject in BTreeSet::from_iter(self.subjects[..Trouble::Late as usize].iter().flatten()) {
+            users[subject.group() as usize] += 1;
+        }
+        users
+    }
+
+    /// Returns whether a request has set its subject too late.
+    pub fn has_late(&self) -> bool {
+        !self.subjects[Trouble::Late as usize].is_empty()
     }
 
     /// Returns the marks as requests, one for each.

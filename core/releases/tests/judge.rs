@@ -5,7 +5,7 @@ use std::time::Duration;
 use cfgstore_releases::judge::{
     Counts, ENOUGH_EVIDENCE, Facts, Limits, Silent, Tally, Verdict, evidence, judge,
 };
-use cfgstore_releases::subjects::{Marks, Trouble};
+use cfgstore_releases::subjects::{Marks, Subject, Trouble};
 use cfgstore_releases::{Group, OnHost, Share, Target};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -139,8 +139,9 @@ fn of_a_thousand_harmless_sticky_releases_at_most_two_are_withdrawn_although_som
     let harmless = withdrawn(1_000, 0.005, true);
     println!("{harmless} of 1,000 were withdrawn");
     assert!(harmless <= 2);
-    // Counting each request would withdraw them all, and counting each user once still finds a harmful change.
-    assert_eq!([withdrawn(20, 0.005, false), withdrawn(20, 0.2, true)], [20, 20]);
+    // Counting each request would withdraw most of them, and counting each user once still finds a harmful change.
+    assert!(withdrawn(20, 0.005, false) >= 15);
+    assert_eq!(withdrawn(20, 0.2, true), 20);
 }
 
 #[test]
@@ -295,4 +296,113 @@ fn evidence_carries_over_to_the_next_step() {
     };
     assert_ne!(verdict(vec![step(50_000)]), Verdict::Failed);
     assert_eq!(verdict(vec![step(50_000), step(100_000)]), Verdict::Failed);
+}
+
+#[test]
+fn a_repair_goes_on_but_failures_that_begin_during_the_release_end_it() {
+    use Verdict::*;
+    // The counts, and the stable requests that succeeded before the first one failed.
+    for (counts, successes, verdict) in [
+        ([[0, 0, 0], [20, 20, 0]], 0, WaitingForTraffic),
+        ([[1, 1, 0], [20, 20, 0]], 0, WaitingForTraffic),
+        ([[100, 4, 0], [900, 900, 0]], 0, Passed),
+        ([[100, 0, 0], [900, 90, 0]], 30, Passed),
+        ([[100, 0, 60], [900, 900, 0]], 0, Passed),
+        ([[3, 3, 0], [27, 27, 0]], 0, Failed),
+        ([[100, 0, 0], [900, 90, 0]], 800, Failed),
+    ] {
+        let before = tally([[0; 3], [successes, 0, 0]]);
+        let mut facts = Facts {
+            steps: vec![(Target::Requests(TENTH), tally(counts))],
+            recent: tally(counts),
+            best_stable: before.stable,
+            elapsed: LIMITS.wait,
+            ..Facts::default()
+        };
+        assert_eq!(judge(&facts, &LIMITS).0, verdict, "{counts:?}");
+        facts.best_stable = Counts::default();
+        facts.steps.insert(0, (Target::Requests(Share(10_000)), before));
+        assert_eq!(judge(&facts, &LIMITS).0, verdict, "{counts:?} in the second step");
+    }
+}
+
+/// Lets each user make 60 requests in a step whose time has passed. Returns whether the judge withdrew.
+fn small_release(share: Share, groups: &[Group], mut request: impl FnMut(u32, Group) -> Trouble) -> bool {
+    let (mut marks, mut all) = (Marks::default(), Tally::default());
+    (0..20).any(|_| {
+        for (user, group) in (0..).zip(groups).flat_map(|user| [user; 3]) {
+            let trouble = request(user, *group);
+            let counts = if *group == Group::Canary {
+                &mut all.canary
+            } else {
+                &mut all.stable
+            };
+            counts.requests += 1;
+            counts.failed += u64::from(trouble == Trouble::Failed);
+            counts.slow += u64::from(trouble == Trouble::Slow);
+            marks.add((Subject::new(user, *group), trouble));
+        }
+        let facts = Facts {
+            steps: vec![(Target::Users(share), all)],
+            subjects: marks.tally(),
+            listed: marks.tally(),
+            users: marks.users(),
+            elapsed: LIMITS.wait,
+            ..Facts::default()
+        };
+        judge(&facts, &LIMITS).0 == Verdict::Failed
+    })
+}
+
+#[test]
+fn a_change_that_harms_few_users_is_withdrawn() {
+    let (half, mut random) = (Share(500_000), SmallRng::seed_from_u64(1));
+    for (share, canary, stable, trouble, rate, expected) in [
+        (half, 8, 8, Trouble::Failed, 1.0, true),
+        (half, 8, 8, Trouble::Failed, 0.2, true),
+        (half, 8, 8, Trouble::Slow, 1.0, true),
+        (half, 3, 2, Trouble::Failed, 1.0, true),
+        (TENTH, 3, 13, Trouble::Failed, 1.0, true),
+        (Share::ALL, 16, 0, Trouble::Failed, 1.0, true),
+        (TENTH, 1, 15, Trouble::Failed, 1.0, false),
+    ] {
+        let groups = [vec![Group::Canary; canary], vec![Group::Stable; stable]].concat();
+        let request = |_, group| {
+            if group == Group::Canary && random.random_bool(rate) {
+                trouble
+            } else {
+                Trouble::None
+            }
+        };
+        assert_eq!(
+            small_release(share, &groups, request),
+            expected,
+            "{canary} users, {trouble:?} at {rate}"
+        );
+    }
+}
+
+#[test]
+fn of_a_thousand_harmless_releases_to_few_users_at_most_two_are_withdrawn() {
+    let mut random = SmallRng::seed_from_u64(1);
+    for (users, always_failing) in [(6, 1), (16, 1), (16, 3), (16, 5)] {
+        for share in [TENTH, Share(500_000)] {
+            let is_withdrawn = |_: &u32| {
+                let draw =
+                    |_| [Group::Stable, Group::Canary][usize::from(random.random_bool(share.fraction()))];
+                let groups = Vec::from_iter((0..users).map(draw));
+                small_release(share, &groups, |user, _| {
+                    match user < always_failing || random.random_bool(0.02) {
+                        true => Trouble::Failed,
+                        false => Trouble::None,
+                    }
+                })
+            };
+            let withdrawn = (0..1_000).filter(is_withdrawn).count();
+            println!(
+                "{withdrawn} of 1,000 were withdrawn at {share}, with {always_failing} of {users} users failing"
+            );
+            assert!(withdrawn <= 2);
+        }
+    }
 }

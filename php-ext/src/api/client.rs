@@ -561,7 +561,7 @@ impl Client {
     fn set_subject(&self, subject: Id) -> Return {
         method(|| {
             cfgstore_local::releases::check_subject(subject.0)?;
-            globals().lottery.subject.replace(Some(subject.0.to_vec()));
+            globals().lottery.set_subject(subject.0);
             Ok(())
         })
     }

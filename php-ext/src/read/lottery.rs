@@ -26,7 +26,7 @@ pub struct Lottery {
     counter: RefCell<Counter>,
     stamps: Cell<u64>,
     /// From `setSubject()`. It replaces the cookie.
-    pub subject: RefCell<Option<Vec<u8>>>,
+    subject: RefCell<Option<Vec<u8>>>,
 }
 
 /// The releases of one view, as one request sees them.
@@ -135,6 +135,14 @@ impl Lottery {
         if let Some(lots) = self.lots.take() {
             lots.borrow_mut().close();
             self.counter.borrow_mut().end(has_failed);
+        }
+    }
+
+    pub fn set_subject(&self, subject: &[u8]) {
+        self.subject.replace(Some(subject.to_vec()));
+        if let Some(lots) = &*self.lots.borrow() {
+            lots.borrow_mut()
+                .set_subject(subject, &mut self.counter.borrow_mut());
         }
     }
 

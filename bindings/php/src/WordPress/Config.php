@@ -150,7 +150,7 @@ final class Config
     /** @internal */
     public function endJob(bool $failed = false): void
     {
-        if (--$this->openJobs === 0) {
+        if (--$this->openJobs === 0 && $this->isLongRunning()) {
             $this->client->endRequest($failed);
         }
     }

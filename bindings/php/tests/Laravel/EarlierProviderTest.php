@@ -82,6 +82,19 @@ final class EarlierProviderTest extends ShopTestCase
             return [app("session")->getDefaultDriver(), app("held")()->get("session.driver")];'));
     }
 
+    public function testTheSubjectCookieIsInTimeForAKeptRepository(): void
+    {
+        $this->store->put('/shop/prod/app/name', 'old');
+        $this->store->release('/shop/prod/app/name', 'new', 'users:100%');
+        $shop = self::withEarlierProvider(new Shop($this->store->env(settings: 'cfgstore.subject_cookie=visitor')));
+        $code = str_replace('= [', '= [\Cfgstore\Laravel\SetSubjectCookie::class,', $shop->read('app/HttpKernel.php'));
+        file_put_contents("$shop->path/app/HttpKernel.php", $code);
+        $first = $shop->get('/config?key=app.name');
+        $next = $shop->get('/config?key=app.name', ['HTTP_COOKIE' => strtok($first->headers['set-cookie'][0], ';')]);
+        $this->assertSame([['old'], ['new']], [$first->json(), $next->json()]);
+        $this->assertArrayNotHasKey('set-cookie', $next->headers);
+    }
+
     public function testWithoutAHolderNobodyIsSearched(): void
     {
         $this->assertFalse($this->shop->run('return class_exists("Cfgstore\Laravel\ReplacedRepository", false);'));

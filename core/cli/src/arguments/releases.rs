@@ -114,7 +114,7 @@ pub struct Plan {
     /// [default: 5%]
     ///
     /// Nor does a step pass while more than this share of its requests with the change have failed. It waits, and is
-    /// withdrawn at 20 failures.
+    /// withdrawn at 20 failures. A repair goes on: requests without the change may fail if they did so from the start.
     #[arg(long, value_parser = share, value_name = "SHARE")]
     max_errors: Option<f64>,
 }

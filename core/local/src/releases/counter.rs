@@ -1,5 +1,7 @@
 //! Reports requests to the agents of the mirrors that they read.
 
+use std::path::Path;
+
 use cfgstore_mirror::boot_ms;
 use cfgstore_mirror::releases::Tally;
 
@@ -29,17 +31,21 @@ struct Claim {
 impl Counter {
     /// Passes the start of a request that has run for `age_ms` to `open`. Returns whether it is counted.
     pub(super) fn begin(&mut self, steps: &Steps, age_ms: u64, open: impl FnOnce(&mut Tally, u64)) -> bool {
+        let tally = self.tally(steps.mirror_id, &steps.mirror_dir);
+        (tally.map(|tally| open(tally, boot_ms().saturating_sub(age_ms)))).is_some()
+    }
+
+    pub(super) fn tally(&mut self, mirror_id: u64, mirror_dir: &Path) -> Option<&mut Tally> {
         self.forget_unusable();
-        let known = (self.mirrors.iter()).position(|claim| claim.mirror_id == steps.mirror_id);
+        let known = (self.mirrors.iter()).position(|claim| claim.mirror_id == mirror_id);
         if known.is_none() {
             let claim = Claim {
-                mirror_id: steps.mirror_id,
-                tally: Tally::claim(&steps.mirror_dir).map_err(|_| coarse_now_ms() + RETRY_MS),
+                mirror_id,
+                tally: Tally::claim(mirror_dir).map_err(|_| coarse_now_ms() + RETRY_MS),
             };
             self.mirrors.insert(0, claim);
         }
-        let tally = self.mirrors[known.unwrap_or(0)].tally.as_mut();
-        (tally.map(|tally| open(tally, boot_ms().saturating_sub(age_ms)))).is_ok()
+        self.mirrors[known.unwrap_or(0)].tally.as_mut().ok()
     }
 
     /// Counts the end of the request. Without a lot, this makes no system call.

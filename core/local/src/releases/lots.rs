@@ -1,6 +1,7 @@
 //! The group of one request in each release.
 
 use std::fmt::Write;
+use std::path::PathBuf;
 
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_flags::hash_of_subject;
@@ -62,6 +63,8 @@ pub struct Lots {
     drawn: Vec<((u64, i64), Group)>,
     /// Who has made the request. It decides the group in a step that follows users, unless it is empty.
     pub subject: Vec<u8>,
+    /// The steps that the request has missed for lack of a subject, each with the id and directory of its mirror.
+    missed: Vec<(OnHost, u64, PathBuf)>,
 }
 
 impl Lots {
@@ -83,6 +86,19 @@ impl Lots {
         self.began_ms = None;
     }
 
+    /// Sets the subject, and tells the releases for which it comes too late, so that their status can say so.
+    pub fn set_subject(&mut self, subject: &[u8], counter: &mut Counter) {
+        subject.clone_into(&mut self.subject);
+        if subject.is_empty() {
+            return;
+        }
+        for (step, mirror_id, mirror_dir) in self.missed.drain(..) {
+            if let Some(tally) = counter.tally(mirror_id, &mirror_dir) {
+                tally.note_late_subject(&step);
+            }
+        }
+    }
+
     /// Returns the group for one of `steps`. The first call for a release decides it, and counts the request.
     pub fn group(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
         let release = (steps.cluster_id, step.id);
@@ -101,13 +117,18 @@ impl Lots {
         if steps.is_confirmed { group } else { Group::Stable }
     }
 
-    fn draw(&self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
+    fn draw(&mut self, steps: &Steps, step: &OnHost, mode: ReleaseMode, counter: &mut Counter) -> Group {
         let age_ms = (self.began_ms).map(|began_ms| coarse_now_ms().saturating_sub(began_ms));
         match (mode, age_ms) {
             _ if !steps.may_join(step) => Group::Stable,
             (ReleaseMode::Off, _) | (ReleaseMode::Request, None) => Group::Stable,
             (ReleaseMode::Canary, _) => Group::Canary,
-            (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => Group::Stable,
+            (ReleaseMode::Request, _) if step.is_sticky && self.subject.is_empty() => {
+                self.missed.truncate(MAX_LOTS - 1);
+                self.missed
+                    .push((*step, steps.mirror_id, steps.mirror_dir.clone()));
+                Group::Stable
+            }
             (ReleaseMode::Request, Some(age_ms)) => {
                 let subject = (step.is_sticky).then(|| step.subject(hash_of_subject(step.id, &self.subject)));
                 let group = subject.map_or_else(|| step.draw(counter.random.draw()), Subject::group);

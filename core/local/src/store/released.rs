@@ -72,7 +72,9 @@ impl Store {
     /// Names the user of the running unit of work, for the releases that follow users. Without a unit, this does nothing.
     pub fn set_subject(&self, subject: &[u8]) -> cfgstore_client::Result<()> {
         check_subject(subject)?;
-        subject.clone_into(&mut self.running_request().lots.lock().ignore_poison().subject);
+        let request = self.running_request();
+        let mut lots = request.lots.lock().ignore_poison();
+        lots.set_subject(subject, &mut request.counter.lock().ignore_poison());
         Ok(())
     }
 

@@ -124,11 +124,23 @@ impl Row {
 pub(super) fn encode<'a>(rows: &[Row], marks: &[RowMark], slot: &'a mut [u8; SLOT_BYTES]) -> &'a [u8] {
     let mut end = put_section(slot, 0, rows.len(), rows.iter().flat_map(Row::encode));
     if !marks.is_empty() {
-        let words =
-            |(series, (subject, trouble)): &RowMark| [*series, u64::from(subject.0) << 32 | *trouble as u64];
+        let words = |(series, (subject, trouble)): &RowMark| {
+            [
+                stored_series(*series, *trouble),
+                u64::from(subject.0) << 32 | *trouble as u64,
+            ]
+        };
         end = put_section(slot, end, marks.len(), marks.iter().flat_map(words));
     }
     &slot[..end]
+}
+
+/// Older publishers would read two kinds of marks as failed and slow. They skip a mark whose series has no row.
+fn stored_series(series: u64, trouble: Trouble) -> u64 {
+    match trouble {
+        Trouble::Failed | Trouble::Slow => series,
+        Trouble::None | Trouble::Late => !series,
+    }
 }
 
 /// Returns the end of the section.
@@ -158,12 +170,10 @@ pub(super) fn decode(slot: &[u8]) -> Option<Slot> {
         section::<MARK_BYTES>(&slot[HEAD_BYTES + rows.len() * ROW_BYTES..], MARKS).unwrap_or_default();
     let mark = |bytes: &[u8; MARK_BYTES]| {
         let [series, word] = [0, 1].map(|at| u64::from_le_bytes(bytes.as_chunks().0[at]));
+        let trouble = [Trouble::Failed, Trouble::Slow, Trouble::None, Trouble::Late][word as usize & 3];
         (
-            series,
-            (
-                Subject((word >> 32) as u32),
-                [Trouble::Failed, Trouble::Slow][word as usize & 1],
-            ),
+            stored_series(series, trouble),
+            (Subject((word >> 32) as u32), trouble),
         )
     };
     Some((

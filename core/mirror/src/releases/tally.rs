@@ -82,15 +82,21 @@ impl Tally {
     /// Records the group of the running request, which began at the [`boot_ms`](crate::boot_ms) `began_boot_ms`. Call
     /// it at the first read of a key of the release. A further call for the same step does nothing.
     pub fn draw(&mut self, step: &OnHost, group: Group, began_boot_ms: u64) {
-        self.open(step, group, None, began_boot_ms);
+        self.open(step, State::Open(group), None, began_boot_ms);
     }
 
     /// Like [`Tally::draw`], in a step that follows users.
     pub fn follow(&mut self, step: &OnHost, subject: Subject, began_boot_ms: u64) {
-        self.open(step, subject.group(), Some(subject), began_boot_ms);
+        self.open(step, State::Open(subject.group()), Some(subject), began_boot_ms);
     }
 
-    fn open(&mut self, step: &OnHost, group: Group, subject: Option<Subject>, began_boot_ms: u64) {
+    /// Records that the running request has set its subject too late for a step. The request is not counted.
+    pub fn note_late_subject(&mut self, step: &OnHost) {
+        self.open(step, State::Idle, None, 0);
+    }
+
+    /// With [`State::Idle`], the row only gets the mark of a late subject.
+    fn open(&mut self, step: &OnHost, state: State, subject: Option<Subject>, began_boot_ms: u64) {
         let id = StepId::from(step);
         let is_open = |row: &Row| matches!(row.state, State::Open(_));
         let known = (self.rows.iter()).position(|row| row.id == id && row.state != State::Retired);
@@ -109,12 +115,17 @@ impl Tally {
         let row = Row {
             series,
             id,
-            state: State::Open(group),
+            state,
             subject,
             slow_after_boot_ms: began_boot_ms.saturating_add(step.slow_ms),
             ended,
         };
-        self.rows.insert(0, row);
+        if state == State::Idle {
+            self.rows.insert(self.rows.partition_point(is_open), row);
+            add_mark(&mut self.marks, (series, (Subject(0), Trouble::Late)));
+        } else {
+            self.rows.insert(0, row);
+        }
         // The counters are totals, so the next write makes up for a failed one.
         let _ = self.write();
     }
@@ -159,14 +170,30 @@ fn close(row: &mut Row, marks: &mut Vec<RowMark>, has_failed: bool, is_slow: boo
     let Some(subject) = row.subject.take() else {
         return true;
     };
-    for (trouble, applies) in [(Trouble::Failed, has_failed), (Trouble::Slow, is_slow)] {
-        let mark = (row.series, (subject, trouble));
-        if applies && !marks.contains(&mark) {
-            marks.truncate(MARKS - 1);
-            marks.insert(0, mark);
+    for (trouble, applies) in [
+        (Trouble::Failed, has_failed),
+        (Trouble::Slow, is_slow),
+        (Trouble::None, !has_failed && !is_slow),
+    ] {
+        if applies {
+            add_mark(marks, (row.series, (subject, trouble)));
         }
     }
     true
+}
+
+fn add_mark(marks: &mut Vec<RowMark>, mark: RowMark) {
+    if marks.contains(&mark) {
+        return;
+    }
+    if marks.len() == MARKS {
+        // The many successes must not push out a failure before the publisher has read it.
+        let success = marks
+            .iter()
+            .rposition(|(_, (_, trouble))| *trouble == Trouble::None);
+        marks.remove(success.unwrap_or(MARKS - 1));
+    }
+    marks.insert(0, mark);
 }
 
 fn open(mirror_dir: &Path) -> io::Result<File> {

@@ -130,7 +130,10 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
     }
     assert_eq!(
         [scan(0), scan(0)],
-        [([4, 3, 0], vec![(1, Trouble::Failed)]), ([0; 3], vec![])]
+        [
+            ([4, 3, 0], vec![(3, Trouble::None), (1, Trouble::Failed)]),
+            ([0; 3], vec![])
+        ]
     );
     worker.follow(&step(1, 1), Subject(u32::MAX), 0);
     assert_eq!(scan(SLOW_MS + 1), ([0, 0, 1], vec![(u32::MAX, Trouble::Slow)]));
@@ -143,6 +146,15 @@ fn the_trouble_of_a_subject_is_also_a_mark() {
         worker.end(true);
     }
     assert_eq!(scan(0).1.len(), 39);
+    // Successes do not push out a failure, and a late subject leaves the other releases of its request counted.
+    for subject in 200..300 {
+        worker.follow(&step(1, 1), Subject(2 * subject + 1), NEVER);
+        worker.note_late_subject(&step(2, 1));
+        worker.end(subject == 200);
+    }
+    let (counts, marks) = scan(0);
+    assert_eq!(counts, [100, 1, 0]);
+    assert!(marks.contains(&(401, Trouble::Failed)) && marks.contains(&(0, Trouble::Late)));
 }
 
 #[test]

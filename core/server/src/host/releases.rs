@@ -164,7 +164,7 @@ impl Totals {
     fn to_wire(&self, shown: &Shown) -> Vec<ReleaseCounts> {
         let of_step = |(id, _): &(StepId, bool)| {
             let (tally, marks) = self.steps.get(id)?;
-            let [failed_subjects, slow_subjects] = marks.listed();
+            let [failed_subjects, slow_subjects, served_subjects] = marks.listed();
             Some(ReleaseCounts {
                 id: id.release,
                 step: id.step,
@@ -174,6 +174,8 @@ impl Totals {
                 canary_subjects: Some(counts_to_wire(marks.tally().canary)),
                 failed_subjects,
                 slow_subjects,
+                served_subjects,
+                has_late_subjects: marks.has_late(),
                 ..ReleaseCounts::default()
             })
         };

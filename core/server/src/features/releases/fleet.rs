@@ -136,12 +136,17 @@ impl Fleet {
         let (sum, hosts) = self.sum(id, step, |counts| tally(counts.stable, counts.canary));
         release.hosts = hosts;
         // Several hosts may have counted one subject, so those that they list are counted here instead.
-        let mut listed = Marks::default();
+        let (mut listed, mut has_late_subjects) = (Marks::default(), false);
         let (unlisted, _) = self.sum(id, step, |counts| {
             let (mut own, lists) = (
                 Marks::default(),
-                [&counts.failed_subjects[..], &counts.slow_subjects],
+                [
+                    &counts.failed_subjects[..],
+                    &counts.slow_subjects,
+                    &counts.served_subjects,
+                ],
             );
+            has_late_subjects |= counts.has_late_subjects;
             own.add_listed(lists);
             listed.add_listed(lists);
             tally(counts.stable_subjects, counts.canary_subjects).since(own.tally())
@@ -161,6 +166,8 @@ impl Fleet {
             overdue,
             subjects: unlisted + listed.tally(),
             listed: listed.tally(),
+            users: listed.users(),
+            has_late_subjects,
             ..Facts::default()
         };
         let silent = self.awaited(&facts).filter(|entry| !self.is_alive(entry, ALIVE));

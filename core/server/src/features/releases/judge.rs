@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_releases::Group;
-use cfgstore_releases::judge::{CEILING_PERIOD, Tally, Verdict};
+use cfgstore_releases::judge::{CEILING_PERIOD, Counts, Tally, Verdict};
 use cfgstore_replica::Mandate;
 use cfgstore_store::{Caller, State};
 use tonic::{Code, Status};
@@ -29,6 +29,7 @@ struct Window {
     step: usize,
     /// The oldest is the last one from before the period. A new leader begins with zeros, so it counts the whole step.
     samples: VecDeque<(Instant, Tally)>,
+    best_stable: Counts,
     /// Since when canary requests have been overdue, while the number of the ended ones has stayed at this value.
     stall: Option<(Instant, u64)>,
     /// Since when the step has had its time and its requests. Every host must report after that.
@@ -44,6 +45,7 @@ impl Window {
         Window {
             step,
             samples,
+            best_stable: Counts::default(),
             stall: None,
             ready: None,
             checked_auth: 0,
@@ -65,6 +67,7 @@ impl Window {
         if step != self.step {
             *self = Window::new(step, now);
         }
+        self.best_stable = self.best_stable.healthier(sum.stable);
         self.samples.push_back((now, sum));
         while self
             .samples
@@ -146,6 +149,7 @@ fn decide(releases: &Releases, state: &State, id: i64, window: &mut Window) -> R
     let mut facts = fleet.observe(id, &mut release, &plan);
     let sum = facts.steps.last().map(|(_, sum)| *sum).unwrap_or_default();
     facts.recent = window.add(facts.steps.len(), facts.counted(), fleet.now);
+    facts.best_stable = window.best_stable;
     facts.stalled = window.stalled(
         facts.overdue[Group::Canary as usize] > 0,
         sum.canary.requests,
@@ -204,8 +208,6 @@ async fn enact(releases: &Releases, mandate: Mandate, decision: Option<Plan>) ->
 
 #[cfg(test)]
 mod tests {
-    use cfgstore_releases::judge::Counts;
-
     use super::*;
 
     #[test]

@@ -33,7 +33,8 @@ export function Judge({ set: { state, release } }: { set: Released }) {
       <Evidence label="Evidence of more slow requests" evidence={release.evidence_of_slowness} />
       <small>
         The judge withdraws when a bar is full, or when at least 20 requests and more than{" "}
-        {formatPercent(100 * (plan?.max_errors ?? 0))} of either group fail in a minute. A request is slow after{" "}
+        {formatPercent(100 * (plan?.max_errors ?? 0))} of either group fail in a minute, unless the change repairs
+        those failures. A request is slow after{" "}
         {showDuration(Number(plan?.slow_ms))}.
         {isRunning &&
           !hasLot(steps.at(-1)?.target) &&
