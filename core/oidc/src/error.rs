@@ -15,6 +15,12 @@ pub enum Error {
     /// The ID token did not pass a check.
     #[error("the identity provider's token is not valid: {0}; try again, or tell an administrator")]
     InvalidToken(String),
+    /// The provider has only referred to the groups, so they are unknown.
+    #[error(
+        "you are in too many groups for the identity provider to send them (group overage); ask an administrator to \
+         have it send only the groups that are assigned to this application, or to use application roles"
+    )]
+    GroupOverage,
 }
 
 /// Describes an error with its sources, in which the library has the details.

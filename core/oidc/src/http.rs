@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use openidconnect::http::header::HOST;
 use openidconnect::url::{Host, Position, Url};
 use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
+use serde_json::{Value, json};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -52,6 +53,30 @@ impl<'a> AsyncHttpClient<'a> for Http {
                 Err(_) => format!("no response within {TIMEOUT:?}"),
             };
             Err(Failure(format!("{url}: {cause}")))
+        })
+    }
+}
+
+/// The client for the token endpoint. It drops the fields that a login does not use, because the library refuses a
+/// whole response for the form of one, such as `expires_in` as a string.
+pub(crate) struct OnlyTokens<'h>(pub &'h Http);
+
+impl<'a> AsyncHttpClient<'a> for OnlyTokens<'_> {
+    type Error = Failure;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, Failure>> + Send + 'a>>;
+
+    fn call(&'a self, request: HttpRequest) -> Self::Future {
+        let response = self.0.call(request);
+        Box::pin(async move {
+            let mut response = response.await?;
+            if response.status().is_success()
+                && let Ok(all) = serde_json::from_slice::<Value>(response.body())
+            {
+                let (access, id) = (&all["access_token"], &all["id_token"]);
+                let used = json!({ "token_type": "Bearer", "access_token": access, "id_token": id });
+                *response.body_mut() = used.to_string().into();
+            }
+            Ok(response)
         })
     }
 }

@@ -7,17 +7,18 @@
 //! `client_secret_basic`, or as `client_secret_post` if the provider does not offer that.
 //!
 //! The person's name is the claim `name`, or else `preferred_username` or `email`. The server keeps at most 64 letters,
-//! digits, spaces and `@.-_+'` of it, and writes it to the audit log as `local_user`.
+//! marks, digits, spaces and `@.-_+'` of it, and writes it to the audit log as `local_user`.
 
 #![forbid(unsafe_code)]
 
+mod claims;
 mod discovery;
 mod error;
 mod http;
 mod id_token;
 mod provider;
 
+pub use claims::Identity;
 pub use error::Error;
 pub use http::protected_url;
-pub use id_token::Identity;
 pub use provider::{Callback, Provider, Settings, Started};

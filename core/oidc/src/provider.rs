@@ -3,19 +3,23 @@
 use std::time::Duration;
 
 use cfgstore_tls::Connector;
-use openidconnect::core::{CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreProviderMetadata};
+use openidconnect::core::{
+    CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreGenderClaim, CoreProviderMetadata,
+};
 use openidconnect::{
-    AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
-    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier,
-    RedirectUrl, RequestTokenError, Scope,
+    AccessToken, AuthType, AuthorizationCode, ClaimsVerificationError, ClientId, ClientSecret, CsrfToken,
+    EndpointMaybeSet, EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse, PkceCodeChallenge,
+    PkceCodeVerifier, RedirectUrl, RequestTokenError, Scope, SubjectIdentifier, UserInfoClaims,
+    UserInfoError,
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
+use crate::claims::{Claims, Identity, OtherClaims};
 use crate::discovery::{Discovery, PAUSE};
 use crate::error::{Error, cause, shortened};
-use crate::http::{Http, protected_url};
-use crate::id_token::{self, IdToken, Identity};
+use crate::http::{Http, OnlyTokens, protected_url};
+use crate::id_token::{self, IdToken};
 
 /// A key that the provider has withdrawn is accepted for at most this time.
 const MAX_KEY_AGE: Duration = Duration::from_secs(60);
@@ -42,8 +46,10 @@ pub struct Settings {
     pub redirect_url: String,
     /// The scopes besides `openid`.
     pub scopes: Vec<String>,
-    /// The claim of the ID token that has the groups.
+    /// The name or path of the claim that has the groups.
     pub groups_claim: String,
+    /// The audiences that an ID token may have besides the client.
+    pub trusted_audiences: Vec<String>,
     /// Verifies the provider's certificate.
     pub tls: Connector,
 }
@@ -76,6 +82,7 @@ pub struct Provider {
     redirect_url: RedirectUrl,
     scopes: Vec<Scope>,
     groups_claim: String,
+    trusted_audiences: Vec<String>,
     http: Http,
     discovery: Discovery,
     exchanges: Semaphore,
@@ -91,6 +98,7 @@ impl Provider {
             redirect_url: RedirectUrl::new(settings.redirect_url)?,
             scopes: scopes.map(Scope::new).collect(),
             groups_claim: settings.groups_claim,
+            trusted_audiences: settings.trusted_audiences,
             http: Http(settings.tls),
             discovery: Discovery::new(IssuerUrl::new(settings.issuer)?),
             exchanges: Semaphore::new(MAX_EXCHANGES),
@@ -124,19 +132,19 @@ impl Provider {
         })
     }
 
-    /// Exchanges the code for an ID token, and checks that.
+    /// Exchanges the code for an ID token, and checks that. UserInfo supplies only what the token lacks.
     pub async fn finish(&self, callback: Callback) -> Result<Identity, Error> {
         let busy = |_| Error::Unavailable(format!("{MAX_EXCHANGES} logins are waiting for it"));
         let _turn = self.exchanges.try_acquire().map_err(busy)?;
         let metadata = self.discovery.get(&self.http, MAX_KEY_AGE).await?;
-        let token = self.exchange(&metadata, callback.code, callback.verifier).await?;
+        let (token, access_token) = self.exchange(&metadata, callback.code, callback.verifier).await?;
         let verify = |metadata: &CoreProviderMetadata| {
             id_token::verify(
                 &token,
                 metadata,
                 &self.client_id,
                 &callback.nonce,
-                &self.groups_claim,
+                &self.trusted_audiences,
             )
         };
         let verified = match verify(&metadata) {
@@ -146,7 +154,61 @@ impl Provider {
             }
             verified => verified,
         };
-        verified.map_err(|error| Error::InvalidToken(cause(&error)))
+        let verified = verified.map_err(|error| {
+            Error::InvalidToken(match error {
+                ClaimsVerificationError::InvalidAudience(_) => {
+                    format!(
+                        "{} (see --oidc-client-id and --oidc-trusted-audience)",
+                        cause(&error)
+                    )
+                }
+                _ => cause(&error),
+            })
+        })?;
+        let own = Claims::read(&verified, verified.additional_claims(), &self.groups_claim);
+        let mut more = Claims::default();
+        if own.groups.is_none() || own.name.is_none() {
+            match self.user_info(access_token, verified.subject()).await {
+                Ok(claims) => more = claims,
+                // Unknown groups must not count as none, which would revoke the person's roles.
+                Err(error) if own.groups.is_none() && !own.has_overage => return Err(error),
+                Err(error) => tracing::warn!(reason = error.to_string(), "cannot use UserInfo"),
+            }
+        }
+        let groups = own.groups.or(more.groups);
+        if groups.is_none() && (own.has_overage || more.has_overage) {
+            return Err(Error::GroupOverage);
+        }
+        Ok(Identity {
+            subject: verified.subject().as_str().to_owned(),
+            name: own.name.or(more.name).unwrap_or_default(),
+            groups,
+        })
+    }
+
+    async fn user_info(&self, token: AccessToken, subject: &SubjectIdentifier) -> Result<Claims, Error> {
+        let client = self.client(&*self.discovery.get(&self.http, MAX_KEY_AGE).await?);
+        // A provider need not have the endpoint.
+        let Ok(request) = client.user_info(token, Some(subject.clone())) else {
+            return Ok(Claims::default());
+        };
+        let response = request.request_async(&self.http).await;
+        let claims: UserInfoClaims<OtherClaims, CoreGenderClaim> = response.map_err(|error| {
+            let text = format!(
+                "the ID token lacks a claim, and UserInfo failed: {}",
+                cause(&error)
+            );
+            match error {
+                UserInfoError::ClaimsVerification(_) => Error::InvalidToken(text),
+                UserInfoError::Response(status, ..) => Error::Unavailable(format!("{text} ({status})")),
+                _ => Error::Unavailable(text),
+            }
+        })?;
+        Ok(Claims::read(
+            &claims,
+            claims.additional_claims(),
+            &self.groups_claim,
+        ))
     }
 
     async fn exchange(
@@ -154,13 +216,13 @@ impl Provider {
         metadata: &CoreProviderMetadata,
         code: String,
         verifier: PkceCodeVerifier,
-    ) -> Result<IdToken, Error> {
+    ) -> Result<(IdToken, AccessToken), Error> {
         let client = self.client(metadata);
         let request = client.exchange_code(AuthorizationCode::new(code));
         let request = request.map_err(|error| Error::Unavailable(cause(&error)))?;
         let response = request
             .set_pkce_verifier(verifier)
-            .request_async(&self.http)
+            .request_async(&OnlyTokens(&self.http))
             .await;
         let response = response.map_err(|error| match &error {
             RequestTokenError::ServerResponse(refusal) => Error::Refused(shortened(&refusal.to_string())),
@@ -178,7 +240,8 @@ impl Provider {
             .id_token()
             .ok_or_else(missing)?
             .to_string();
-        text.parse().map_err(|error| Error::InvalidToken(cause(&error)))
+        let token = text.parse().map_err(|error| Error::InvalidToken(cause(&error)))?;
+        Ok((token, response.access_token().clone()))
     }
 
     fn client(&self, metadata: &CoreProviderMetadata) -> Client {

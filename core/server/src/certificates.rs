@@ -21,6 +21,7 @@ pub(crate) struct Certificates {
     /// Serves clients or metrics.
     pub client: Option<ServerTls>,
     pub peer: Option<ServerTls>,
+    pub console: Option<ServerTls>,
     /// Has the files with which an agent connects to the members.
     pub agent: Option<Connector>,
 }
@@ -61,6 +62,7 @@ impl Certificates {
     fn entries(&self) -> Vec<Entry> {
         let client = self.client.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let peer = self.peer.as_ref().map(ServerTls::expiries).unwrap_or_default();
+        let console = self.console.as_ref().map(ServerTls::expiries).unwrap_or_default();
         let agent = self.agent.as_ref().map(Connector::expiries).unwrap_or_default();
         let all = [
             (
@@ -80,6 +82,11 @@ impl Certificates {
                 "peer_ca",
                 "an authority in --peer-trusted-ca-file",
                 peer.authority,
+            ),
+            (
+                "console",
+                "the certificate in --console-cert-file",
+                console.identity,
             ),
             ("agent", "the agent's certificate in --cert", agent.identity),
             (

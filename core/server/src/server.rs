@@ -101,6 +101,7 @@ impl Server {
         let certificates = Certificates {
             client: listeners.tls.clone(),
             peer: member_config.peer_tls.clone(),
+            console: config.console_tls.clone(),
             agent: None,
         }
         .monitored();

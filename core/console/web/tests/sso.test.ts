@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
+import { once as event } from "node:events";
 import { readFileSync } from "node:fs";
+import { get } from "node:https";
+import { text } from "node:stream/consumers";
 import { setTimeout as pause } from "node:timers/promises";
 import { button, editor, gone, MARKUP, save, sees, storage, write } from "./controls";
 import { base64, go, logIn, passwordOf, type Task, temporaryDirectory, test, until } from "./harness";
-import { built, Process } from "./harness/processes";
+import { built, freePort, Process } from "./harness/processes";
 import { DISCOVERY, type Login, newKey, Provider } from "./sso/provider";
 import { file, type Member, members, propose } from "./sso/site";
 
@@ -69,6 +72,14 @@ test("a person logs in, returns to the screen, and is named", OWN, async (task) 
   await go(page, `/changes?id=${id}`);
   await sees(page, `by ${ALICE}`);
   await sees(page, "Approved by Bob O'Neil (oidc:b/2).");
+
+  await member.admin("auth/user/grant", { user: "oidc:a1", role: "root" });
+  await go(page, "/access?q=neil");
+  await page.reload();
+  await page.getByRole("link", { name: "Bob O'Neil (oidc:b/2)" }).click();
+  await sees(page, "User Bob O'Neil (oidc:b/2)");
+  await member.admin("auth/user/delete", { name: "oidc:b/2" });
+  assert.equal((await member.admin("kv/range", { key: base64("/_cfgstore/name/oidc:b/2") })).kvs, undefined);
 });
 
 test("the page explains a refusal, and a password still works", OWN, async (task) => {
@@ -242,6 +253,66 @@ test("roles follow the groups", OWN, async (task) => {
   assert.equal((await member.call(await signOn(BOB), "kv/deleterange", { key: PUT.key })).deleted, "1");
 });
 
+test("UserInfo supplies what the token lacks, and unknown groups change no role", OWN, async (task) => {
+  const { provider, member, begin, signOn, roles } = await setUp(task, ["--oidc-trusted-audience=project"]);
+  const [bare, userInfo] = [{ groups: undefined, name: undefined }, { groups: BOTH, name: "Ann" }];
+  await signOn({ claims: { aud: ["console", "project"] }, tokens: { expires_in: "3600", scope: ["openid"] } });
+  assert.ok(!provider.requests.includes("/userinfo"));
+  for (const aud of ["project", ["console", "project", "other"]]) {
+    await assert.rejects(signOn({ claims: { aud } }), /401 .*--oidc-trusted-audience/);
+  }
+  const { author } = await member.ask("console/sso/finish", await begin({ claims: { name: undefined }, userInfo }));
+  assert.deepEqual([author, await roles()], ["oidc:a1/Ann", ["authors"]]);
+  await assert.rejects(signOn({ claims: { ...bare, groups: [] }, userInfo }), /403 none of your groups/);
+
+  await signOn({ claims: bare, userInfo });
+  await assert.rejects(signOn({ claims: bare, userInfo: { sub: "other", groups: [] } }), /401 .*UserInfo.*Invalid subject/);
+  for (const overage of [{ _claim_names: { groups: "src1" } }, { hasgroups: true }]) {
+    await assert.rejects(signOn({ claims: { ...bare, ...overage } }), /403 .*too many groups/);
+  }
+  provider.faults = { "/userinfo": (response) => response.writeHead(500).end() };
+  await assert.rejects(signOn({ claims: bare }), /503 .*UserInfo failed.*500/);
+  assert.deepEqual(await roles(), ["authors", "leads"]);
+  await signOn({ claims: { name: undefined } });
+});
+
+test("roles come from a verified address, the subject or a nested claim, but not from the profile", OWN, async (task) => {
+  const email = "ann@example.com";
+  const verified = { email, email_verified: true };
+  const unverified = [
+    { claims: { email } },
+    { claims: { email, email_verified: "false" }, userInfo: verified },
+    { claims: { email }, userInfo: { ...verified, email: "bob@example.com" } },
+  ];
+  const cases: [claim: string, admitted: Login[], refused: Login[]][] = [
+    ["email", [{ claims: verified }, { claims: { email }, userInfo: verified }], unverified],
+    ["sub", [{ claims: { sub: email } }], [{}]],
+    ["a.b.c", [{ claims: { "a.b": { c: [email] } } }], [{ claims: { "a.b.c": [], a: { b: { c: email } } } }]],
+    ["a.b.*", [{ userInfo: { a: { b: { [email]: {} } } } }], [{ claims: { a: 1 } }]],
+    ["nickname", [], [{ claims: { nickname: email }, userInfo: { nickname: email } }]],
+  ];
+  for (const [claim, admitted, refused] of cases) {
+    const { signOn } = await setUp(task, [`--oidc-groups-claim=${claim}`, `--oidc-role=${email}=leads`]);
+    for (const login of admitted) await signOn(login);
+    for (const login of refused) await assert.rejects(signOn(login), /403 none of your groups/);
+  }
+});
+
+test("the console has a certificate of its own, whose expiry is monitored", OWN, async (task) => {
+  const [flags, sites] = [[] as string[], [] as { url: string; ca: Buffer }[]];
+  for (const [kind, prefix] of Object.entries({ console: "console-", client: "" })) {
+    const [tls, url] = [temporaryDirectory(), `https://127.0.0.1:${await freePort()}`];
+    await new Process(built("cfgctl"), ["tls", "init", `--dir=${tls}`, "--member=a=127.0.0.1"]).output();
+    flags.push(`--listen-${kind}-urls=${url}`, `--${prefix}cert-file=${tls}/a.crt`, `--${prefix}key-file=${tls}/a.key`);
+    sites.push({ url: url + (prefix ? "/console/info" : "/metrics"), ca: readFileSync(`${tls}/ca.crt`) });
+  }
+  const [{ server }] = await members("https://127.0.0.1", flags);
+  task.defer(() => server.kill());
+  await server.start();
+  const pages = sites.map(async ({ url, ca }) => text((await event(get(url, { ca, agent: false }), "response"))[0]));
+  assert.match((await Promise.all(pages))[1], /certificate="console"/);
+});
+
 test("a person gets no password, and no user that has one", OWN, async (task) => {
   const { member, signOn, roles } = await setUp(task);
   const own = { name: "oidc:a1", password: "mine" };
@@ -274,6 +345,8 @@ test("a name decides nothing, and imitates nobody", OWN, async (task) => {
   const names: [object, string][] = [
     [{ name: "root (oidc:b/2),\u001b[2J\u202e\u3164\n x" }, "root oidcb22J x"],
     [{ name: "é".repeat(500) }, "é".repeat(64)],
+    ...["लक्ष्मी ज़ैदी", "น้ำผึ้ง", "Jose\u0301", "علی\u200cرضا"].map((name): [object, string] => [{ name }, name]),
+    [{ name: `\u0301a${"\u0301".repeat(50)}` }, `a${"\u0301".repeat(6)}`],
     [{ name: " ", preferred_username: "alice" }, "alice"],
     [{ name: undefined, email: "alice@example.com" }, "alice@example.com"],
     [{ name: undefined }, "unnamed"],
@@ -338,6 +411,7 @@ test("a mistake in the flags is named at the start", OWN, async ({ defer }) => {
     ["--oidc-role=leads", /--oidc-role.* is not GROUP=ROLE/],
     [`--oidc-client-secret-file=${file("\n")}`, /--oidc-client-secret-file.* is empty/],
     [`--oidc-ca-file=${file("text")}`, /--oidc-ca-file/],
+    ["--console-cert-file=web.crt", /--console-key-file.* must be set together/],
     ["--auth-token=", /single sign-on needs tokens/],
   ];
   for (const [flag, message] of cases) {

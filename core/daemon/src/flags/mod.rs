@@ -258,9 +258,10 @@ impl Flags {
     pub fn listeners(&self) -> Result<Vec<Box<dyn Listener>>, StartError> {
         let mut listeners = self.services.listeners()?;
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
+        let identity = self.tls.for_console(&urls)?;
         let sso = self.oidc.read(!urls.is_empty())?;
         if !urls.is_empty() {
-            listeners.push(Box::new(ConsoleListener::new(urls, sso)?));
+            listeners.push(Box::new(ConsoleListener::new(urls, identity, sso)?));
         }
         listeners.push(Box::<ZooKeeperListener>::default());
         Ok(listeners)

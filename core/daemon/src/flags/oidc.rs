@@ -23,8 +23,7 @@ pub(super) struct OidcFlags {
     /// The OpenID Connect provider at which people log in to the console, exactly as it names itself
     ///
     /// Requests to it need https, except on loopback, and use no proxy or redirect. Its ID tokens must be
-    /// unencrypted, be signed with the RS or PS family, ES256, ES384 or `EdDSA`, and have the client as their only
-    /// audience.
+    /// unencrypted, and be signed with the RS or PS family, ES256, ES384 or `EdDSA`.
     #[arg(long, value_name = "URL")]
     oidc_issuer: Option<String>,
     /// The console's client id at the provider
@@ -43,10 +42,17 @@ pub(super) struct OidcFlags {
     /// is left out, with a warning in the log.
     #[arg(long, value_delimiter = ';', value_name = "GROUP=ROLE")]
     oidc_role: Vec<String>,
-    /// The claim of the ID token that has the groups, as a list or one string. Use only a claim that people
-    /// cannot edit [default: groups]
+    /// The claim that has the groups, as a list or one string. Use only a claim that people cannot edit
+    /// [default: groups]
+    ///
+    /// If the ID token lacks it, the member asks the UserInfo endpoint. Dots lead into a nested claim, as in
+    /// `realm_access.roles`, and a final `.*` takes the keys of an object. With `email` or `sub`, a person's only group
+    /// is their verified e-mail address or their subject. Other claims of the profile are never used.
     #[arg(long, value_name = "NAME")]
     oidc_groups_claim: Option<String>,
+    /// Audiences that an ID token may have besides the client, such as the project's id at Zitadel
+    #[arg(long, value_delimiter = ',', value_name = "IDS")]
+    oidc_trusted_audience: Vec<String>,
     /// Scopes to request besides openid. Dex and Okta also need groups [default: profile,email]
     #[arg(long, value_name = "SCOPES")]
     oidc_scopes: Option<String>,
@@ -92,6 +98,7 @@ impl OidcFlags {
             redirect_url,
             scopes: scopes.split_whitespace().map(str::to_owned).collect(),
             groups_claim: given(&self.oidc_groups_claim).unwrap_or("groups").to_owned(),
+            trusted_audiences: listed(&self.oidc_trusted_audience),
             tls: tls.map_err(|error| StartError::config("--oidc-ca-file", error.to_string()))?,
         });
         let provider = provider.map_err(|error| StartError::config(ISSUER, error.to_string()))?;

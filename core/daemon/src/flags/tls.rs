@@ -41,6 +41,12 @@ pub(super) struct TlsFlags {
     /// that folder and restart the member.
     #[arg(long, switch = false, help_heading = "TLS")]
     auto_tls: bool,
+    /// Certificate for --listen-console-urls alone, such as one that browsers trust [default: --cert-file]
+    #[arg(long, value_name = "FILE", help_heading = "TLS")]
+    console_cert_file: Option<String>,
+    /// Private key of --console-cert-file
+    #[arg(long, value_name = "FILE", help_heading = "TLS")]
+    console_key_file: Option<String>,
 
     /// Certificate for the connections between members. It must allow both server and client authentication
     #[arg(long, value_name = "FILE", help_heading = "TLS")]
@@ -113,6 +119,18 @@ impl TlsFlags {
             cert_auth: self.client_cert_auth,
             self_signed_years: self.self_signed_years(self.auto_tls)?,
         })
+    }
+
+    pub fn for_console(&self, urls: &[ListenAddress]) -> Result<Option<KeyFiles>, StartError> {
+        let flags = "--console-cert-file and --console-key-file";
+        let files = key_files(flags, &self.console_cert_file, &self.console_key_file)?;
+        if files.is_some() && !urls.iter().any(ListenAddress::is_tls) {
+            return Err(StartError::config(
+                flags,
+                "need an https:// address in --listen-console-urls",
+            ));
+        }
+        Ok(files)
     }
 
     pub fn for_peers(&self) -> Result<TlsConfig, StartError> {

@@ -10,7 +10,7 @@ use cfgstore_gateway::{Gateway, response};
 use cfgstore_server::{
     Channel, Config, Host, ListenAddress, Listener, Port, Socket, StartError, Stream, TokenKind,
 };
-use cfgstore_tls::ServerTls;
+use cfgstore_tls::{KeyFiles, ServerTls};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tonic::Status;
@@ -28,13 +28,18 @@ const NO_USERS: &str = "a member serves the console only while authentication is
 pub(crate) struct ConsoleListener {
     urls: Vec<ListenAddress>,
     page: Arc<Page>,
+    identity: Option<KeyFiles>,
     tls: Option<ServerTls>,
     sso: Option<Arc<SingleSignOn>>,
 }
 
 impl ConsoleListener {
     /// Fails if passwords would cross a network in plain text, or if the program has no page.
-    pub fn new(urls: Vec<ListenAddress>, sso: Option<SingleSignOn>) -> Result<ConsoleListener, StartError> {
+    pub fn new(
+        urls: Vec<ListenAddress>,
+        identity: Option<KeyFiles>,
+        sso: Option<SingleSignOn>,
+    ) -> Result<ConsoleListener, StartError> {
         for url in &urls {
             let problem = match url {
                 ListenAddress::TcpTls(_) => continue,
@@ -49,6 +54,7 @@ impl ConsoleListener {
         Ok(ConsoleListener {
             urls,
             page,
+            identity,
             tls: None,
             sso: sso.map(Arc::new),
         })
@@ -66,7 +72,7 @@ impl Listener for ConsoleListener {
                 let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
                 return Err(StartError::config("--auth-token", reason));
             }
-            self.tls = config.start_browser_tls(FLAG, &self.urls)?;
+            self.tls = config.start_browser_tls(FLAG, &self.urls, self.identity.as_ref())?;
             let ports = Port::bind_all(&mut self.urls).await;
             ports.map_err(|error| error.caused_by(FLAG))
         })

@@ -46,6 +46,9 @@ impl SingleSignOn {
         let roles = self.roles.iter().filter(|(group, _)| is_in(group));
         // An administrator needs the exact names, which may have a slash or be ids.
         let found = match groups {
+            None | Some([]) if self.provider.groups_claim() == "email" => {
+                "no verified e-mail address".to_owned()
+            }
             None => format!("no claim {:?}", self.provider.groups_claim()),
             Some(all) if all.len() > MAX_GROUPS_SHOWN => format!("{} groups", all.len()),
             Some(all) => format!("the groups {all:?}"),
@@ -64,6 +67,7 @@ impl SingleSignOn {
 fn status(error: Error) -> Status {
     match error {
         Error::Unavailable(_) => Status::unavailable(error.to_string()),
+        Error::GroupOverage => Status::permission_denied(error.to_string()),
         Error::Refused(_) | Error::InvalidToken(_) => Status::unauthenticated(error.to_string()),
     }
 }

@@ -136,6 +136,7 @@ impl Agent {
         let certificates = Certificates {
             client: listeners.tls.clone(),
             peer: None,
+            console: None,
             agent: config.load_tls()?,
         }
         .monitored();

@@ -100,6 +100,8 @@ pub struct Config {
     pub services: ServicesConfig,
     /// TLS for `listen`, `listen_http`, `listen_metrics` and `zookeeper`.
     pub client_tls: TlsConfig,
+    /// The console's own certificate, once [`Config::start_browser_tls`] has loaded it. Its expiry is monitored.
+    pub console_tls: Option<cfgstore_tls::ServerTls>,
 
     /// Addresses to listen on for other members; none by default.
     pub listen_peers: Vec<SocketAddr>,
@@ -216,6 +218,7 @@ impl Config {
             zookeeper: ZooKeeperConfig::default(),
             services: ServicesConfig::default(),
             client_tls: TlsConfig::default(),
+            console_tls: None,
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
             listen_peers_tls: Vec::new(),

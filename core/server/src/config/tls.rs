@@ -142,28 +142,33 @@ impl Config {
         self.client_tls.start("client", &self.data_dir, &urls).map(Some)
     }
 
-    /// Loads the certificate for clients, if `urls` need it. The handshakes ask for no client certificate.
+    /// Loads `identity`, or else the certificate for clients, if an address needs one. The handshakes ask for no client
+    /// certificate.
     pub fn start_browser_tls(
-        &self,
+        &mut self,
         setting: &'static str,
         addresses: &[ListenAddress],
+        identity: Option<&KeyFiles>,
     ) -> Result<Option<ServerTls>, StartError> {
         let Some(url) = addresses.iter().find(|address| address.is_tls()) else {
             return Ok(None);
         };
         let own = &self.client_tls.settings;
         // Nobody can verify the certificate of --auto-tls, so it would not protect a password.
-        if own.identity.is_none() {
-            let reason = format!("{url} needs a certificate: set --cert-file and --key-file");
+        if own.identity.is_none() && identity.is_none() {
+            let reason = format!(
+                "{url} needs a certificate: set --console-cert-file and --console-key-file, or --cert-file and --key-file"
+            );
             return Err(StartError::config(setting, reason));
         }
         let settings = ServerSettings {
-            identity: own.identity.clone(),
+            identity: identity.or(own.identity.as_ref()).cloned(),
             protocol: own.protocol.clone(),
             ..ServerSettings::default()
         };
-        let tls = ServerTls::start("console", settings);
-        tls.map(Some).map_err(|error| StartError::Tls(error.into()))
+        let tls = ServerTls::start("console", settings).map_err(|error| StartError::Tls(error.into()))?;
+        self.console_tls = identity.map(|_| tls.clone());
+        Ok(Some(tls))
     }
 
     /// Loads the certificates for other members. During a change to TLS, a member needs them to connect even

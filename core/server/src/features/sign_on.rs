@@ -3,10 +3,12 @@
 //! The user is stored, because the store checks an approver's roles at the publication. It never has a password, and
 //! the store adds none to such a user.
 
+pub(crate) mod names;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cfgstore_common::person::{USER_PREFIX, plain_name};
+use cfgstore_common::person::USER_PREFIX;
 use cfgstore_store::{Auth, AuthCommand, Caller, Command, ROOT};
 use tonic::{Code, Status};
 
@@ -95,7 +97,7 @@ impl SignOn {
 async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Session, Status> {
     let (user, name) = (
         format!("{USER_PREFIX}{}", person.subject),
-        plain_name(&person.name),
+        names::plain(&person.name),
     );
     (caller.user, caller.local_user) = (Some(user.clone()), Some(name.clone()));
     ctx.linearizable().await?;
@@ -114,6 +116,7 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
             ),
         }));
     }
+    names::store(ctx, &user, Some(&name)).await;
     let (tokens, author) = (&ctx.auth.tokens, format!("{user}/{name}"));
     let token = tokens
         .issue(auth.token_secret(), &user, Some(name), auth.revision())

@@ -11,7 +11,7 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
-use crate::features::change_sets;
+use crate::features::{change_sets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 
@@ -175,6 +175,7 @@ impl Auth {
     ) -> Reply<pb::AuthUserDeleteResponse> {
         let name = request.get_ref().name.clone();
         let header = self.change(&request, AuthCommand::UserDelete { name }).await?;
+        sign_on::names::store(&self.0, &request.get_ref().name, None).await;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 

@@ -21,6 +21,10 @@ export function newKey(alg: "RS256" | "ES256" = "ES256", kid: string = randomUUI
 export interface Login {
   /** Adds to the claims of the ID token, or replaces them. */
   claims?: object;
+  /** Adds to the response of UserInfo. */
+  userInfo?: object;
+  /** Adds to the response of the token endpoint. */
+  tokens?: object;
   /** The default is the first of the listed keys. */
   key?: ReturnType<typeof newKey>;
   /** Replaces the algorithm of the key. */
@@ -39,6 +43,7 @@ export class Provider {
   faults: Record<string, (response: http.ServerResponse) => void> = {};
   readonly requests: string[] = [];
   private readonly codes = new Map<string, Login & { asked: URLSearchParams }>();
+  private readonly userInfo = new Map<string | undefined, object>();
   private readonly server: http.Server;
   readonly issuer: string;
 
@@ -85,6 +90,7 @@ export class Provider {
         issuer: this.issuer,
         authorization_endpoint: `${this.issuer}/authorize`,
         token_endpoint: `${this.issuer}/token`,
+        userinfo_endpoint: `${this.issuer}/userinfo`,
         jwks_uri: `${this.issuer}/keys`,
         response_types_supported: ["code"],
         subject_types_supported: ["public"],
@@ -101,6 +107,10 @@ export class Provider {
       const query = new URLSearchParams({ ...own, ...this.browser.returned });
       return void response.writeHead(302, { Location: `${searchParams.get("redirect_uri")}?${query}` }).end();
     }
+    if (pathname === "/userinfo") {
+      const claims = this.userInfo.get(request.headers.authorization);
+      return json(claims ?? {}, claims ? 200 : 401);
+    }
     const form = new URLSearchParams(await text(request));
     if (!this.isClient(request, form)) return json({ error: "invalid_client" }, 401);
     const login = this.codes.get(form.get("code") ?? "");
@@ -109,7 +119,9 @@ export class Provider {
     if (login?.asked.get("code_challenge") !== challenge || login.asked.get("redirect_uri") !== form.get("redirect_uri")) {
       return json({ error: "invalid_grant" }, 400);
     }
-    json({ access_token: "unused", token_type: "Bearer", id_token: this.idToken(login, login.asked.get("nonce")) });
+    const [access_token, id_token] = [randomUUID(), this.idToken(login, login.asked.get("nonce"))];
+    this.userInfo.set(`Bearer ${access_token}`, { sub: "a1", ...login.userInfo });
+    json({ access_token, token_type: "Bearer", id_token, ...login.tokens });
   }
 
   private isClient(request: http.IncomingMessage, form: URLSearchParams): boolean {

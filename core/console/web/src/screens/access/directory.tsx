@@ -5,6 +5,7 @@ import { useLoad, useSettled } from "../../state/load";
 import { href, route, setQuery } from "../../state/router";
 import { Button, Card, Empty, Loaded, Table, TextField } from "../../ui";
 import { POLLED } from "../rules/rule-list";
+import { userLabels } from "./names";
 
 /** Each row costs a call. */
 const MAX_ROWS = 50;
@@ -24,10 +25,11 @@ export function Directory({ kind, children, list, detailTitle, detail, onAdd }: 
   const typed = route.value.query.q ?? "";
   const filter = useSettled(typed.toLowerCase(), 200);
   async function read(signal: AbortSignal) {
-    const names = (await list(signal)).filter((name) => name.toLowerCase().includes(filter));
+    const label = kind === "user" ? await userLabels(signal) : String;
+    const names = (await list(signal)).filter((name) => label(name).toLowerCase().includes(filter));
     const rows = names.slice(0, MAX_ROWS).map((name) =>
       detail(name, signal).then(
-        (content) => [{ name, content }],
+        (content) => [{ name, label: label(name), content }],
         // Somebody has deleted it since the listing.
         (error) => (hasCode(error, Code.FailedPrecondition) ? [] : Promise.reject(error)),
       ),
@@ -52,7 +54,7 @@ export function Directory({ kind, children, list, detailTitle, detail, onAdd }: 
                 rows={rows}
                 rowKey={({ name }) => name}
                 columns={[
-                  { title: "Name", cell: ({ name }) => <a href={href("access", { [kind]: name })}>{name}</a> },
+                  { title: "Name", cell: ({ name, label }) => <a href={href("access", { [kind]: name })}>{label}</a> },
                   { title: detailTitle, cell: ({ content }) => content || <span class="muted">None</span> },
                 ]}
               />

@@ -6,11 +6,13 @@ import { href, navigate } from "../../state/router";
 import { identity } from "../../state/session";
 import { Button, Card, Confirm, Dialog, Empty, Loaded, PageHeader, toast } from "../../ui";
 import { POLLED } from "../rules/rule-list";
+import { userLabels } from "./names";
 import { useNewPassword } from "./password";
 import { RoleSelect } from "./role-select";
 
 export function UserPage({ name }: { name: string }) {
   const load = useLoad(async (signal) => (await call("auth/user/get", { name }, { signal })).roles, [name], POLLED);
+  const label = useLoad(userLabels, [], { live: false }).data?.(name) ?? name;
   const [dialog, setDialog] = useState<"password" | "grant">();
   const close = () => setDialog(undefined);
   // Authentication needs the user root with the role root.
@@ -27,7 +29,7 @@ export function UserPage({ name }: { name: string }) {
         Change the password
       </Button>
       {!essential && (
-        <Confirm verb="Delete" object={`the user ${name}`} done="The user is deleted." onConfirm={remove}>
+        <Confirm verb="Delete" object={`the user ${label}`} done="The user is deleted." onConfirm={remove}>
           The user loses all access at once, and their approvals of open change sets stop counting.{warning}
         </Confirm>
       )}
@@ -53,7 +55,7 @@ export function UserPage({ name }: { name: string }) {
   return (
     <>
       <PageHeader
-        title={`User ${name}`}
+        title={`User ${label}`}
         above={
           <div>
             <a href={href("access")}>All users</a>

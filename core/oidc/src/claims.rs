@@ -1,0 +1,84 @@
+//! Reads a person's name and groups from an ID token or a response of UserInfo.
+
+use openidconnect::AdditionalClaims;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+/// A person whom the provider has identified.
+#[derive(Debug)]
+pub struct Identity {
+    /// The provider's permanent id of the person, in printable ASCII.
+    pub subject: String,
+    /// The full name, or else the login name or the e-mail address. It can be any text that the person has chosen.
+    pub name: String,
+    /// The groups, or `None` if the provider has not sent their claim.
+    pub groups: Option<Vec<String>>,
+}
+
+/// The claims besides the standard ones. Those are the profile, which people can edit.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct OtherClaims {
+    #[serde(flatten)]
+    by_name: Map<String, Value>,
+}
+
+impl AdditionalClaims for OtherClaims {}
+
+/// What one source says. Sources are never mixed, because `email_verified` applies only to the address beside it.
+#[derive(Default)]
+pub(crate) struct Claims {
+    pub name: Option<String>,
+    pub groups: Option<Vec<String>>,
+    /// Whether the groups exist, but were left out.
+    pub has_overage: bool,
+}
+
+impl Claims {
+    /// `other` is a part of `all`.
+    pub fn read(all: &impl Serialize, other: &OtherClaims, groups_claim: &str) -> Claims {
+        let all = json!(all);
+        let names = ["name", "preferred_username", "email"].map(|claim| all[claim].as_str());
+        let name = names.into_iter().flatten().find(|name| !name.trim().is_empty());
+        let groups = match (groups_claim, all["email_verified"].as_bool()) {
+            ("sub", _) | ("email", Some(true)) => texts(&all[groups_claim]),
+            ("email", Some(false)) => Some(Vec::new()),
+            _ => find(&other.by_name, groups_claim),
+        };
+        Claims {
+            name: name.map(str::to_owned),
+            groups,
+            has_overage: !all["_claim_names"][groups_claim].is_null()
+                || groups_claim == "groups" && !all["hasgroups"].is_null(),
+        }
+    }
+}
+
+/// Follows a path. A name may contain dots itself, as a URL does, and then it has priority.
+fn find(claims: &Map<String, Value>, path: &str) -> Option<Vec<String>> {
+    if let Some(claim) = claims.get(path) {
+        return texts(claim);
+    }
+    path.rmatch_indices('.').find_map(|(dot, _)| {
+        let inner = claims.get(&path[..dot])?.as_object()?;
+        match &path[dot + 1..] {
+            "*" => Some(inner.keys().cloned().collect()),
+            rest => find(inner, rest),
+        }
+    })
+}
+
+fn texts(claim: &Value) -> Option<Vec<String>> {
+    let items = match claim {
+        Value::Null => return None,
+        Value::Array(items) => items.as_slice(),
+        // Some providers send a single group without a list.
+        single => std::slice::from_ref(single),
+    };
+    Some(
+        items
+            .iter()
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect(),
+    )
+}

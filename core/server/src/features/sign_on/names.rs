@@ -1,0 +1,74 @@
+//! People's display names. They decide nothing, so a failure to store one fails no call.
+
+use cfgstore_common::person::USER_PREFIX;
+use cfgstore_store::{Caller, Command, DeleteRange, Put};
+use unicode_normalization::char::is_combining_mark;
+
+use crate::context::Context;
+
+/// Followed by a user. The console reads these keys. They belong to no namespace, so they need no feature level.
+const KEY_PREFIX: &str = "/_cfgstore/name/";
+const MAX_NAME_CHARS: usize = 64;
+/// A taller stack would cover the neighbouring lines.
+const MAX_MARKS_PER_LETTER: usize = 6;
+/// Unicode counts these as letters, but they look like spaces.
+const FILLERS: [char; 4] = ['\u{115f}', '\u{1160}', '\u{3164}', '\u{ffa0}'];
+/// Persian and Sinhala are spelled with these.
+const JOINERS: [char; 2] = ['\u{200c}', '\u{200d}'];
+
+/// Returns the part of a name that can neither control a terminal nor look like a user or a list. It is never empty.
+pub(super) fn plain(name: &str) -> String {
+    let (mut kept, mut room_for_marks) = (String::new(), 0);
+    for c in name.chars().filter(|c| !FILLERS.contains(c)) {
+        if is_combining_mark(c) || JOINERS.contains(&c) {
+            if room_for_marks > 0 {
+                room_for_marks -= 1;
+                kept.push(c);
+            }
+        } else if c.is_alphanumeric() || c.is_whitespace() || "@.-_+'’·・".contains(c) {
+            room_for_marks = if c.is_alphabetic() {
+                MAX_MARKS_PER_LETTER
+            } else {
+                0
+            };
+            kept.push(c);
+        }
+    }
+    let words = Vec::from_iter(kept.split_whitespace()).join(" ");
+    match String::from_iter(words.chars().take(MAX_NAME_CHARS)).trim_end() {
+        "" => "unnamed".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+/// Stores the name of a user from single sign-on if it has changed. `None` deletes it.
+pub(crate) async fn store(ctx: &Context, user: &str, name: Option<&str>) {
+    let key = format!("{KEY_PREFIX}{user}");
+    let is_stored = ctx
+        .member
+        .state()
+        .get(key.as_bytes())
+        .map(|record| record.value())
+        == name.map(str::as_bytes);
+    if is_stored || !user.starts_with(USER_PREFIX) {
+        return;
+    }
+    let command = match name {
+        Some(name) => Command::Put(Put {
+            key: key.into(),
+            value: name.to_owned().into(),
+            ..Put::default()
+        }),
+        None => Command::DeleteRange(DeleteRange {
+            key: key.into(),
+            ..DeleteRange::default()
+        }),
+    };
+    if let Err(status) = ctx.propose(Caller::internal(), command).await {
+        tracing::warn!(
+            user,
+            reason = status.message(),
+            "cannot update the user's display name"
+        );
+    }
+}
