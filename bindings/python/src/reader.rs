@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::paths::prefix::is_promotion_list;
 use cfgstore_client::{Error, ErrorKind};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
@@ -192,7 +193,9 @@ impl Reader {
             if let Some(error) = &kv.unopened {
                 return Err(raised(py, error));
             }
-            all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
+            if !is_promotion_list(&kv.key, &kv.value) {
+                all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
+            }
         }
         Ok(all)
     }

@@ -11,6 +11,7 @@ pub mod edit;
 pub mod json;
 mod layers;
 pub mod path;
+pub mod prefix;
 pub mod tree;
 
 pub use layers::{Layers, LayersError, MAX_LAYERS, Unreadable, search};

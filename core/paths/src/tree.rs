@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::json::{self, Container};
+use crate::prefix::is_promotion_list;
 
 /// Maximum number of parts of a key.
 pub const MAX_PARTS: usize = 64;
@@ -69,9 +70,12 @@ impl<'k, V> Tree<'k, V> {
 }
 
 /// Returns the tree of keys without their prefix as a JSON object. A value that is not JSON becomes a string, in
-/// which bytes that are not UTF-8 are replaced, as they are in names.
+/// which bytes that are not UTF-8 are replaced, as they are in names. Promotion lists are left out.
 pub fn to_json<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>) -> Result<String, TooManyParts> {
-    Ok(render(&Tree::of(entries)?, None).into_owned())
+    let settings = entries
+        .into_iter()
+        .filter(|(key, value)| !is_promotion_list(key, value));
+    Ok(render(&Tree::of(settings)?, None).into_owned())
 }
 
 /// `inherited` is what a shorter key has at this place.

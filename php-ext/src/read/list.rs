@@ -1,5 +1,6 @@
 //! Reads all keys that start with a prefix, as a flat or a nested array.
 
+use cfgstore_client::paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended, is_promotion_name};
 use cfgstore_client::paths::tree::Tree;
 use cfgstore_local::from_mirror;
 use ext_php_rs::types::{ZendHashTable, Zval};
@@ -81,9 +82,25 @@ impl Reader {
                     .map(|value| (key, Shared::copy_of(value))),
             );
         }
+        values.retain(|(key, value)| is_open_ended(key) || !is_promotion_list(value));
         self.scope.store.stats.count_read(!values.is_empty());
         body(values)
     }
+}
+
+/// Tests the decoded value, which already reflects the keyring, the layers and any release.
+#[cold]
+fn is_promotion_list(value: &Zval) -> bool {
+    let document = zval::as_array(value).filter(|members| members.len() == 1);
+    let list = document.and_then(|members| zval::find(members, PROMOTION_LIST_MEMBER.as_bytes()));
+    list.and_then(zval::as_array).is_some_and(|names| {
+        zval::entries(names).all(|(key, name)| {
+            key.is_none()
+                && zval::as_string(name)
+                    .map(zval::bytes)
+                    .is_some_and(is_promotion_name)
+        })
+    })
 }
 
 /// Converts a tree. `inherited` is what a shorter key has at this place. This may bail out.

@@ -62,7 +62,16 @@ trait Reads
         $records = $this->snapshot()->records;
         $keys = $this->layers->keys($records, $prefix);
         sort($keys, SORT_STRING);
-        return array_combine($keys, array_map(fn (string $key): mixed => $this->layers->value($records, $key), $keys));
+        $all = array_combine($keys, array_map(fn (string $key): mixed => $this->layers->value($records, $key), $keys));
+        return array_filter($all, self::isSetting(...), ARRAY_FILTER_USE_BOTH);
+    }
+
+    /** Returns false for a list of what `cfgctl promote` leaves alone. */
+    private static function isSetting(mixed $value, int|string $key): bool
+    {
+        $names = is_array($value) && count($value) === 1 ? $value['not_promoted'] ?? null : null;
+        return !is_array($names) || !array_is_list($names) || preg_match('/[\pL\pN]\z/u', (string) $key) === 1
+            || $names !== preg_grep('~^[^/]~', array_filter($names, is_string(...)));
     }
 
     public function tree(string $prefix = ''): array
