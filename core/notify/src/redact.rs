@@ -18,6 +18,20 @@ pub enum RedactedValue {
 }
 
 impl RedactedValue {
+    /// Converts the old and the new value of a key. If only one is sealed, the other is hidden too, because it may be
+    /// the same secret.
+    pub fn pair(values: [Option<&[u8]>; 2]) -> [Option<RedactedValue>; 2] {
+        let is_sealed = |value: &[u8]| {
+            str::from_utf8(value).is_ok_and(|text| text.contains(SEALED))
+                && serde_json::from_slice(value).is_ok_and(|members| sealed_by(&members).is_some())
+        };
+        let is_secret = values.into_iter().flatten().any(is_sealed);
+        values.map(|value| match value? {
+            value if is_secret && !is_sealed(value) => Some(RedactedValue::of(br#"{"sealed":false}"#)),
+            value => Some(RedactedValue::of(value)),
+        })
+    }
+
     /// Converts a stored value, redacting all sealed parts.
     pub fn of(value: &[u8]) -> RedactedValue {
         let Ok(text) = std::str::from_utf8(value) else {

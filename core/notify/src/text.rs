@@ -73,13 +73,10 @@ pub(crate) fn lines(message: &Message, max_changes: usize, max_value_chars: usiz
 }
 
 fn change_line(change: &Change, max_value_chars: usize) -> String {
-    let value = |value: &Option<bytes::Bytes>| {
-        value
-            .as_ref()
-            .map(|value| one_line(RedactedValue::of(value).line(), max_value_chars))
-    };
+    let [old, new] = RedactedValue::pair([change.previous_value.as_deref(), change.value.as_deref()])
+        .map(|value| value.map(|value| one_line(value.line(), max_value_chars)));
     let what = format!("{} {}", verb(change), key(change, 500));
-    match (value(&change.previous_value), value(&change.value)) {
+    match (old, new) {
         (None, None) => what,
         (None, Some(new)) => format!("{what}: {new}"),
         (Some(old), None) => format!("{what}, was: {old}"),

@@ -102,17 +102,14 @@ fn change_body(change: &Change, values: bool) -> ChangeBody<'_> {
         Ok(key) => (Some(key), None),
         Err(_) => (None, Some(RedactedValue::base64(&change.key))),
     };
-    let encode = |value: &Option<bytes::Bytes>| match value
-        .as_ref()
-        .filter(|_| values)
-        .map(|v| RedactedValue::of(v))
-    {
+    let encode = |value| match value {
         None => (None, None),
         Some(RedactedValue::Json(raw)) => (Some(raw), None),
         Some(RedactedValue::Base64(text)) => (None, Some(text)),
     };
-    let (value, value_base64) = encode(&change.value);
-    let (previous_value, previous_value_base64) = encode(&change.previous_value);
+    let both = [&change.previous_value, &change.value].map(|it| it.as_deref().filter(|_| values));
+    let [(previous_value, previous_value_base64), (value, value_base64)] =
+        RedactedValue::pair(both).map(encode);
     ChangeBody {
         kind: change.kind,
         key,
