@@ -1,4 +1,4 @@
-"""`cfgctl compare` and `cfgctl promote`. The console's tests read cases.json too."""
+"""`cfgctl compare`, `cfgctl promote`, and the same rules in the console's server."""
 
 import base64
 import contextlib
@@ -95,6 +95,67 @@ def test_the_rules(shop, case):
     assert shop.promote("--prune") == sorted(case["rows"])
     assert shop.stored() == {key: it for key, it in (case["target"] | case["result"]).items() if it is not None}
     shop.run("compare")
+
+
+@pytest.fixture(scope="module")
+def console(shared_world, host):
+    """Returns a function that compares two dicts at /console/compare."""
+    ui = shared_world.spawn(harness.BUILD / "cfgctl", "ui", "--port=0", "--no-open", "--timeout=60", env=host.env())
+    harness.eventually(lambda: ui.log().endswith("\n"))
+    url, code = ui.log().split()[-1].split("#code=")
+    assert harness.request("POST", f"{url}console/compare", {}).status == 401
+    headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
+
+    def ask(source, target, **question):
+        question["stored"] = {"outer": []}
+        for side, values in ("source", source), ("target", target):
+            question[side] = encoded(f"/{side}")
+            keys = [[encoded(f"/{side}/{name}"), encoded(values[name]), False] for name in sorted(values)]
+            question["stored"][side] = keys
+        return harness.request("POST", f"{url}console/compare", question, headers)
+
+    return ask
+
+
+def test_the_console_has_the_same_rules(console):
+    def text(value):
+        return value and base64.b64decode(value).decode().removeprefix("/target/")
+
+    def change(row):
+        return row["skipped"] or ("added" if row["before"] is None else "changed" if row["after"] else "deleted")
+
+    for case in TABLE["cases"]:
+        sides = case["source"], case["target"]
+        found = console(*sides).json()["rows"]
+        assert [f"{change(row)} {text(row['name'])}" for row in found] == case["rows"]
+        writes = console(*sides, selected=[[row["key"], row["name"]] for row in found]).json()["writes"]
+        assert {text(key): text(value) for key, value in writes} == case["result"]
+
+
+def test_the_console_limits_a_comparison(console):
+    long_paths = [{"a": json.dumps({"x" * 100_000: dict.fromkeys(range(400), value)})} for value in (1, 2)]
+    for sides in long_paths, ({"a": "x" * (4 << 20) + "x"}, {}):
+        assert "too large for the console" in console(*sides).text
+    deep = [{"a": '{"a":' * 512 + value + "}" * 512} for value in "12"]
+    assert console(*deep, selected=[[encoded("/target/a"), encoded("a" + ".a" * 512)]]).json()["writes"]
+
+
+def test_no_option_divides_a_flag(shop):
+    forms = ["--on"], ["--share=50%"], ["--add-user=ann"], ["--share=10%", "--when=plan = pro", "--add-user=bob"]
+    flags = []
+    for number, form in enumerate(forms):
+        shop.host.ctl("flag", "init", f"{shop.root}flags/{number}", *form)
+        flags.append(shop.host.ctl("get", f"{shop.root}flags/{number}").strip())
+    pairs = list(itertools.permutations(flags, 2))
+    source, target = ({f"f{at}": pair[side] for at, pair in enumerate(pairs)} for side in (0, 1))
+    shop.source, shop.target = f"{shop.source}flags/", f"{shop.target}flags/"
+    shop.fill(source, target)
+    assert "it is a flag" in shop.refusal("--only=f0.targeting")
+    assert shop.propose("--missing")["changes"] == []
+    shop.promote()
+    assert shop.stored() == source
+    shop.put(shop.target, {"": keeping("f0")})
+    assert json.loads(shop.host.ctl("flag", "export", shop.target))["flags"].keys() == source.keys()
 
 
 def test_a_promotion_from_the_comparison_to_the_publication(shop):
@@ -230,11 +291,11 @@ def test_other_readers_and_writers_pass_the_list_by(shop, world):
     (world.dir / "files/db.json").unlink()
     assert "--yes" in host.try_ctl("apply", "-f", world.dir / "files", "--prefix", shop.target, "--prune").stderr
     assert host.ctl("exec", "--prefix", shop.target, "--dry-run") == "DB_HOST\n"
-    tree = {"db": {"host": "p"}, "mail": json.loads(listed)}
+    tree = {"db": {"host": "p"}}
     for options in f"prefix: '{shop.target}'", f"layers: ['{shop.target}', '{shop.source}'], merge: true":
         assert json.loads(host.php(f"echo json_encode((new Cfgstore\\Client({options}))->tree());")) == tree
     above = host.php(f"echo json_encode((new Cfgstore\\Client(prefix: '{shop.root}'))->tree());")
-    assert json.loads(above)["prod"] == tree | json.loads(listed)
+    assert json.loads(above)["prod"] == tree
     host.ctl("cp", "--prefix", shop.target, f"{shop.root}prod2")
     assert host.ctl("get", f"{shop.root}prod2/").strip() == listed
 

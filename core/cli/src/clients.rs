@@ -100,6 +100,12 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
     Ok(Some(Arc::new(keyring)))
 }
 
+/// Returns whether the client's keyring seals a key.
+pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
+    let keyring = client.options().keyring.as_ref().and_then(|it| it.for_reading());
+    keyring.is_some_and(|keyring| keyring.covers(key.as_ref()))
+}
+
 /// Parses --keyring. An empty value, for example from the environment, counts as unset.
 pub fn keyring_source(connection: &Connection) -> Result<Option<Source>, Failure> {
     let source = connection.keyring.as_ref().filter(|source| !source.is_empty());

@@ -197,6 +197,15 @@ impl From<KeyringError> for Failure {
     }
 }
 
+impl From<cfgstore_promotion::Error> for Failure {
+    fn from(error: cfgstore_promotion::Error) -> Failure {
+        match error {
+            cfgstore_promotion::Error::Invalid(message) => Failure::invalid(message),
+            other => Error::new(ErrorKind::Sealed, other.to_string()).into(),
+        }
+    }
+}
+
 impl From<SnapshotError> for Failure {
     fn from(error: SnapshotError) -> Failure {
         match error {

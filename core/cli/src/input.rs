@@ -8,7 +8,7 @@ use std::path::Path;
 
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
-use cfgstore_documents::{Format, Value};
+use cfgstore_documents::{Format, ParseError, Value};
 use serde_json::value::RawValue;
 
 use crate::arguments::ValueFormat;
@@ -24,6 +24,7 @@ pub struct Input {
     origin: Option<String>,
     /// The format that the file's name implies.
     format: Option<Format>,
+    is_secret: bool,
 }
 
 impl Input {
@@ -37,6 +38,7 @@ impl Input {
                 bytes: literal.to_vec(),
                 origin: None,
                 format: None,
+                is_secret: false,
             }),
         }
     }
@@ -61,7 +63,13 @@ impl Input {
                 .file_name()
                 .and_then(|name| Some(single_document(name.to_str()?)?.1)),
             origin: Some(name),
+            is_secret: false,
         })
+    }
+
+    /// Keeps the content out of syntax errors.
+    pub fn secret(self, is_secret: bool) -> Input {
+        Input { is_secret, ..self }
     }
 
     /// Returns the bytes that `put` stores, and a warning if readers will not get what the user may expect.
@@ -109,7 +117,7 @@ impl Input {
                 let error = Format::Json.parse(&self.bytes).err()?;
                 Some(format!(
                     "the value was {verb}, but it is not valid JSON: {}",
-                    error.describe(&self.bytes)
+                    describe(&error, &self.bytes, self.is_secret)
                 ))
             }
             Some(format) => Some(format!(
@@ -143,7 +151,7 @@ impl Input {
     pub fn document(&self, format: Format) -> Result<Value, Failure> {
         format
             .parse(&self.bytes)
-            .map_err(|error| self.invalid(&error.describe(&self.bytes)))
+            .map_err(|error| self.invalid(&describe(&error, &self.bytes, self.is_secret)))
     }
 
     /// Parses a document in the format of its file's name, or else in JSON, and returns it as JSON.
@@ -159,6 +167,18 @@ impl Input {
     fn about(&self, text: &str) -> String {
         format!("{}: {text}", self.origin.as_deref().unwrap_or("the value"))
     }
+}
+
+/// For a secret, this gives only the position. A message may quote a name, and the end of `PASSWORD=ab$cd` looks like one.
+pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
+    let position = match (error.line, error.column) {
+        (line, _) if !is_secret || line == 0 => return error.describe(file),
+        (line, 0) => format!("line {line}"),
+        (line, column) => format!("line {line}, column {column}"),
+    };
+    format!(
+        "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
+    )
 }
 
 pub fn is_json(bytes: &[u8]) -> bool {

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod calls;
+mod compare;
 mod flags;
 mod guard;
 mod local;
@@ -17,6 +18,7 @@ mod page;
 mod server;
 
 pub use calls::read_json;
+pub use compare::compare;
 pub use guard::Transport;
 pub use local::Local;
 pub use page::{Page, PageError};

@@ -22,8 +22,8 @@ pub enum DocumentsCommand {
     /// links are errors.
     ///
     /// A key with a lease becomes permanent if its file differs, with a warning. Without a keyring, sealed values are
-    /// written unchanged. With one, their plaintexts are compared. Aliases and variables may add 64 MiB in all files
-    /// together.
+    /// written unchanged. With one, their plaintexts are compared, but never printed. Aliases and variables may add
+    /// 64 MiB in all files together. A .cfgstore-raw file, as `export` writes for binary data, is stored byte for byte.
     ///
     /// Against etcd, the keys must fit in its --max-txn-ops, 128 by default, and no history or comment is recorded.
     Apply(Apply),

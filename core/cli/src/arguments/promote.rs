@@ -27,12 +27,12 @@ pub enum PromoteCommand {
     /// `export` and `apply`, a damaged or unopened list is an ordinary key.
     ///
     /// Objects are merged: the rest of the target keeps every byte, and new members go to the end. White space and
-    /// the order of members outside lists are no differences, but 1.0 and 1 are. Lists, text, binary data and JSON
-    /// with a repeated name are replaced whole.
+    /// the order of members outside lists are no differences, but 1.0 and 1 are. Feature flags, lists, text, binary
+    /// data and JSON with a repeated name are replaced whole.
     ///
     /// It skips keys with a lease on either side, sealed values inside a document, and new keys that would hide a
-    /// path of the target's list. It also skips a JSON list in which such a path differs, and another value that is
-    /// replaced whole if --except or the target's list names a path in it.
+    /// path of the target's list. It also skips a flag or JSON list in which such a path differs, and another value
+    /// that is replaced whole if --except or the target's list names a path in it.
     ///
     /// If nothing differs, the command succeeds without a change set. It exits with 4 if an affected key or a
     /// `not_promoted` list changes after the comparison. It exits with 9 if a release has frozen a key of the target:

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::arguments::FlagCommand;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::prefixes::is_promotion_list;
 use crate::stderr;
 
 pub async fn run(client: &Client, command: FlagCommand, output: &mut Output) -> Result<ExitCode, Failure> {
@@ -134,7 +135,8 @@ struct Stored {
 
 async fn stored(client: &Client, prefix: &str) -> Result<Vec<Stored>, Failure> {
     let folder = folder(prefix);
-    let found = client.range(&Range::prefix(folder.as_bytes())).await?;
+    let mut found = client.range(&Range::prefix(folder.as_bytes())).await?;
+    found.kvs.retain(|kv| !is_promotion_list(&kv.key, &kv.value));
     if found.kvs.is_empty() {
         stderr::hint(&format!(
             "no key begins with {}; name the application's prefix",

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
 
 use crate::arguments::{Intent, KeysCommand};
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
@@ -87,7 +88,9 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             wait,
         } => {
             let verb = if proposes { "proposed" } else { "stored" };
-            let (value, warning) = Input::of_argument(&value)?.into_stored(format, verb)?;
+            let (value, warning) = Input::of_argument(&value)?
+                .secret(seals(client, &key))
+                .into_stored(format, verb)?;
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let warn = |output: &mut Output| {
                 if let Some(warning) = warning {

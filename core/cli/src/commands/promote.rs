@@ -1,15 +1,13 @@
 //! `cfgctl compare` and `cfgctl promote`.
 
-mod names;
-mod plan;
 mod report;
-mod rows;
 mod sides;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range};
+use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range, Txn};
 use cfgstore_common::namespace::CANARY_PREFIX;
+use cfgstore_promotion::{Budget, Plan, Reason, Request};
 use cfgstore_releases::Candidate;
 
 use crate::arguments::{Connection, Promote, PromoteCommand};
@@ -17,8 +15,11 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 use crate::views::proposal;
-use plan::Plan;
 use sides::{Side, Sides};
+
+const NOT_PRUNED: Reason = Reason("not_pruned", "is only in the target; --prune deletes it");
+const EXISTS: Reason = Reason("exists", "exists, and --missing only adds");
+const UNLIMITED: Budget = &|_| Ok(());
 
 pub async fn run(
     connection: &Connection,
@@ -31,22 +32,28 @@ pub async fn run(
     };
     let sides = Sides::read(connection, environments).await?;
     let target = &sides.target;
-    let (mut names, unchanged_lists) = names::read(environments, target, output).await?;
-    let mut plan = Plan::new(environments, &sides, &mut names)?;
-    names::report_unknown(&names, &target.prefix, output)?;
-    if target.found.kvs.is_empty() {
-        output.warn(&format!("warning: the target {:?} has no keys", target.prefix));
+    let mut plan = Plan::new(&Request {
+        source: &sides.source.content,
+        target: &target.content,
+        outer: &target.read_outer().await?,
+        only: &environments.only,
+        except: &environments.except,
+        secrets: environments.secrets,
+        budget: UNLIMITED,
+    })?;
+    for warning in &plan.warnings {
+        output.warn(&format!("warning: {warning}"));
     }
     let mut outcome = "";
     if let PromoteCommand::Promote(arguments) = &command {
         for row in plan.keys.iter_mut().flat_map(|key| &mut key.rows) {
             row.skipped = row.skipped.or(match (&row.before, &row.after) {
-                (_, None) if !arguments.prune => Some(rows::NOT_PRUNED),
-                (Some(_), _) if arguments.missing => Some(rows::EXISTS),
+                (_, None) if !arguments.prune => Some(NOT_PRUNED),
+                (Some(_), _) if arguments.missing => Some(EXISTS),
                 _ => None,
             });
         }
-        let txn = plan.txn(unchanged_lists)?;
+        let txn = txn(&plan)?;
         refuse_frozen(target, &plan).await?;
         if !arguments.dry_run && plan.changed().next().is_some() {
             let client = Client::new(Options {
@@ -54,24 +61,40 @@ pub async fn run(
                 ..target.client.options().clone()
             })?;
             let proposed = client.propose(&txn, &description(arguments, &sides)).await;
-            return report_proposed(&plan, proposed.map_err(explain)?, output).await;
+            return report_proposed(&plan, &sides, proposed.map_err(explain)?, output).await;
         }
         outcome = "nothing is proposed: ";
     }
-    report::print(&plan, None, outcome, output)?;
+    report::print(&plan, &sides, None, outcome, output)?;
     Ok(ExitCode::from(u8::from(plan.changed().next().is_some())))
+}
+
+/// Returns the writes, on the condition that their keys and the lists are still as they were read.
+fn txn(plan: &Plan) -> Result<Txn, Failure> {
+    let mut txn = Txn::new();
+    for (key, revision) in &plan.lists {
+        txn = txn.if_revision(key, *revision);
+    }
+    for key in plan.changed() {
+        txn = txn.if_revision(&key.key, key.revision);
+        txn = match key.merged(UNLIMITED)? {
+            Some(value) => txn.put(&key.key, value),
+            None => txn.delete(&key.key),
+        };
+    }
+    Ok(txn)
 }
 
 fn description(arguments: &Promote, sides: &Sides) -> String {
     let comment = arguments.comment.as_deref().unwrap_or_default().trim();
     let cluster = arguments.environments.from_endpoints.as_ref();
     let cluster = cluster.map_or(String::new(), |endpoints| format!(" of {endpoints}"));
-    let (prefix, revision) = (&sides.source.prefix, sides.source.found.revision);
+    let (prefix, revision) = (&sides.source.prefix, sides.source.revision);
     format!("{comment}\n\nPromoted from {prefix}{cluster} at revision {revision}.")
 }
 
 /// Such a change set could be proposed, but the release would hold it up and then outdate it.
-async fn refuse_frozen(target: &Side, plan: &Plan<'_>) -> Result<(), Failure> {
+async fn refuse_frozen(target: &Side, plan: &Plan) -> Result<(), Failure> {
     let range = Range::prefix([CANARY_PREFIX, target.prefix.as_bytes()].concat());
     let candidates = match target.client.range(&range).await {
         // Whoever may read a key may read its candidate, from the store's first release on.
@@ -106,7 +129,8 @@ fn explain(error: Error) -> Failure {
 
 /// Prints only after the proposal, because a closed output ends the command successfully.
 async fn report_proposed(
-    plan: &Plan<'_>,
+    plan: &Plan,
+    sides: &Sides,
     mut set: ChangeSet,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
@@ -114,8 +138,8 @@ async fn report_proposed(
     for key in plan.changed().filter(|key| key.is_secret) {
         set.differences.retain(|it| it.change.key != key.key);
     }
-    report::print(plan, Some(&set), "", output)?;
-    let client = &plan.sides.target.client;
+    report::print(plan, sides, Some(&set), "", output)?;
+    let client = &sides.target.client;
     if !output.is_json() {
         return proposal::report_proposed(client, &set, output).await;
     }

@@ -8,6 +8,7 @@ use cfgstore_documents::Format;
 use serde_json::{Value, json};
 
 use crate::arguments::SchemaCommand;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::{Input, is_json};
 use crate::output::Output;
@@ -64,7 +65,7 @@ pub async fn run(client: &Client, command: SchemaCommand, output: &mut Output) -
         }
         SchemaCommand::List => list(&client.schemas().await?, output),
         SchemaCommand::Check { key, file } => {
-            let (value, unreadable) = read_value(&file)?;
+            let (value, unreadable) = read_value(&file, seals(client, &key))?;
             let violations = client.check_value(&key, value).await?;
             if violations.count > 0 {
                 let lines: Vec<_> = [describe(&violations)].into_iter().chain(unreadable).collect();
@@ -131,8 +132,8 @@ fn read_schema(file: &Path) -> Result<Vec<u8>, Failure> {
 
 /// Reads a value as JSON. Any bytes are valid for a key without a schema, so the server gets those that are
 /// not JSON too, and the cause is returned with them.
-fn read_value(file: &Path) -> Result<(Vec<u8>, Option<String>), Failure> {
-    let (input, format) = (Input::of_file(file)?, format_of(file));
+fn read_value(file: &Path, is_secret: bool) -> Result<(Vec<u8>, Option<String>), Failure> {
+    let (input, format) = (Input::of_file(file)?.secret(is_secret), format_of(file));
     if is_json(&input.bytes) {
         return Ok((input.bytes, None));
     }

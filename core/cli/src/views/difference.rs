@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::value::to_json;
+use crate::views::secrets::masked_difference;
 
 /// A key difference as JSON. Values keep their stored field order and number formatting.
 #[derive(Serialize)]
@@ -19,6 +20,7 @@ pub struct JsonDifference {
 
 impl JsonDifference {
     pub fn of(difference: &KeyDifference) -> JsonDifference {
+        let difference = masked_difference(difference);
         let documents = difference.documents();
         let paths = documents
             .iter()

@@ -1,5 +1,8 @@
 //! What several commands print, with the reads that it takes.
 
+pub mod sealed;
+pub mod secrets;
+
 pub mod author;
 pub mod difference;
 pub mod hints;

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 
 use cfgstore_client::KeyDifference;
-use cfgstore_client::seal::is_envelope;
 use cfgstore_common::printable;
 use cfgstore_documents::{Value, diff};
 
 use crate::output::Output;
 use crate::value::to_line;
+use crate::views::secrets::{HIDDEN_PLAINTEXT, is_sealed, masked_difference};
 
 /// Values are truncated to this many characters.
 const MAX_SHOWN: usize = 120;
@@ -59,8 +59,7 @@ impl Style {
     }
 
     fn bytes(&self, bytes: &[u8]) -> String {
-        let is_sealed = || is_envelope(bytes) && Value::of_stored(bytes).is_ok_and(|value| value.is_sealed());
-        if self.is_unabridged && !is_sealed() {
+        if self.is_unabridged && !is_sealed(bytes) && bytes != HIDDEN_PLAINTEXT {
             to_line(bytes)
         } else {
             whole_bytes(bytes)
@@ -77,11 +76,10 @@ impl Style {
 
     /// Returns the two documents, unless their paths would show a seal, or hide a change of the format or order.
     fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
-        let needs_whole = |(old, new): &(Value, Value)| {
-            old == new || old.is_sealed() || new.is_sealed() || is_reordered(old, new)
-        };
+        let needs_whole = |(old, new): &(Value, Value)| old == new || is_reordered(old, new);
         difference
             .documents()
+            .filter(|(old, new)| !old.is_sealed() && !new.is_sealed())
             .filter(|both| !(self.is_unabridged && needs_whole(both)))
     }
 
@@ -100,6 +98,7 @@ impl Style {
 
     /// Prints the difference for one key.
     pub fn change(&self, output: &mut Output, difference: &KeyDifference) -> io::Result<()> {
+        let difference = &masked_difference(difference);
         let key = to_line(&difference.key);
         let shown = |bytes: &[u8]| self.abridged(self.bytes(bytes));
         match (&difference.before, &difference.after) {
@@ -201,10 +200,10 @@ fn whole_bytes(bytes: &[u8]) -> String {
 }
 
 fn whole(value: &Value) -> String {
-    if value.is_sealed() {
-        "<sealed>".to_owned()
-    } else {
-        printable(&value.to_json()).into_owned()
+    match value.to_json() {
+        json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),
+        _ if value.is_sealed() => "<sealed>".to_owned(),
+        json => printable(&json).into_owned(),
     }
 }
 

@@ -129,7 +129,7 @@ fn apply_seals_values_like_put() {
         file("secret/a.json", "{\"password\":\"hunter22\"}");
         let text = apply(&["--prune"]);
         assert!(
-            text.starts_with("~ /shop/secret/a\n    ~ password: ")
+            text.starts_with("~ /shop/secret/a: <sealed> → <sealed>\n")
                 && text.ends_with(": 0 added, 1 changed, 0 deleted\n"),
             "{text}"
         );

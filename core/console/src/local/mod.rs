@@ -25,7 +25,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::calls::{READ_TIMEOUT, read_json};
-use crate::{Console, Entrance, Login, Page, Transport};
+use crate::{Console, Entrance, Login, Page, Transport, compare};
 use sessions::Sessions;
 
 /// Further connections wait until one ends.
@@ -137,6 +137,7 @@ impl Entrance for Local {
             let (operation, keyring): (sealing::Operation, _) = match (head.uri.path(), &self.keyring) {
                 ("/console/open", Some(keyring)) => (LiveKeyring::open, keyring),
                 ("/console/seal", Some(keyring)) => (LiveKeyring::seal, keyring),
+                ("/console/compare", keyring) => return compare(body, keyring.clone()).await,
                 _ => return Ok(self.gateway.respond(&head, body).await),
             };
             let request = read_json(body, MAX_BODY_BYTES).await?;

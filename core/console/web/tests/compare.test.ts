@@ -1,10 +1,5 @@
 import assert from "node:assert/strict";
 import type { Page } from "playwright-core";
-import cases from "../../../../tests/environments/cases.json";
-import type { KeyValue } from "../src/api";
-import { type Bytes, toBytes, toText } from "../src/lib/bytes";
-import { differencesOf, entriesOf, isList } from "../src/screens/compare/differences";
-import { namesOf } from "../src/screens/compare/rows";
 import { button, field, fill, gone, link, MARKUP, row, sees, storage } from "./controls";
 import { go, temporaryDirectory, test, type World } from "./harness";
 
@@ -33,7 +28,7 @@ test("the selected rows become a change set", { world: "cluster" }, async ({ wor
   await fill(page, { Source: `${prefix}staging`, Target: `${prefix}prod/` });
   await button(page, "Compare").click();
   await sees(row(page, "banner"), MARKUP);
-  await sees(page, `match nothing on either side: ${prefix}prod/databse.user`);
+  await sees(page, `${prefix}prod/databse.user matches no key or path`);
   for (const name of ["database.host", "password", "worker"]) assert.ok(await box(page, name).isDisabled());
   assert.doesNotMatch(await page.content(), /hunter2/);
   await button(page, "Select all but deletions").click();
@@ -52,25 +47,6 @@ test("the selected rows become a change set", { world: "cluster" }, async ({ wor
   const promoted = '{"port":5433,"host":"db1","pool":1.10,"replicas":["a","b"]}';
   const stored = await Promise.all(["database", "old", "banner"].map((name) => world.get(`${prefix}prod/${name}`)));
   assert.deepEqual(stored, [promoted, "true", undefined]);
-});
-
-test("the console has the rules of cfgctl", { only: "embedded" }, async () => {
-  const side = (values: object) =>
-    new Map(Object.entries(values).map(([name, value]) => [name, { value: toBytes(value) } as KeyValue]));
-  for (const { name, source, target, rows, result } of cases.cases) {
-    const lists = [...side(target)].filter(([key, kv]) => isList(key, kv));
-    const listed = lists.flatMap(([key, kv]) => namesOf(kv.value)?.map((it) => toBytes(key + it)) ?? []);
-    const { differences } = differencesOf(side(source), side(target), toBytes(""), listed);
-    const kind = (before?: Bytes, after?: Bytes) => (before === undefined ? "added" : after ? "changed" : "deleted");
-    const found = differences.map((it) => `${it.skipped ?? kind(it.before, it.after)} ${toText(it.name)}`);
-    assert.deepEqual(found, rows, name);
-    const taken = differences.filter(({ skipped }) => !skipped);
-    const entries = entriesOf(taken, []).map(({ key, value }) => [key, value ? toText(value) : null]);
-    assert.deepEqual(Object.fromEntries(entries), result, name);
-  }
-  for (const list of [...cases.unusable_lists, keeping(..."a".repeat(1001))]) {
-    assert.equal(namesOf(toBytes(list)), undefined, list);
-  }
 });
 
 test("a change of the target or of its list stops the draft", async ({ world, prefix, open, allow }) => {
@@ -93,7 +69,7 @@ test("a change of the target or of its list stops the draft", async ({ world, pr
   await go(page, screen(prefix));
   await sees(row(page, "3"), "The key is in your draft");
   await world.put(prefix, "hello");
-  await sees(page, `hold no list: ${prefix}`);
+  await sees(page, `${prefix} is no list`);
   await world.put(prefix, '{"not_promoted":"a"}');
   await sees(page, `${prefix} must list what is not promoted`);
   await gone(box(page, "b"));
@@ -115,7 +91,7 @@ test("what cannot be promoted says why", { only: "cluster", slow: true }, async 
   await sees(page, "You may not change this key");
   allow(/status of 403.*kv\/range/);
   for (const [source, message] of [
-    [prefix, "The prefixes overlap"],
+    [prefix, "overlap; name two prefixes"],
     [`${prefix}typo`, "has no permanent keys"],
     ["/other", "You may not read all of /other/"],
   ] as const) {
@@ -128,17 +104,12 @@ test("a keyring opens a sealed list", { slow: true }, async ({ world, prefix, op
   const keyring = `--keyring=${temporaryDirectory()}/keys.json`;
   await world.cfgctl(keyring, "keys", "new", "--pattern", `${prefix}prod/*`);
   await world.cfgctl(keyring, "put", `${prefix}prod/`, keeping("a"));
-  await putAll(world, prefix, { "staging/a": "2", "staging/b": "plain" });
+  await putAll(world, prefix, { "staging/a": "2", "staging/b": "hunter2" });
   const ui = world.ui([keyring]);
   defer(() => ui.kill());
   await sees(await open(screen(prefix)), "must list what is not promoted, but is sealed");
   const page = await open(screen(prefix), { address: await ui.address() });
   await sees(page, "Belongs to the target");
-  await sees(page, "plain");
-  await box(page, "b").check();
-  await addToDraft(page);
-  await button(page, "Propose 1 change").click();
-  await button(page, "Publish").waitFor();
-  await world.cfgctl("change", "publish", new URL(page.url()).hash.replace(/\D+/, ""));
-  assert.match((await world.get(`${prefix}prod/b`)) ?? "", /^\{"\$sealed"/);
+  await sees(page, "Sealed: use cfgctl promote --secrets");
+  assert.doesNotMatch(await page.content(), /hunter2/);
 });

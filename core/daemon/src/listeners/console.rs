@@ -164,6 +164,9 @@ impl Entrance for Visitor {
                 (Some(sso), "/console/sso/finish") => sso.finish(ctx, &self.channel, body).boxed().await?,
                 _ => {
                     self.channel.admit_user(ctx, &mut head).await?;
+                    if head.uri.path() == "/console/compare" {
+                        return cfgstore_console::compare(body, None).boxed().await;
+                    }
                     return Ok(self.site.gateway.respond(&head, body).await);
                 }
             };

@@ -16,7 +16,7 @@ use cfgstore_common::printable;
 
 use super::draft::{Draft, resuming_command};
 use super::editor::{Answer, Editor, ask, is_interactive};
-use super::merge::{Lines, merge};
+use super::merge::{Lines, merge, mixes_flags};
 use crate::arguments::{Connection, Edit, EditFormat};
 use crate::clients::{connect, live_keyring};
 use crate::failure::Failure;
@@ -156,7 +156,8 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
         if draft.format.is_emptied(&file) {
             return Ok(Outcome::Dropped("the file is empty; `cfgctl del` deletes a key"));
         }
-        let value = match draft.format.parse(&file, draft.base.as_deref()) {
+        let is_secret = key.is_sealed() && !is_interactive();
+        let value = match draft.format.parse(&file, draft.base.as_deref(), is_secret) {
             Ok(value) => value,
             Err(failure) => return offer_editor(failure, output).await,
         };
@@ -184,7 +185,7 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
                 ));
                 show(key, format, draft.base.clone(), stored.clone(), output)?;
             }
-            let is_merged = rebase(draft, &value, stored)?;
+            let is_merged = rebase(key.name, draft, &value, stored)?;
             if is_merged && is_interactive() {
                 say("the changes do not overlap, so your edit now includes that one");
                 continue;
@@ -259,19 +260,21 @@ fn outcome_of(answer: Answer, failure: Failure) -> Result<Outcome, Failure> {
 }
 
 /// Brings the stored value into the draft. Returns false if the user has to choose between two versions.
-fn rebase(draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
+fn rebase(key: &str, draft: &mut Draft, mine: &[u8], stored: Option<Bytes>) -> Result<bool, Failure> {
     let format = draft.format;
     let sides = [draft.base.as_deref(), Some(mine), stored.as_deref()];
     let [mine, theirs] = match sides.map(|side| format.document(side)) {
-        [base, mine @ Some(_), theirs @ Some(_)] => [true, false].map(|prefers_mine| {
-            let merged = merge(base.as_ref(), mine.as_ref(), theirs.as_ref(), prefers_mine);
-            format.print(
-                merged
-                    .map(|merged| merged.to_json())
-                    .as_deref()
-                    .map(str::as_bytes),
-            )
-        }),
+        [base, mine @ Some(_), theirs @ Some(_)] if !mixes_flags(key, sides) => {
+            [true, false].map(|prefers_mine| {
+                let merged = merge(base.as_ref(), mine.as_ref(), theirs.as_ref(), prefers_mine);
+                format.print(
+                    merged
+                        .map(|merged| merged.to_json())
+                        .as_deref()
+                        .map(str::as_bytes),
+                )
+            })
+        }
         _ => [Some(mine), stored.as_deref()].map(|side| format.print(side)),
     };
     let is_merged = mine == theirs;

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use cfgstore_client::documents::Value;
+use cfgstore_promotion::is_flag;
 
 pub const MINE: &str = "<<<<<<< your edit";
 pub const THEIRS: &str = ">>>>>>> the store";
@@ -46,6 +47,18 @@ pub fn merge(
         _ if prefers_mine => mine.cloned(),
         _ => theirs.cloned(),
     }
+}
+
+/// Returns whether both sides have changed a flag in different ways, other than by switching it on or off.
+pub fn mixes_flags(key: &str, versions: [Option<&[u8]>; 3]) -> bool {
+    let [base, mine, theirs] = versions.map(|version| {
+        let mut flag = Value::of_stored(version.filter(|it| is_flag(key.as_bytes(), it))?).ok()?;
+        if let Value::Object(members) = &mut flag {
+            members.retain(|(name, _)| ["variants", "defaultVariant", "targeting"].contains(&name.as_str()));
+        }
+        Some(flag)
+    });
+    mine != base && theirs != base && mine != theirs
 }
 
 fn by_name(members: &[(String, Value)]) -> HashMap<&str, &Value> {

@@ -7,6 +7,7 @@ use cfgstore_common::text::decode;
 use super::merge::{MINE, THEIRS};
 use crate::arguments::EditFormat;
 use crate::failure::Failure;
+use crate::input::describe;
 
 impl EditFormat {
     /// Returns the format in which a value is edited by default.
@@ -55,7 +56,7 @@ impl EditFormat {
     }
 
     /// Returns the value of a file that began as the text of `base`.
-    pub fn parse(self, file: &[u8], base: Option<&[u8]>) -> Result<Bytes, Failure> {
+    pub fn parse(self, file: &[u8], base: Option<&[u8]>, is_secret: bool) -> Result<Bytes, Failure> {
         let text = decode(file)
             .map_err(|error| Failure::invalid(format!("line {}: {}", error.line, error.cause)))?;
         if let Some(index) = text.lines().position(|line| [MINE, THEIRS].contains(&line)) {
@@ -67,7 +68,7 @@ impl EditFormat {
         if let Some(format) = self.of_documents() {
             let document = format
                 .parse(file)
-                .map_err(|error| Failure::invalid(error.describe(file)))?;
+                .map_err(|error| Failure::invalid(describe(&error, file, is_secret)))?;
             return Ok(document.to_json().into());
         }
         // A text keeps its own line ends and byte order mark, but gets none from the editor.

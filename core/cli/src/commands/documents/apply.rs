@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, KeyDifference, KeyValue, Range};
 use cfgstore_common::printable;
 use serde::Serialize;
@@ -9,12 +10,15 @@ use serde::Serialize;
 use super::plan::Plan;
 use super::source::{self, Source, shown};
 use crate::arguments::Apply;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
 use crate::progress::Progress;
 use crate::value::to_line;
 use crate::views::difference::{JsonDifference, counts};
+use crate::views::sealed;
+use crate::views::secrets::warn_of_unsealing;
 use crate::views::show::Style;
 use crate::views::wait::Waiter;
 use crate::views::{leased, proposal};
@@ -31,7 +35,8 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if arguments.prune {
         check_prefix("--prune", &arguments.prefix)?;
     }
-    let source = source::read(&arguments.directory, output)?;
+    let is_secret = |name: &str| seals(client, format!("{}{name}", arguments.prefix));
+    let source = source::read(&arguments.directory, &is_secret, output)?;
     if arguments.prune && !source.is_complete {
         return Err(Failure::invalid(
             "--prune needs a directory, because it would delete every key but that of this one file"
@@ -41,8 +46,9 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let range = Range::prefix(&arguments.prefix);
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
-    let stored = client.range(&range).await?;
-    let plan = Plan::new(arguments, &source, &stored.kvs);
+    let (stored, envelopes) = sealed::read(client, &range).await?;
+    let plan = Plan::new(arguments, &source, &stored.kvs, &envelopes);
+    let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked(client)));
     drop(progress);
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
     if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
@@ -50,6 +56,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     }
     if arguments.intent.proposes {
         warn(arguments, &source, &plan, output);
+        warn_of_seals(client, &plan, &differences, output);
         if !plan.changes.is_empty() {
             return proposal::propose(client, &plan.txn(), &arguments.intent.comment, output).await;
         }
@@ -64,6 +71,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         plan.commit(client, arguments, stored.revision).await?
     };
     warn(arguments, &source, &plan, output);
+    warn_of_seals(client, &plan, &differences, output);
     if !output.is_json() {
         let writes = plan
             .changes
@@ -74,7 +82,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
         }
     }
     // A closed output ends the command successfully, so it must not skip the wait.
-    let printed = report(arguments, &source, &plan, revision, output);
+    let printed = report(arguments, &source, &differences, revision, output);
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
     }
@@ -156,23 +164,26 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
     }
 }
 
+fn warn_of_seals(client: &Client, plan: &Plan<'_>, differences: &[KeyDifference], output: &mut Output) {
+    warn_of_unsealing(differences, output);
+    for change in &plan.changes {
+        if change.after.as_deref().is_some_and(is_envelope) && !seals(client, &change.key) {
+            output.warn(&format!(
+                "warning: the file for {} is sealed, and cannot be decrypted if it was exported from another key; \
+                 to move secrets, export and apply them with --keyring",
+                to_line(&change.key)
+            ));
+        }
+    }
+}
+
 fn report(
     arguments: &Apply,
     source: &Source,
-    plan: &Plan<'_>,
+    differences: &[KeyDifference],
     revision: i64,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let differences: Vec<KeyDifference> = plan
-        .changes
-        .iter()
-        .map(|change| KeyDifference {
-            key: change.key.clone(),
-            before: change.before.map(|kv| kv.value.clone()),
-            after: change.after.clone(),
-            unopened: None,
-        })
-        .collect();
     if output.is_json() {
         let skipped = source.skipped.iter();
         output.json(&Report {
@@ -186,12 +197,12 @@ fn report(
         return Ok(());
     }
     let style = Style::of_stdout();
-    for difference in &differences {
+    for difference in differences {
         style.change(output, difference)?;
     }
-    let counts = counts(&differences);
+    let counts = counts(differences);
     output.line(&match () {
-        () if plan.changes.is_empty() => format!(
+        () if differences.is_empty() => format!(
             "nothing differs: {} keys at revision {revision}",
             source.documents.len()
         ),

@@ -11,11 +11,19 @@ use crate::input::document;
 
 pub const EXTENSIONS: &str = ".json, .yaml, .yml, .ini, .env, .php, .toml or .properties";
 
+/// Marks a file that holds a value byte for byte. A usual extension such as `bin` would turn files that are skipped
+/// in existing folders into keys.
+pub const RAW_EXTENSION: &str = "cfgstore-raw";
+
+pub fn raw_key(name: &str) -> Option<&str> {
+    name.strip_suffix(RAW_EXTENSION)?.strip_suffix('.')
+}
+
 /// The files of a directory.
 #[derive(Debug, Default)]
 pub struct Listing {
-    /// The documents' files by their keys.
-    pub files: BTreeMap<String, (PathBuf, Format)>,
+    /// The documents' files by their keys. A raw file has no format.
+    pub files: BTreeMap<String, (PathBuf, Option<Format>)>,
     pub skipped: Vec<Skipped>,
     /// The hidden folders, as prefixes of keys. They are not read, and their keys are never pruned.
     pub hidden_folders: Vec<String>,
@@ -93,7 +101,8 @@ impl Listing {
         } else if !metadata.is_file() {
             return Err("neither a file nor a directory".to_owned());
         }
-        let Some((stem, format)) = document(name) else {
+        let parsed = document(name).map(|(stem, format)| (stem, Some(format)));
+        let Some((stem, format)) = parsed.or(raw_key(name).map(|stem| (stem, None))) else {
             self.skip(path, format!("not {EXTENSIONS}"), dir_key, &[name]);
             return Ok(());
         };
@@ -126,5 +135,7 @@ impl Listing {
 /// `db.json` beside `db.toml` or `db.JSON`, and reads the first.
 fn yields(file: &Path) -> bool {
     let extension = file.extension().and_then(|extension| extension.to_str());
-    extension.is_some_and(|extension| !["json", "yaml", "yml", "ini", "env", "php"].contains(&extension))
+    extension.is_some_and(|extension| {
+        !["json", "yaml", "yml", "ini", "env", "php", RAW_EXTENSION].contains(&extension)
+    })
 }

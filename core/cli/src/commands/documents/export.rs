@@ -10,9 +10,11 @@ use cfgstore_client::{Client, KeyValue, Range};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
 
+use super::directory::RAW_EXTENSION;
 use super::names::Names;
 use crate::arguments::Export;
 use crate::failure::Failure;
+use crate::input::is_json;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
 use crate::progress::Progress;
@@ -50,20 +52,34 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     for kv in &found.kvs {
         let bad =
             |what: String| Failure::invalid(format!("key {:?} can't be exported: {what}", to_line(&kv.key)));
+        let is_binary = str::from_utf8(&kv.value).is_err();
         let path = match &kv.key[arguments.prefix.len()..] {
             [] => Err("it is the prefix itself; `cfgctl get KEY --format FORMAT` prints one key".to_owned()),
             [b'/', ..] => Err(format!(
                 "write --prefix {}",
                 quoted(format!("{}/", arguments.prefix))
             )),
-            rest => names.file_of(rest, format),
+            rest if is_binary => names.file_of(rest, RAW_EXTENSION),
+            rest => names.file_of(rest, format.extension()),
         };
         let path = path.map_err(bad)?;
-        let value = Value::of_stored(&kv.value).map_err(|error| bad(error.to_string()))?;
-        files.push((path, text_of(&value, format).map_err(bad)?));
+        let content = match Value::of_stored(&kv.value) {
+            _ if is_binary && kv.value.len() <= MAX_DOCUMENT_BYTES => kv.value.to_vec(),
+            Ok(value) => text_of(&value, format).map_err(bad)?.into_bytes(),
+            Err(error) => return Err(bad(error.to_string())),
+        };
+        files.push((path, content));
         progress.advance(1);
     }
     drop(progress);
+    let is_text = |kv: &&KeyValue| str::from_utf8(&kv.value).is_ok() && !is_json(&kv.value);
+    if let Some(kv) = found.kvs.iter().find(is_text).filter(|_| !output.is_json()) {
+        output.warn(&format!(
+            "warning: plain text, such as that of {}, is exported as a string; applied to a new key, it gets JSON's \
+             quotes, which clients that read bytes will see",
+            to_line(&kv.key)
+        ));
+    }
     let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
     fs::create_dir_all(dir).map_err(|error| unwritable(dir, &error))?;
     // With a keyring, any file may hold a decrypted secret.
@@ -124,7 +140,7 @@ fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
 }
 
 /// Writes a file atomically. Links are not followed, so nothing outside `root` is modified.
-fn write(root: &Path, path: &str, text: &str, mode: u32) -> io::Result<()> {
+fn write(root: &Path, path: &str, text: &[u8], mode: u32) -> io::Result<()> {
     let mut dir = root.to_owned();
     let (dirs, name) = path
         .rsplit_once('/')
@@ -139,7 +155,7 @@ fn write(root: &Path, path: &str, text: &str, mode: u32) -> io::Result<()> {
     }
     let temporary = dir.join(format!(".cfgctl-{}", std::process::id()));
     let written = create_new(&temporary, mode)
-        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .and_then(|mut file| file.write_all(text))
         .and_then(|()| fs::rename(&temporary, dir.join(name)));
     if written.is_err() {
         let _ = fs::remove_file(&temporary);

@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 
-use cfgstore_documents::Format;
-
 /// Maximum lengths of a file name and of a path, in bytes.
 const MAX_NAME: usize = 255;
 const MAX_PATH: usize = 3000;
@@ -15,10 +13,10 @@ pub struct Names(HashMap<String, (String, bool)>);
 
 impl Names {
     /// Returns the relative path for a key. Fails if `apply` would not map that path back to the key.
-    pub fn file_of(&mut self, key: &[u8], format: Format) -> Result<String, String> {
+    pub fn file_of(&mut self, key: &[u8], extension: &str) -> Result<String, String> {
         let key = std::str::from_utf8(key)
             .map_err(|_| "the key is not valid UTF-8, which a file name requires".to_owned())?;
-        let path = format!("{key}.{}", format.extension());
+        let path = format!("{key}.{extension}");
         if path.len() > MAX_PATH {
             return Err(format!("the key would be a path of more than {MAX_PATH} bytes"));
         }
@@ -69,7 +67,7 @@ mod tests {
 
     #[test]
     fn paths_stay_inside_the_directory_and_do_not_clash() {
-        let file_of = |key: &[u8]| Names::default().file_of(key, Format::Json);
+        let file_of = |key: &[u8]| Names::default().file_of(key, "json");
         assert_eq!(file_of(b"a/b.c").unwrap(), "a/b.c.json");
         for bad in [
             &b""[..],
@@ -93,7 +91,7 @@ mod tests {
         let clashes = |keys: [&str; 2]| {
             let mut names = Names::default();
             keys.iter()
-                .any(|key| names.file_of(key.as_bytes(), Format::Json).is_err())
+                .any(|key| names.file_of(key.as_bytes(), "json").is_err())
         };
         assert!(!clashes(["a", "a/b"]) && !clashes(["a/b", "a/c"]));
         assert!(clashes(["a", "A"]) && clashes(["a/b", "A/c"]) && clashes(["a", "a.json/b"]));

@@ -3,14 +3,18 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
-use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyValue, Txn};
+use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{Client, Error, ErrorCode, ErrorKind, KeyDifference, KeyValue, Txn};
 use cfgstore_documents::Value;
 
 use super::source::{Document, Source, shown};
 use crate::arguments::Apply;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::output::human_bytes;
 use crate::prefixes::is_promotion_list;
+use crate::views::sealed::Envelopes;
+use crate::views::secrets::{HIDDEN, HIDDEN_PLAINTEXT};
 
 /// What an entry adds to a request besides its key and value, at most.
 const ENTRY_BYTES: usize = 24;
@@ -21,6 +25,25 @@ pub struct Change<'a> {
     pub before: Option<&'a KeyValue>,
     pub after: Option<Bytes>,
     pub document: Option<&'a Document>,
+    was_sealed: bool,
+}
+
+impl Change<'_> {
+    /// Returns the difference as it may be printed.
+    pub fn masked(&self, client: &Client) -> KeyDifference {
+        let is_sealed = seals(client, &self.key) || self.after.as_deref().is_some_and(is_envelope);
+        let mask = |value: &Bytes, is_encrypted| match is_encrypted {
+            true => HIDDEN,
+            false if self.was_sealed || is_sealed => HIDDEN_PLAINTEXT.into(),
+            false => value.clone(),
+        };
+        KeyDifference {
+            key: self.key.clone(),
+            before: self.before.map(|kv| mask(&kv.value, self.was_sealed)),
+            after: self.after.as_ref().map(|value| mask(value, is_sealed)),
+            unopened: None,
+        }
+    }
 }
 
 /// The changes that are needed, in the order of their keys.
@@ -38,7 +61,14 @@ pub struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub fn new(arguments: &Apply, source: &'a Source, stored: &'a [KeyValue]) -> Plan<'a> {
+    pub fn new(
+        arguments: &Apply,
+        source: &'a Source,
+        stored: &'a [KeyValue],
+        envelopes: &Envelopes,
+    ) -> Plan<'a> {
+        // A keyring may decrypt a key that it would not seal again.
+        let unchanged = |kv: &KeyValue| envelopes.get(&kv.key).unwrap_or(&kv.value).clone();
         let whole = |key: &String| Bytes::from(format!("{}{key}", arguments.prefix));
         let mut left: HashMap<&[u8], &KeyValue> = stored.iter().map(|kv| (&kv.key[..], kv)).collect();
         let mut plan = Plan::default();
@@ -48,6 +78,7 @@ impl<'a> Plan<'a> {
             // A difference in formatting alone is not a change.
             let same = before.filter(|kv| {
                 kv.value == document.value
+                    || unchanged(kv) == document.value
                     || Value::of_stored(&kv.value).is_ok_and(|value| value.to_json() == document.value)
             });
             // The server would drop the lease of a key in the request.
@@ -55,16 +86,17 @@ impl<'a> Plan<'a> {
                 plan.expiring.push(kv);
                 continue;
             }
-            let value = same.map_or(&document.value, |kv| &kv.value);
+            let value = same.map_or(document.value.clone(), unchanged);
             if same.is_none() {
                 plan.changes.push(Change {
                     key: key.clone(),
                     before,
                     after: Some(value.clone()),
                     document: Some(document),
+                    was_sealed: envelopes.contains_key(&key),
                 });
             }
-            plan.wanted.insert(key, value.clone());
+            plan.wanted.insert(key, value);
         }
         if !arguments.prune {
             return plan;
@@ -83,10 +115,10 @@ impl<'a> Plan<'a> {
         {
             let mut folders = (0..kv.key.len()).filter(|&at| kv.key[at] == b'/');
             if is_promotion_list(&kv.key, &kv.value) {
-                plan.wanted.insert(kv.key.clone(), kv.value.clone());
+                plan.wanted.insert(kv.key.clone(), unchanged(kv));
                 plan.lists += 1;
             } else if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {
-                plan.wanted.insert(kv.key.clone(), kv.value.clone());
+                plan.wanted.insert(kv.key.clone(), unchanged(kv));
                 plan.kept.push(kv);
             } else {
                 plan.changes.push(Change {
@@ -94,6 +126,7 @@ impl<'a> Plan<'a> {
                     before: Some(kv),
                     after: None,
                     document: None,
+                    was_sealed: envelopes.contains_key(&kv.key),
                 });
             }
         }

@@ -17,6 +17,9 @@ use crate::progress::Progress;
 /// Maximum size of all files of a run, and of the values that they become.
 const MAX_TOTAL_BYTES: usize = 256 << 20;
 
+/// Tells whether a key, without the prefix, is to be sealed.
+type IsSecret<'a> = &'a dyn Fn(&str) -> bool;
+
 /// What `apply` has read.
 #[derive(Debug, Default)]
 pub struct Source {
@@ -39,19 +42,24 @@ pub struct Document {
 }
 
 /// Reads every document, or fails with the problems of all files.
-pub fn read(path: &Path, output: &Output) -> Result<Source, Failure> {
+pub fn read(path: &Path, is_secret: IsSecret, output: &Output) -> Result<Source, Failure> {
     if path == Path::new("-") || !path.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        return read_single(path);
+        return read_single(path, is_secret);
     }
     let listing = {
         let _progress = Progress::spinner(output, "Listing files");
         directory::list(path)
     };
     let progress = Progress::items(output, "Reading files", Some(listing.files.len() as u64));
-    read_listed(listing, MAX_TOTAL_BYTES, || progress.advance(1))
+    read_listed(listing, is_secret, MAX_TOTAL_BYTES, || progress.advance(1))
 }
 
-fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) -> Result<Source, Failure> {
+fn read_listed(
+    listing: Listing,
+    is_secret: IsSecret,
+    max_bytes: usize,
+    mut on_file: impl FnMut(),
+) -> Result<Source, Failure> {
     let Listing {
         files,
         skipped,
@@ -68,18 +76,22 @@ fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) ->
     for (key, (file, format)) in files {
         on_file();
         let parsed = read_bytes(&file).and_then(|bytes| {
+            let Some(format) = format else {
+                total_bytes += bytes.len();
+                return Ok((false, bytes, None));
+            };
             let parsed = format.parse_within(&bytes, &mut budget);
             let value = parsed.map(|value| {
                 (
                     consul::is_export(&value),
-                    value.to_json(),
+                    value.to_json().into_bytes(),
                     format.warning(&bytes, &value),
                 )
             });
             total_bytes += bytes
                 .len()
                 .max(value.as_ref().map_or(0, |(_, json, _)| json.len()));
-            value.map_err(|error| error.describe(&bytes))
+            value.map_err(|error| input::describe(&error, &bytes, is_secret(&key)))
         });
         match parsed {
             _ if total_bytes > max_bytes => {
@@ -116,7 +128,7 @@ fn read_listed(listing: Listing, max_bytes: usize, mut on_file: impl FnMut()) ->
 }
 
 /// Reads one file: the keys of an export from Consul, or one document.
-fn read_single(path: &Path) -> Result<Source, Failure> {
+fn read_single(path: &Path, is_secret: IsSecret) -> Result<Source, Failure> {
     let bad = |why: &str| Failure::invalid(problem(path, why));
     let bytes = read_bytes(path).map_err(|why| bad(&why))?;
     let named = path
@@ -129,6 +141,15 @@ fn read_single(path: &Path) -> Result<Source, Failure> {
         warning,
     };
     let mut source = Source::default();
+    if let Some(key) = path
+        .file_name()
+        .and_then(|name| directory::raw_key(name.to_str()?))
+    {
+        source
+            .documents
+            .insert(key.to_owned(), document(bytes.into(), None));
+        return Ok(source);
+    }
     match (parsed, named) {
         (Ok(Value::Array(entries)), _) if consul::are_entries(&entries) => {
             let export = consul::read(entries).map_err(|why| bad(&why))?;
@@ -145,7 +166,7 @@ fn read_single(path: &Path) -> Result<Source, Failure> {
                 .documents
                 .insert(key.to_owned(), document(value.to_json().into(), warning));
         }
-        (Err(error), Some(_)) => return Err(bad(&error.describe(&bytes))),
+        (Err(error), Some((key, _))) => return Err(bad(&input::describe(&error, &bytes, is_secret(key)))),
         (parsed, None) => {
             let cause = parsed.err().map(|error| format!(" ({error})"));
             return Err(bad(&format!(
@@ -182,7 +203,7 @@ mod tests {
         for (path, text) in [("b.json", "[1]"), ("c.json", "2"), ("d.txt", "none")] {
             std::fs::write(dir.path().join(path), text).unwrap();
         }
-        let read = |max_bytes| read_listed(directory::list(dir.path()), max_bytes, || ());
+        let read = |max_bytes| read_listed(directory::list(dir.path()), &|_| false, max_bytes, || ());
         assert_eq!(read(4).unwrap().documents.keys().collect::<Vec<_>>(), ["b", "c"]);
         assert!(format!("{:?}", read(3).unwrap_err()).contains("c.json: the files have more than 3 bytes"));
     }

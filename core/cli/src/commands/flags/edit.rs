@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 
 use super::{assignment, existing, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::stderr;
-use crate::views::proposal;
+use crate::views::{proposal, sealed};
 
 pub async fn run(
     client: &Client,
@@ -24,6 +25,11 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let (key, name) = (&edit.key, name_of(&edit.key)?);
+    let is_secret = if is_new {
+        seals(client, key)
+    } else {
+        sealed::check_editable(client, key).await?
+    };
     let (revision, lease, mut definition) = match is_new {
         true => (0, 0, Form::NEW.to_vec()),
         false if !(edit.on || edit.off || changes_more(&edit)) => {
@@ -35,7 +41,10 @@ pub async fn run(
     };
     let before = definition.clone();
     if let Some(file) = &edit.file {
-        definition = Input::of_file(file)?.any_document()?.into_bytes();
+        definition = Input::of_file(file)?
+            .secret(is_secret)
+            .any_document()?
+            .into_bytes();
     }
     for variant in &edit.variant {
         let (name, value) = assignment(variant, "on=blue")?;
@@ -52,19 +61,32 @@ pub async fn run(
     let (definition, flag) =
         apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid))?;
     let state = match summary(&definition) {
+        (true, _) if is_secret => "on; its rule is sealed".to_owned(),
+        (false, _) if is_secret => "off; its rule is sealed".to_owned(),
         (true, _) => audience(&definition),
         (false, audience) => format!("off; --on turns it on {audience}"),
     };
     if Form::read(&definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
         stderr::hint("the share is 0%, so its conditions give the flag to nobody; set one with --share");
     }
-    warn(edit.when.iter().flat_map(|when| &when.warnings));
-    warn(Form::warning_of_users(&ids(&edit.add_user)));
+    // A warning may quote the rule or its users.
+    let masked = |warning: String| match is_secret {
+        true => "the sealed rule may not reach the users that you expect; check it with `cfgctl flag eval`"
+            .to_owned(),
+        false => warning,
+    };
+    warn(
+        edit.when
+            .iter()
+            .flat_map(|when| when.warnings.clone())
+            .map(masked),
+    );
+    warn(Form::warning_of_users(&ids(&edit.add_user)).map(masked));
     if edit.file.is_some() {
-        warn(flag.warnings(&Value::Null));
+        warn(flag.warnings(&Value::Null).into_iter().map(masked));
     }
     if !is_new && let Some(warning) = audience_warning(&before, &definition) {
-        warn([warning]);
+        warn([masked(warning)]);
         if !edit.yes && !edit.intent.proposes {
             confirm()?;
         }

@@ -15,6 +15,7 @@ use crate::value::to_line;
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::leased;
 use crate::views::proposal::report_proposed;
+use crate::views::secrets::warn_of_unsealing;
 use crate::views::show::Style;
 
 /// JSON output of `diff`.
@@ -118,6 +119,7 @@ pub async fn rollback(
         let set = client.propose_rollback(&range(keys), *to, comment).await?;
         let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
         warn_of_leases(&present, &changes, output);
+        warn_of_unsealing(&changes, output);
         if keys.prefix {
             warn_of_neighbours(&keys.key, &changes, 0, output);
         }
@@ -126,6 +128,7 @@ pub async fn rollback(
     let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
     let differences = &done.changes;
     warn_of_leases(&present, differences, output);
+    warn_of_unsealing(differences, output);
     if differences.is_empty() {
         warn_if_unknown(client, keys).await;
     }

@@ -2,19 +2,17 @@
 
 use bytes::Bytes;
 use cfgstore_client::{ChangeSet, KeyDifference};
+use cfgstore_promotion::{Plan, Reason};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::plan::Plan;
-use super::rows::{Reason, path_text};
+use super::sides::Sides;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 use crate::views::difference::{JsonDifference, counts};
+use crate::views::secrets::HIDDEN;
 use crate::views::show::Style;
-
-/// Stands for a secret. Text output shows it as `<sealed>`.
-const HIDDEN: Bytes = Bytes::from_static(br#"{"$sealed":true}"#);
 
 #[derive(Serialize)]
 struct Report {
@@ -25,15 +23,15 @@ struct Report {
 
 /// Returns the changes and the skipped differences, named as `--only` takes them. Every value that is printed comes
 /// from here. A secret has one change without values, because the names in it are a part of the secret.
-fn lines(plan: &Plan) -> (Vec<KeyDifference>, Vec<(Bytes, Reason)>) {
+fn lines(plan: &Plan, sides: &Sides) -> (Vec<KeyDifference>, Vec<(Bytes, Reason)>) {
     let (mut changes, mut skipped) = (Vec::new(), Vec::new());
     for key in &plan.keys {
-        let whole = key.key.slice(plan.sides.target.prefix.len()..);
+        let whole = key.key.slice(sides.target.prefix.len()..);
         let (first_change, first_skipped) = (changes.len(), skipped.len());
         for row in &key.rows {
-            let name = match row.path.is_empty() || key.is_secret {
+            let name = match key.is_secret {
                 true => whole.clone(),
-                false => Bytes::from([&whole[..], b".", path_text(&row.path).as_bytes()].concat()),
+                false => row.name(&whole),
             };
             let stays = row.after.is_some() || !row.path.is_empty();
             let [before, after] = match row.skipped {
@@ -61,14 +59,15 @@ fn lines(plan: &Plan) -> (Vec<KeyDifference>, Vec<(Bytes, Reason)>) {
 /// `outcome` begins the last line of text.
 pub fn print(
     plan: &Plan,
+    sides: &Sides,
     set: Option<&ChangeSet>,
     outcome: &str,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let (changes, skipped) = lines(plan);
-    let sides = [&plan.sides.source, &plan.sides.target];
+    let (changes, skipped) = lines(plan, sides);
+    let sides = [&sides.source, &sides.target];
     if output.is_json() {
-        let [source, target] = sides.map(|it| json!({ "prefix": it.prefix, "revision": it.found.revision }));
+        let [source, target] = sides.map(|it| json!({ "prefix": it.prefix, "revision": it.revision }));
         let skip =
             |(name, why): &(Bytes, Reason)| json!({ "key": String::from_utf8_lossy(name), "reason": why.0 });
         let rest = json!({
@@ -79,11 +78,11 @@ pub fn print(
         let changes = changes.iter().map(JsonDifference::of).collect();
         return Ok(output.json(&Report { changes, rest })?);
     }
-    let [from, to] = sides.map(|it| format!("{} at revision {}", it.prefix, it.found.revision));
+    let [from, to] = sides.map(|it| format!("{} at revision {}", it.prefix, it.revision));
     output.line(&format!("from {from} to {to}"))?;
     let style = Style::of_stdout();
     changes.iter().try_for_each(|it| style.change(output, it))?;
-    for (name, (_, why)) in &skipped {
+    for (name, Reason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;
     }
     let (counts, skipped) = (counts(&changes), skipped.len());

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::{Client, Error, KeyValue, LiveKeyring, Range, RangeResult};
-use cfgstore_common::namespace::is_reserved;
+use cfgstore_client::{Client, ErrorKind, KeyValue, LiveKeyring, Range};
+use cfgstore_promotion::{Entry, check_prefixes, outer_keys};
 
 use crate::arguments::{Connection, Environments};
 use crate::clients::{connect, live_keyring, options_for};
 use crate::failure::Failure;
-use crate::prefixes::{PROMOTION_LIST_MEMBER, closed, ends_in_separator};
+use crate::prefixes::closed;
 use crate::security;
 
 type Keyring = Option<Arc<LiveKeyring>>;
@@ -24,11 +24,18 @@ pub struct Side {
     pub client: Client,
     pub keyring: Keyring,
     pub prefix: String,
-    pub found: RangeResult,
+    pub revision: i64,
+    cluster_id: u64,
+    pub content: cfgstore_promotion::Side,
 }
 
-pub fn mentions_list(value: &[u8]) -> bool {
-    String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
+fn entry(kv: KeyValue) -> Entry {
+    Entry {
+        key: kv.key,
+        value: kv.value,
+        revision: kv.mod_revision,
+        is_leased: kv.lease != 0,
+    }
 }
 
 impl Sides {
@@ -54,66 +61,46 @@ impl Sides {
                 return Err(Failure::invalid(message.to_owned()));
             }
         };
-        let source = Side::read("source", source_client, source_keyring, &arguments.source).await?;
-        let target = Side::read("target", client, keyring, &arguments.target).await?;
-        let (from, to) = (&source.prefix, &target.prefix);
+        let [from, to] = [&arguments.source, &arguments.target].map(|prefix| closed(prefix));
+        check_prefixes(from.as_bytes(), to.as_bytes(), false)?;
+        let source = Side::read("source", source_client, source_keyring, from.clone()).await?;
+        let target = Side::read("target", client, keyring, to.clone()).await?;
         // Clusters with the same names and addresses of members have the same id, and usually the same prefixes.
-        let is_one_store = arguments.from_endpoints.is_none()
-            || from != to && source.found.cluster_id == target.found.cluster_id;
-        if is_one_store && (from.starts_with(to) || to.starts_with(from)) {
-            return Err(Failure::invalid(format!(
-                "the prefixes {from:?} and {to:?} overlap; name two prefixes beside each other, or another cluster \
-                 with --from-endpoints"
-            )));
-        }
-        let is_promotable = |kv: &KeyValue| kv.lease == 0 && !source.is_list(kv);
-        if !source.found.kvs.iter().any(is_promotable) {
-            return Err(Failure::invalid(format!(
-                "the source {from:?} has no permanent keys; check the prefix"
-            )));
-        }
+        let is_one_store =
+            arguments.from_endpoints.is_none() || from != to && source.cluster_id == target.cluster_id;
+        check_prefixes(from.as_bytes(), to.as_bytes(), is_one_store)?;
         Ok(Sides { source, target })
     }
 }
 
 impl Side {
-    async fn read(role: &str, client: Client, keyring: Keyring, prefix: &str) -> Result<Side, Failure> {
-        let prefix = closed(prefix);
-        if is_reserved(prefix.as_bytes()) {
-            return Err(Failure::invalid(format!(
-                "the keys below {prefix:?} are cfgstore's own; name the prefix of an application"
-            )));
-        }
+    async fn read(role: &str, client: Client, keyring: Keyring, prefix: String) -> Result<Side, Failure> {
         let found = client.range(&Range::prefix(&prefix)).await;
         let why = format!("cannot read all of the {role} {prefix:?}");
         let found = found.map_err(|error| Failure::from(error).explained(&why))?;
         Ok(Side {
+            revision: found.revision,
+            cluster_id: found.cluster_id,
+            content: cfgstore_promotion::Side {
+                prefix: prefix.clone().into(),
+                entries: found.kvs.into_iter().map(entry).collect(),
+                keyring: keyring.as_ref().and_then(|it| it.for_reading()),
+            },
             client,
             keyring,
             prefix,
-            found,
         })
     }
 
-    pub fn name<'a>(&self, kv: &'a KeyValue) -> &'a [u8] {
-        &kv.key[self.prefix.len()..]
-    }
-
-    /// The keys of the prefix and its folders count whatever they hold, because a list in them may be damaged.
-    pub fn is_list(&self, kv: &KeyValue) -> bool {
-        matches!(self.name(kv), [] | [.., b'/']) || ends_in_separator(&kv.key) && mentions_list(&kv.value)
-    }
-
-    /// Returns the plaintext, or without a keyring the value as it is stored.
-    pub fn open(&self, kv: &KeyValue) -> Result<Bytes, Error> {
-        let opened = self.keyring.as_ref().map(|it| it.open(&kv.key, &kv.value));
-        let opened = opened.transpose()?.flatten();
-        Ok(opened.map_or(kv.value.clone(), Bytes::from))
-    }
-
-    /// Returns whether the keyring's patterns cover a key.
-    pub fn seals(&self, key: &[u8]) -> bool {
-        let keyring = self.keyring.as_ref().and_then(|it| it.for_reading());
-        keyring.is_some_and(|keyring| keyring.covers(key))
+    pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<Entry>)>, Failure> {
+        let mut outer = Vec::new();
+        for key in outer_keys(self.prefix.as_bytes()) {
+            match self.client.get(key).await {
+                // A role for one environment may usually read nothing above it.
+                Err(error) if error.kind == ErrorKind::Denied => {}
+                found => outer.push((Bytes::copy_from_slice(key), found?.map(entry))),
+            }
+        }
+        Ok(outer)
     }
 }

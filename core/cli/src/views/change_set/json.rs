@@ -10,6 +10,7 @@ use crate::value::to_json;
 use crate::views::author::JsonAuthor;
 use crate::views::difference::JsonDifference;
 use crate::views::rules::rule_json;
+use crate::views::secrets::masked;
 
 #[derive(Serialize)]
 pub struct Summary<'a> {
@@ -93,10 +94,13 @@ impl Summary<'_> {
 
 impl Details<'_> {
     pub fn of(set: &ChangeSet, warnings: Vec<String>) -> Details<'_> {
-        let change = |proposed: &ProposedChange| Change {
-            difference: JsonDifference::of(&proposed.change),
-            conflict: proposed.conflict,
-            current: proposed.current.as_deref().map(|value| to_json(value).0),
+        let change = |proposed: &ProposedChange| {
+            let [current, ..] = masked([&proposed.current, &proposed.change.before, &proposed.change.after]);
+            Change {
+                difference: JsonDifference::of(&proposed.change),
+                conflict: proposed.conflict,
+                current: current.map(|value| to_json(&value).0),
+            }
         };
         let violation = |violation: &Violation| {
             json!({

@@ -13,6 +13,7 @@ use crate::time::utc;
 use crate::value::to_line;
 use crate::views::author::author_text;
 use crate::views::rules::{rule_line, violation_line};
+use crate::views::secrets::masked;
 use crate::views::show::{Style, shown_bytes};
 
 /// Each row searches three documents.
@@ -152,7 +153,8 @@ pub fn violations(set: &ChangeSet) -> Vec<String> {
 pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for ProposedChange { change, current, .. } in set.differences.iter().filter(|it| it.conflict) {
         output.line(&format!("conflict in {}:", to_line(&change.key)))?;
-        let sides = [&change.before, current, &change.after].map(Option::as_deref);
+        let sides = masked([&change.before, current, &change.after]);
+        let sides = sides.each_ref().map(Option::as_deref);
         let row = |name: &str, values: [Option<&[u8]>; 3]| {
             let [base, current, proposed] = values.map(|it| it.map_or("(absent)".to_owned(), shown_bytes));
             [name.to_owned(), base, current, proposed]

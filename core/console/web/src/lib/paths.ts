@@ -16,7 +16,7 @@ function split(path: string): string[] {
 }
 
 /** Returns the segments without their escapes. */
-export const segmentsOf = (path: Bytes): string[] =>
+const segmentsOf = (path: Bytes): string[] =>
   split(toText(path) ?? path).map((segment) => segment.replace(/\\([.\\])/g, "$1"));
 
 /** Returns the keys in which a name may be a path, the longest first. */

@@ -2,15 +2,26 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { type Bytes, parseKey, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { addToDraft, draft } from "../../state/draft";
-import { useLoad } from "../../state/load";
+import { useAction, useLoad } from "../../state/load";
 import { href, keyHref, navigate, route } from "../../state/router";
 import { identity, mayWrite } from "../../state/session";
-import { Badge, Button, Card, Form, Loaded, Notice, Paged, PageHeader, Table, TextField, Value } from "../../ui";
+import {
+  Badge,
+  Button,
+  Card,
+  ErrorNotice,
+  Form,
+  Loaded,
+  Notice,
+  Paged,
+  PageHeader,
+  Table,
+  TextField,
+  Value,
+} from "../../ui";
 import { EffectBadge } from "../changes/difference";
 import { description } from "../changes/draft";
-import { type Comparison, compare } from "./comparison";
-import { type Difference, entriesOf } from "./differences";
-import { LIST_MEMBER } from "./rows";
+import { type Comparison, compare, type Difference } from "./comparison";
 import "./compare.css";
 
 const SKIPPED = {
@@ -20,9 +31,6 @@ const SKIPPED = {
   sealed_part: "Has a sealed value inside",
   unnamed: "Has an empty name in its path",
 };
-
-/** As in cfgctl, `/shop/prod` does not include `/shop/production`. */
-const closed = (prefix: string) => parseKey(/[\p{Alphabetic}\p{N}]$/u.test(prefix) ? `${prefix}/` : prefix);
 
 export default function Compare() {
   const { source = "", target = "" } = route.value.query;
@@ -40,42 +48,37 @@ export default function Compare() {
         <TextField mono required label="Target" placeholder="/shop/prod/" {...field("target")} />
         <Button submit>Compare</Button>
       </Form>
-      {source && target && <Result key={`${source} ${target}`} source={closed(source)} target={closed(target)} />}
+      {source && target && <Result key={`${source} ${target}`} source={parseKey(source)} target={parseKey(target)} />}
     </>
   );
 }
 
-type Prefixes = Record<"source" | "target", Bytes>;
-type Props = Prefixes & Comparison;
-
-function Result({ source, target }: Prefixes) {
+function Result({ source, target }: Record<"source" | "target", Bytes>) {
   const live = (key: Bytes) => key.startsWith(source) || key.startsWith(target) || target.startsWith(key);
   const load = useLoad((signal) => compare(source, target, signal), [identity.value], { live });
   // The rows of an earlier load may not honour a list that has been damaged since.
-  return (
-    <Loaded load={load}>{(data) => !load.error && <Differences source={source} target={target} {...data} />}</Loaded>
-  );
+  return <Loaded load={load}>{(data) => !load.error && <Differences {...data} />}</Loaded>;
 }
 
-function Differences({ source, target, revision, differences, frozen, lists, ignored, unknown }: Props) {
+function Differences({ source, target, revision, differences, frozen, merge, warnings }: Comparison) {
   const [ids, setIds] = useState(new Set<string>());
   const drafted = new Set(draft.value.map(({ key }) => key));
-  function obstacle({ skipped, pair }: Difference): string | undefined {
+  function obstacle({ skipped, key }: Difference): string | undefined {
     if (skipped) return SKIPPED[skipped];
-    if (frozen.has(pair.key)) return "Frozen by a release";
-    if (drafted.has(pair.key)) return "The key is in your draft";
-    return mayWrite(pair.key) ? undefined : "You may not change this key";
+    if (frozen.has(key)) return "Frozen by a release";
+    if (drafted.has(key)) return "The key is in your draft";
+    return mayWrite(key) ? undefined : "You may not change this key";
   }
   const open = differences.filter((row) => !obstacle(row));
   const selected = open.filter(({ id }) => ids.has(id));
   const withoutDeletions = open.filter(({ id, after }) => after !== undefined || ids.has(id));
   const select = (rows: Difference[]) => setIds(new Set(rows.map(({ id }) => id)));
 
-  function promote() {
-    addToDraft(...entriesOf(selected, lists));
+  const promote = useAction(async () => {
+    addToDraft(...(await merge(selected)));
     description.value = `${description.value}\nPromoted from ${showKey(source)} at revision ${revision}.`.trim();
     navigate(href("changes", { view: "draft" }));
-  }
+  });
 
   function name(row: Difference) {
     const reason = obstacle(row);
@@ -102,23 +105,15 @@ function Differences({ source, target, revision, differences, frozen, lists, ign
     <>
       {selected.length > 0 && <Button onClick={() => select([])}>Select none</Button>}
       <Button onClick={() => select(withoutDeletions)}>Select all but deletions</Button>
-      <Button kind="primary" disabled={!selected.length} onClick={promote}>
+      <Button kind="primary" disabled={!selected.length || promote.busy} onClick={promote.run}>
         Add {count(selected.length, "row")} to the draft
       </Button>
     </>
   );
   return (
     <div class="compare stack">
-      {ignored.length > 0 && (
-        <Notice tone="warn">
-          These keys protect nothing, because they are sealed or hold no list: {ignored.map(showKey).join(", ")}
-        </Notice>
-      )}
-      {unknown.length > 0 && (
-        <Notice tone="warn">
-          These names are listed as not promoted, but match nothing on either side: {unknown.map(showKey).join(", ")}
-        </Notice>
-      )}
+      <ErrorNotice error={promote.error} />
+      {warnings.length > 0 && <Notice tone="warn">{warnings.join(" ")}</Notice>}
       <Card flush title={count(differences.length, "difference")} actions={actions}>
         <Paged items={differences}>
           {(rows) => <Table label="Differences" columns={columns} rows={rows} rowKey={({ id }) => id} />}
@@ -126,7 +121,7 @@ function Differences({ source, target, revision, differences, frozen, lists, ign
       </Card>
       <p class="muted">
         The key <a href={keyHref(target)}>{showKey(target)}</a> lists what belongs to the target, as in{" "}
-        <code>{`{"${LIST_MEMBER}": ["database.host"]}`}</code>.
+        <code>{'{"not_promoted": ["database.host"]}'}</code>.
       </p>
     </div>
   );

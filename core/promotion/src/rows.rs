@@ -1,37 +1,61 @@
 //! The rules for one key: where its two values differ, and what taking some of the differences gives.
-//!
-//! The console has the same rules in `screens/compare/rows.ts`. `tests/environments/cases.json` tests both.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use cfgstore_client::paths::edit::{self, EditError};
-use cfgstore_client::paths::{json, path};
 use cfgstore_documents::Value;
+use cfgstore_flags::FOLDER;
+use cfgstore_paths::{edit, json, path};
+
+use crate::Budget;
+use crate::error::{Error, shown};
 
 /// The names of the members that lead into a document. The whole key has none.
 pub type Path = Vec<String>;
 
-/// Why a difference is not promoted: its name in JSON, and its text.
-pub type Reason = (&'static str, &'static str);
-pub const KEPT: Reason = ("kept", "belongs to the target");
-pub const LEASED: Reason = ("leased", "has a lease");
-pub const SEALED: Reason = ("sealed", "is sealed; --secrets includes it");
-pub const NOT_PRUNED: Reason = ("not_pruned", "is only in the target; --prune deletes it");
-pub const EXISTS: Reason = ("exists", "exists, and --missing only adds");
-const SEALED_PART: Reason = ("sealed_part", "has a sealed value inside, which cannot be opened");
-const UNNAMED: Reason = ("unnamed", "has an empty name in its path");
+/// Why a difference is not promoted: its name in JSON, and the text that follows "it" in a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Reason(pub &'static str, pub &'static str);
 
-/// A difference. `before` is the target's value, and `after` the source's.
+impl Reason {
+    pub(crate) const KEPT: Reason = Reason("kept", "belongs to the target");
+    pub(crate) const LEASED: Reason = Reason("leased", "has a lease");
+    pub(crate) const SEALED: Reason = Reason("sealed", "is sealed; --secrets includes it");
+    const SEALED_PART: Reason = Reason("sealed_part", "has a sealed value inside, which cannot be opened");
+    const UNNAMED: Reason = Reason("unnamed", "has an empty name in its path");
+}
+
+/// A difference. It has no values if a lease or a seal is the reason to skip it.
 pub struct Row {
-    pub path: Path,
+    /// The names of the members that lead to it. It is empty for the whole key.
+    pub path: Vec<String>,
+    /// The target's value.
     pub before: Option<Bytes>,
+    /// The source's value.
     pub after: Option<Bytes>,
+    /// Why it is not promoted.
     pub skipped: Option<Reason>,
 }
 
-/// `--only` names a part of a value that is promoted whole.
-pub struct Indivisible;
+impl Row {
+    /// Returns the key followed by the path, in dot notation.
+    pub fn name(&self, key: &[u8]) -> Bytes {
+        let dot = if self.path.is_empty() { "" } else { "." };
+        [key, dot.as_bytes(), path_text(&self.path).as_bytes()]
+            .concat()
+            .into()
+    }
+}
+
+/// Returns whether a key holds a feature flag. Fields of two flags must not be merged: the result may be invalid, or
+/// reach an audience that neither had.
+pub fn is_flag(key: &[u8], value: &[u8]) -> bool {
+    key.windows(FOLDER.len()).any(|it| it == FOLDER.as_bytes()) && json::find(value, b"variants").is_some()
+}
+
+pub fn size_bytes(path: &[String]) -> usize {
+    path.iter().map(|name| size_of::<String>() + name.len()).sum()
+}
 
 /// Returns what `name` selects in `key`. Both have their prefix.
 pub fn path_in(name: &[u8], key: &[u8]) -> Option<Path> {
@@ -49,7 +73,7 @@ pub fn path_in(name: &[u8], key: &[u8]) -> Option<Path> {
     Some(path)
 }
 
-pub fn path_text(path: &[String]) -> String {
+fn path_text(path: &[String]) -> String {
     let escape = |name: &String| name.replace('\\', r"\\").replace('.', r"\.");
     Vec::from_iter(path.iter().map(escape)).join(".")
 }
@@ -68,27 +92,52 @@ pub fn find<'a>(document: Option<&'a Value>, path: &[String]) -> Option<&'a Valu
 }
 
 /// The paths of one key that are selected, and those that belong to the target.
-pub struct Scope {
+pub struct Scope<'a> {
+    pub key: &'a [u8],
+    pub budget: Budget<'a>,
     pub only: Vec<Path>,
     pub kept: Vec<Path>,
 }
 
-impl Scope {
-    pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<Row>, Indivisible> {
+impl Scope<'_> {
+    pub fn rows(&self, before: Option<&Bytes>, after: Option<&Bytes>) -> Result<Vec<Row>, Error> {
         let mut rows = Vec::new();
         let [old, new] = [before, after].map(|value| value.map(|value| document(value)));
         let is_opaque = matches!(old, Some(None)) || matches!(new, Some(None));
         let (old, new) = (old.flatten(), new.flatten());
-        if !is_opaque {
+        if !is_opaque && before.into_iter().chain(after).any(|it| is_flag(self.key, it)) {
+            rows.extend(self.flag_row(old.as_ref(), new.as_ref())?);
+        } else if !is_opaque {
             self.walk(&mut Path::new(), old.as_ref(), new.as_ref(), &mut rows)?;
         } else if self.only.iter().any(Path::is_empty) {
             // Nobody can tell whether such a value has a path that is kept.
             let is_kept = !self.kept.is_empty();
             rows.extend((before != after).then(|| row(&[], before.cloned(), after.cloned(), is_kept)));
         } else if (self.only.iter()).any(|path| find(old.as_ref().or(new.as_ref()), path).is_some()) {
-            return Err(Indivisible);
+            return Err(self.indivisible());
         }
         Ok(rows)
+    }
+
+    /// The fields decide whether a flag differs and whether it is skipped, but it moves whole.
+    fn flag_row(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Option<Row>, Error> {
+        let mut fields = Vec::new();
+        self.walk(&mut Path::new(), old, new, &mut fields)?;
+        if fields.is_empty() {
+            return Ok(None);
+        } else if !self.only.iter().any(Path::is_empty) {
+            return Err(self.indivisible());
+        }
+        let is_kept = fields.iter().any(|it| it.skipped == Some(Reason::KEPT));
+        Ok(Some(row(&[], text(old), text(new), is_kept)))
+    }
+
+    fn indivisible(&self) -> Error {
+        Error::Invalid(format!(
+            "--only names a part of a value in {} that is promoted whole, because it is a flag, or not an object \
+             on both sides; name the whole list, flag or value",
+            shown(self.key)
+        ))
     }
 
     fn walk(
@@ -97,26 +146,29 @@ impl Scope {
         old: Option<&Value>,
         new: Option<&Value>,
         rows: &mut Vec<Row>,
-    ) -> Result<(), Indivisible> {
+    ) -> Result<(), Error> {
         if old == new {
             return Ok(());
         }
+        (self.budget)(0)?;
         let covers = |paths: &[Path]| paths.iter().any(|it| path.starts_with(it));
         let differs_inside = |paths: &[Path]| {
             let mut inside = paths.iter().filter_map(|it| it.strip_prefix(&path[..]));
-            inside.any(|rest| !rest.is_empty() && find(old, rest) != find(new, rest))
+            inside.try_fold(false, |differs, rest| {
+                (self.budget)(0).map(|()| differs || !rest.is_empty() && find(old, rest) != find(new, rest))
+            })
         };
-        let (is_selected, keeps_part) = (covers(&self.only), differs_inside(&self.kept));
-        if !is_selected && !differs_inside(&self.only) {
+        let (is_selected, keeps_part) = (covers(&self.only), differs_inside(&self.kept)?);
+        if !is_selected && !differs_inside(&self.only)? {
             return Ok(());
         }
         // An object that only one side has is one difference, unless a part of it must stay behind.
         let divides = old.is_some() && new.is_some() || !is_selected || keeps_part;
         let Some((old_members, new_members)) = members(old).zip(members(new)).filter(|_| divides) else {
             if !is_selected {
-                return Err(Indivisible);
+                return Err(self.indivisible());
             }
-            let text = |value: Option<&Value>| value.map(|value| value.to_json().into());
+            (self.budget)(size_of::<Row>() + self.key.len() + size_bytes(path))?;
             rows.push(row(path, text(old), text(new), keeps_part || covers(&self.kept)));
             return Ok(());
         };
@@ -131,6 +183,10 @@ impl Scope {
     }
 }
 
+fn text(value: Option<&Value>) -> Option<Bytes> {
+    value.map(|value| value.to_json().into())
+}
+
 /// Lists are not divided: after an insertion, the same position means another item.
 fn members(value: Option<&Value>) -> Option<&[(String, Value)]> {
     match value {
@@ -143,15 +199,17 @@ fn members(value: Option<&Value>) -> Option<&[(String, Value)]> {
 fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bool) -> Row {
     // A seal is bound to the name of a key, so a copy of one inside a document could not be opened.
     let has_seal = |value: &Bytes| String::from_utf8_lossy(value).contains(r#"{"$sealed":"v"#);
+    let is_secret = before.iter().chain(&after).any(has_seal);
     let skipped = match () {
-        () if is_kept => Some(KEPT),
-        () if before.iter().chain(&after).any(has_seal) => Some(SEALED_PART),
-        () => path.iter().any(String::is_empty).then_some(UNNAMED),
+        () if is_kept => Some(Reason::KEPT),
+        () if is_secret => Some(Reason::SEALED_PART),
+        () => path.iter().any(String::is_empty).then_some(Reason::UNNAMED),
     };
     Row {
         path: path.to_vec(),
-        before,
-        after,
+        // The plaintext opposite a seal may be the same secret.
+        before: before.filter(|_| !is_secret),
+        after: after.filter(|_| !is_secret),
         skipped,
     }
 }
@@ -164,22 +222,28 @@ pub fn merge(
     new: Option<&[u8]>,
     rows: &[&Row],
     depth: usize,
-) -> Result<Option<Vec<u8>>, EditError> {
+    budget: Budget,
+) -> Result<Option<Vec<u8>>, Error> {
     if rows.iter().any(|row| row.path.len() == depth) {
         return Ok(new.map(Vec::from));
     }
+    // The rows come from these documents, so no edit fails. Its error could quote a name in a secret.
+    let failed = |_| Error::Invalid("nothing is proposed: the values cannot be merged".to_owned());
+    budget(old.map_or(0, <[u8]>::len))?;
     let (mut merged, mut removed) = (old.unwrap_or(b"{}").to_vec(), Vec::new());
     for rows in rows.chunk_by(|a, b| a.path[depth] == b.path[depth]) {
+        budget(0)?;
         let name = path_text(&rows[0].path[depth..=depth]);
         let [old, new] = [old, new].map(|value| json::find(value?, name.as_bytes()));
-        match merge(old, new, rows, depth + 1)? {
-            Some(value) => merged = edit::set(&merged, name.as_bytes(), &value)?,
+        match merge(old, new, rows, depth + 1, budget)? {
+            Some(value) => merged = edit::set(&merged, name.as_bytes(), &value).map_err(failed)?,
             None => removed.push(name),
         }
     }
     // These come last, because a new member takes its indentation from the one before it.
     for name in removed {
-        merged = edit::remove(&merged, name.as_bytes())?;
+        budget(0)?;
+        merged = edit::remove(&merged, name.as_bytes()).map_err(failed)?;
     }
     Ok(Some(merged))
 }

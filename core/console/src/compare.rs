@@ -1,0 +1,219 @@
+//! `/console/compare` applies the rules of `cfgctl promote` to the keys in its request, which the page has read with
+//! its user's rights. It reaches no store, and keeps nothing between requests.
+
+use std::cell::Cell;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use cfgstore_client::paths::prefix::is_open_ended;
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::{LiveKeyring, MAX_KEY_BYTES};
+use cfgstore_gateway::response;
+use cfgstore_promotion::{Entry, Error, Plan, Request, Side, check_prefixes, outer_keys};
+use hyper::{Response, StatusCode};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use tokio::sync::Semaphore;
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::calls::{off_thread, read_bytes};
+
+const MAX_BODY_BYTES: usize = 32 << 20;
+/// A parsed value takes many times its size.
+const MAX_VALUE_BYTES: usize = 4 << 20;
+const MAX_RESULT_BYTES: usize = 32 << 20;
+const MAX_DURATION: Duration = Duration::from_secs(30);
+const TOO_LARGE: &str =
+    "the comparison is too large for the console; use longer prefixes, or `cfgctl compare`";
+
+/// Further requests wait, with their bodies unread.
+static RUNNING: Semaphore = Semaphore::const_new(2);
+
+#[derive(PartialEq, Eq, Hash)]
+struct Base64(Bytes);
+
+impl Serialize for Base64 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&BASE64_STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Base64, D::Error> {
+        match BASE64_STANDARD.decode(String::deserialize(deserializer)?) {
+            Ok(bytes) if bytes.len() <= MAX_VALUE_BYTES => Ok(Base64(bytes.into())),
+            Ok(_) => Err(de::Error::custom(TOO_LARGE)),
+            Err(error) => Err(de::Error::custom(error)),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Question {
+    source: Base64,
+    target: Base64,
+    /// Without it, the answer says what to read.
+    stored: Option<Stored>,
+    /// The key and the name of each row to merge. Without it, the answer has the rows.
+    selected: Option<HashSet<(Base64, Base64)>>,
+}
+
+#[derive(Deserialize)]
+struct Stored {
+    source: Vec<StoredKey>,
+    target: Vec<StoredKey>,
+    outer: Vec<(Base64, Option<StoredKey>)>,
+}
+
+/// The key, its value, and whether it has a lease. The page keeps the revisions.
+#[derive(Deserialize)]
+struct StoredKey(Base64, Base64, bool);
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Answer {
+    Reads {
+        source: Base64,
+        target: Base64,
+        outer: Vec<Base64>,
+    },
+    Rows {
+        rows: Vec<Row>,
+        lists: Vec<Base64>,
+        warnings: Vec<String>,
+    },
+    Writes {
+        writes: Vec<(Base64, Option<Base64>)>,
+    },
+    Problem {
+        problem: String,
+    },
+}
+
+#[derive(Serialize)]
+struct Row {
+    key: Base64,
+    name: Base64,
+    before: Option<Base64>,
+    after: Option<Base64>,
+    skipped: Option<&'static str>,
+}
+
+/// Serves `/console/compare`. The caller must have checked the token, because the call is costly and uses the keyring.
+pub async fn compare(body: &mut Body, keyring: Option<Arc<LiveKeyring>>) -> Result<Response<Body>, Status> {
+    let permit = RUNNING.acquire().await;
+    let request = read_bytes(body, MAX_BODY_BYTES).await;
+    let request = request.ok_or_else(|| Status::invalid_argument(TOO_LARGE))?;
+    let text = off_thread(move || {
+        // The work goes on if the browser disconnects.
+        let _permit = permit;
+        let answer = answer(
+            serde_json::from_slice(&request)?,
+            keyring.and_then(|it| it.for_reading()),
+        );
+        serde_json::to_string(&answer.unwrap_or_else(|error| Answer::Problem {
+            problem: error.to_string(),
+        }))
+    });
+    let text = text
+        .await?
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    Ok(response::json(StatusCode::OK, text))
+}
+
+fn closed(Base64(prefix): Base64) -> Result<Bytes, Error> {
+    match prefix.len() {
+        1..MAX_KEY_BYTES if is_open_ended(&prefix) => Ok([&prefix[..], b"/"].concat().into()),
+        1..MAX_KEY_BYTES => Ok(prefix),
+        _ => Err(Error::Invalid(format!(
+            "a prefix must have at least one byte, and fewer than {MAX_KEY_BYTES}"
+        ))),
+    }
+}
+
+fn entry(StoredKey(Base64(key), Base64(value), is_leased): StoredKey) -> Entry {
+    Entry {
+        key,
+        value,
+        revision: 0,
+        is_leased,
+    }
+}
+
+fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, Error> {
+    let (source, target) = (closed(question.source)?, closed(question.target)?);
+    check_prefixes(&source, &target, true)?;
+    let Some(stored) = question.stored else {
+        return Ok(Answer::Reads {
+            outer: outer_keys(&target)
+                .map(|key| Base64(target.slice_ref(key)))
+                .collect(),
+            source: Base64(source),
+            target: Base64(target),
+        });
+    };
+    let (start, used_bytes) = (Instant::now(), Cell::new(0));
+    let budget = |bytes: usize| {
+        used_bytes.set(used_bytes.get() + bytes);
+        match used_bytes.get() <= MAX_RESULT_BYTES && start.elapsed() <= MAX_DURATION {
+            true => Ok(()),
+            false => Err(Error::Invalid(TOO_LARGE.to_owned())),
+        }
+    };
+    let side = |prefix, keys: Vec<StoredKey>| Side {
+        prefix,
+        entries: keys.into_iter().map(entry).collect(),
+        keyring: keyring.clone(),
+    };
+    let mut plan = Plan::new(&Request {
+        source: &side(source, stored.source),
+        target: &side(target.clone(), stored.target),
+        outer: &Vec::from_iter(
+            stored
+                .outer
+                .into_iter()
+                .map(|(key, found)| (key.0, found.map(entry))),
+        ),
+        only: &[],
+        except: &[],
+        secrets: false,
+        budget: &budget,
+    })?;
+    let Some(selected) = question.selected else {
+        return Ok(rows(plan, &target));
+    };
+    for key in &mut plan.keys {
+        let name = &key.key[target.len()..];
+        key.rows
+            .retain(|row| selected.contains(&(Base64(key.key.clone()), Base64(row.name(name)))));
+    }
+    let mut writes = Vec::new();
+    for key in plan.changed() {
+        writes.push((
+            Base64(key.key.clone()),
+            key.merged(&budget)?.map(|it| Base64(it.into())),
+        ));
+    }
+    Ok(Answer::Writes { writes })
+}
+
+fn rows(plan: Plan, target: &[u8]) -> Answer {
+    let mut rows = Vec::new();
+    for key in plan.keys {
+        rows.extend(key.rows.into_iter().map(|row| Row {
+            key: Base64(key.key.clone()),
+            name: Base64(row.name(&key.key[target.len()..])),
+            before: row.before.map(Base64),
+            after: row.after.map(Base64),
+            skipped: row.skipped.map(|reason| reason.0),
+        }));
+    }
+    Answer::Rows {
+        rows,
+        lists: plan.lists.into_iter().map(|(key, _)| Base64(key)).collect(),
+        warnings: plan.warnings,
+    }
+}

@@ -1,0 +1,27 @@
+//! Errors. No message quotes a value, or a path in a secret.
+
+use cfgstore_common::printable;
+use cfgstore_seal::SealError;
+
+/// Why two environments cannot be compared or merged.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A prefix, a name or a stored list is unusable, or a limit is exceeded.
+    #[error("{0}")]
+    Invalid(String),
+    /// A value cannot be decrypted.
+    #[error(transparent)]
+    Unopened(#[from] SealError),
+    /// The target's own list, in this key, cannot be decrypted.
+    #[error("the key {0} must list what is not promoted: {1}")]
+    UnopenedList(String, SealError),
+    /// The target's keyring does not cover this key.
+    #[error(
+        "nothing is proposed: key {0} would hold a secret as plaintext; add a pattern for it to the keyring"
+    )]
+    Plaintext(String),
+}
+
+pub(crate) fn shown(name: &[u8]) -> String {
+    printable(&String::from_utf8_lossy(name)).into_owned()
+}

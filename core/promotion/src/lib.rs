@@ -1,0 +1,21 @@
+//! The rules for comparing two environments and promoting one to the other. This crate performs no I/O.
+//!
+//! `cfgctl` and the console read both [`Side`]s and the target's [`outer_keys`], build a [`Plan`], and propose the
+//! [merged](Key::merged) values as a change set.
+
+#![forbid(unsafe_code)]
+
+mod error;
+mod names;
+mod plan;
+mod rows;
+mod sides;
+
+pub use error::Error;
+pub use names::outer_keys;
+pub use plan::{Key, Plan, Request};
+pub use rows::{Reason, Row, is_flag};
+pub use sides::{Entry, Side, check_prefixes};
+
+/// Lets a server bound the work. It is called before each step, with roughly the bytes that the step keeps in memory.
+pub type Budget<'a> = &'a dyn Fn(usize) -> Result<(), Error>;

@@ -1,0 +1,82 @@
+//! The source and the target, as the caller has read them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_common::namespace::is_reserved;
+use cfgstore_common::quoted_key;
+use cfgstore_paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended};
+use cfgstore_seal::{Keyring, SealError, is_envelope};
+
+use crate::error::{Error, shown};
+
+/// A stored key.
+pub struct Entry {
+    /// The name, including the prefix.
+    pub key: Bytes,
+    /// The stored value, still encrypted if it is sealed.
+    pub value: Bytes,
+    /// The revision of the last change.
+    pub revision: i64,
+    /// Whether the key has a lease.
+    pub is_leased: bool,
+}
+
+/// One environment at one revision.
+pub struct Side {
+    /// The prefix of all entries.
+    pub prefix: Bytes,
+    /// The keys, in ascending order.
+    pub entries: Vec<Entry>,
+    /// Decrypts the values. Its patterns also tell which keys of the target are secrets.
+    pub keyring: Option<Arc<Keyring>>,
+}
+
+/// Fails if a prefix is reserved, or if the two overlap in one store.
+pub fn check_prefixes(source: &[u8], target: &[u8], is_one_store: bool) -> Result<(), Error> {
+    if let Some(prefix) = [source, target].into_iter().find(|it| is_reserved(it)) {
+        return Err(Error::Invalid(format!(
+            "the keys below {:?} are cfgstore's own; name the prefix of an application",
+            shown(prefix)
+        )));
+    }
+    if is_one_store && (source.starts_with(target) || target.starts_with(source)) {
+        let [from, to] = [source, target].map(shown);
+        return Err(Error::Invalid(format!(
+            "the prefixes {from:?} and {to:?} overlap; name two prefixes beside each other, or another cluster \
+             with cfgctl's --from-endpoints"
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) fn mentions_list(value: &[u8]) -> bool {
+    String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
+}
+
+impl Side {
+    pub(crate) fn name<'a>(&self, entry: &'a Entry) -> &'a [u8] {
+        entry.key.strip_prefix(&self.prefix[..]).unwrap_or(&entry.key)
+    }
+
+    /// The keys of the prefix and its folders count whatever they hold, because a list in them may be damaged.
+    pub(crate) fn is_list(&self, entry: &Entry) -> bool {
+        matches!(self.name(entry), [] | [.., b'/'])
+            || !is_open_ended(&entry.key) && mentions_list(&entry.value)
+    }
+
+    /// Returns the plaintext, or without a keyring the value as it is stored.
+    pub(crate) fn open(&self, Entry { key, value, .. }: &Entry) -> Result<Bytes, SealError> {
+        match &self.keyring {
+            Some(keyring) if is_envelope(value) => keyring.open(key, value).map(Bytes::from),
+            Some(keyring) if keyring.requires_sealed() && keyring.covers(key) => {
+                Err(SealError::NotSealed { key: quoted_key(key) })
+            }
+            _ => Ok(value.clone()),
+        }
+    }
+
+    pub(crate) fn seals(&self, key: &[u8]) -> bool {
+        self.keyring.as_ref().is_some_and(|keyring| keyring.covers(key))
+    }
+}
