@@ -1,10 +1,12 @@
 //! The types that a typed read can ask for.
 
+use cfgstore_client::Error;
+use cfgstore_client::paths::sealed;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyDict, PyFloat, PyInt, PyList, PyString};
 
 use crate::argument::borrow_key;
-use crate::errors::wrong_type;
+use crate::errors::{raised, wrong_type};
 use crate::exit::protect_thread;
 use crate::value;
 
@@ -57,6 +59,14 @@ impl Kind {
             && let Ok(number) = value.extract()
         {
             return Ok(PyFloat::new(py, number).into_any());
+        }
+        if Kind::Dict.has(&value)
+            && let Ok(text) = value
+                .get_item("$sealed")
+                .and_then(|text| text.extract::<String>())
+            && sealed::has_version(text.as_bytes())
+        {
+            return Err(raised(py, &Error::needs_keyring(&borrow_key(key)?)));
         }
         let (name, found) = (
             value::key(py, &borrow_key(key)?)?.repr()?,

@@ -117,6 +117,16 @@ class Sealed(StoreTest):
             self.assertRaises(cfgstore.Sealed, read, "db")
         self.assertRaises(cfgstore.Sealed, other.get, "db.port", None)
 
+    def test_a_field_needs_a_keyring(self) -> None:
+        self.config.put("sealed/db", {"$sealed": "v1.k.AAAA.AAAA"})
+        self.config.put("plain/db", {"port": 1})
+        for merge in False, True:
+            reader = self.open(self.address, layers=["sealed/", "plain/"], merge=merge)
+            for read in reader.get, reader.has, reader.get_int, reader.view().get:
+                self.assertRaises(cfgstore.Sealed, read, "db.port")
+            self.assertRaises(cfgstore.Sealed, reader.get_str, "db", "")
+            self.assertEqual(list(reader["db"]), ["$sealed"])
+
     def test_a_client_that_cannot_seal_does_not_write_plaintext(self):
         broken = self.open(self.address, keyring="env:PYTHON_KEYRING_ABSENT")
         with self.assertRaisesRegex(cfgstore.Sealed, "PYTHON_KEYRING_ABSENT") as raised:

@@ -106,6 +106,13 @@ pub struct Error {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    /// Returns the error of a client without a keyring that needs the content of a sealed key.
+    #[cold]
+    pub fn needs_keyring(key: &[u8]) -> Error {
+        let key = cfgstore_common::quoted_key(key);
+        cfgstore_seal::SealError::KeyringNotSet { key }.into()
+    }
+
     /// Creates an error for a call that definitely had no effect.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
         Error {

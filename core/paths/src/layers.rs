@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::json::{self, Container, MAX_DEPTH};
+use crate::sealed;
 
 /// Maximum number of layers.
 pub const MAX_LAYERS: usize = 8;
@@ -96,12 +97,12 @@ impl Layers {
     pub fn combine<'a>(&self, values: impl IntoIterator<Item = &'a [u8]>) -> Option<Cow<'a, [u8]>> {
         let mut values = values.into_iter();
         let first = values.next()?;
-        // A value that is no object hides all later ones.
+        // A value that is no object hides all later ones. So does a sealed one, which may override any of their members.
         let mut documents = Vec::new();
         for value in std::iter::once(first).chain(values.filter(|_| self.merges)) {
             let object = json::parse(value).filter(|text| text.starts_with('{'));
             documents.push(object.unwrap_or("null"));
-            if object.is_none() {
+            if object.is_none() || sealed::content(value).is_some() {
                 break;
             }
         }

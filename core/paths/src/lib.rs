@@ -12,6 +12,7 @@ pub mod json;
 mod layers;
 pub mod path;
 pub mod prefix;
+pub mod sealed;
 pub mod tree;
 
 pub use layers::{Layers, LayersError, MAX_LAYERS, Unreadable, search};

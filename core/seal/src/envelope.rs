@@ -8,6 +8,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cfgstore_paths::sealed::content;
 
 use crate::error::SealError;
 use crate::printable;
@@ -18,7 +19,6 @@ pub(crate) const NONCE_BYTES: usize = 24;
 pub(crate) const TAG_BYTES: usize = 16;
 
 const VERSION: &str = "v1";
-const MEMBER: &[u8] = b"\"$sealed\"";
 
 /// The parts of an envelope.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,16 +54,6 @@ pub fn key_id_of(value: &[u8]) -> Option<&str> {
     let mut parts = std::str::from_utf8(content(value)?).ok()?.split('.');
     let id = parts.nth(1)?;
     parts.next().map(|_| id)
-}
-
-/// Returns the input after the opening quote of the sealed string, or `None` if this is not an envelope.
-fn content(value: &[u8]) -> Option<&[u8]> {
-    let rest = value.trim_ascii_start().strip_prefix(b"{")?;
-    let rest = rest.trim_ascii_start().strip_prefix(MEMBER)?;
-    let rest = rest.trim_ascii_start().strip_prefix(b":")?;
-    let rest = rest.trim_ascii_start().strip_prefix(b"\"")?;
-    // Require a version, because an application's own document may also have a `$sealed` member.
-    (rest.first() == Some(&b'v') && rest.get(1).is_none_or(u8::is_ascii_digit)).then_some(rest)
 }
 
 /// Parses a value. Returns `None` if it is not an envelope.

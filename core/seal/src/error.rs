@@ -58,6 +58,14 @@ pub enum SealError {
         /// The stored key.
         key: String,
     },
+    /// A client without a keyring was asked for the content of a sealed value.
+    #[error(
+        "the value of {key} is sealed, and this client has no keyring; set cfgstore.keyring in PHP, --keyring for cfgctl, or the option keyring"
+    )]
+    KeyringNotSet {
+        /// The key.
+        key: String,
+    },
     /// The keyring could not be loaded.
     #[error("the value of {key} can be neither sealed nor opened: {problem}")]
     NoKeyring {

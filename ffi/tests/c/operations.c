@@ -193,6 +193,7 @@ static void sealed(cfgstore_t *without, const char *address) {
     for (i = 0; i + 6 <= item->value_length; i++)
         CHECK(memcmp(item->value + i, "sesame", 6) != 0);
     cfgstore_result_free(result);
+    EXPECT(CFGSTORE_SEALED, cfgstore_get_path(without, CFGSTORE_TEXT("secret/a.field"), &result, &error));
     OK(cfgstore_get(without, CFGSTORE_TEXT("clear"), &result, &error));
     CHECK(equals(cfgstore_result_item(result, 0)->value, 11, "open sesame"));
     cfgstore_result_free(result);

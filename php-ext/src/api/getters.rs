@@ -293,6 +293,7 @@ extern "C" fn read<O: Origin, const TYPE: u32>(frame: &mut ExecuteData, result: 
             result.value.dval = integer as f64;
             result.u1.type_info = ffi::IS_DOUBLE;
         } else {
+            Reader::refuse_sealed(name, value)?;
             return Err(wrong_type(&reader.scope, name, key_length, value, TYPE));
         }
         Ok(())

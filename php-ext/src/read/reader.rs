@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use arrayvec::ArrayVec;
-use cfgstore_client::ErrorKind;
-use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, search};
+use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, sealed, search};
+use cfgstore_client::seal::is_envelope;
+use cfgstore_client::{Error, ErrorKind};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
@@ -19,6 +20,7 @@ use super::store::NO_VIEW;
 use super::value::Value;
 use super::version::Version;
 use super::{CompiledFlag, Scope};
+use crate::engine::sys;
 use crate::engine::zval::{self, Shared};
 use crate::failure::{Failure, Result};
 use crate::module::globals;
@@ -158,9 +160,13 @@ impl Reader {
             if let Some(document) = slot.value_of_key() {
                 let step =
                     |value, segment: std::borrow::Cow<[u8]>| zval::find(zval::as_array(value)?, &segment);
-                value = path::segments(path)
-                    .try_fold(document, step)
-                    .map_or(value, Value::part);
+                let found = path::segments(path).try_fold(document, step);
+                // The rule of `sealed::hides`, for decoded values.
+                let is_map = |part| zval::as_array(part).is_some_and(|array| !sys::cfg_is_list(array));
+                if found.is_none_or(is_map) {
+                    Reader::refuse_sealed(key, document)?;
+                }
+                value = found.map_or(value, Value::part);
                 key_length = key.len();
                 break;
             }
@@ -176,6 +182,18 @@ impl Reader {
         Ok(Ref::map(self.scope.slots.borrow(), |slots| {
             slots.get(name, hash).expect("the slot was just set")
         }))
+    }
+
+    /// Fails if the value of a key is still sealed, because the client has no keyring.
+    pub fn refuse_sealed(key: &[u8], value: &Zval) -> Result<()> {
+        match zval::as_array(value).and_then(|array| zval::entries(array).next()) {
+            Some((Some(b"$sealed"), text))
+                if zval::as_string(text).is_some_and(|text| sealed::has_version(zval::bytes(text))) =>
+            {
+                Err(Error::needs_keyring(key).into())
+            }
+            _ => Ok(()),
+        }
     }
 
     fn validity(&self, stamp: u64) -> Validity {
@@ -292,6 +310,7 @@ impl Reader {
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
             return self.with_plaintext(entry, |bytes| match self.scope.has_flags {
+                true if is_envelope(bytes) => Err(Error::needs_keyring(entry.key).into()),
                 true => CompiledFlag::new(key, bytes, is_kept).map(Value::of_flag),
                 false => Value::decode(bytes, is_kept),
             });
@@ -332,10 +351,7 @@ impl Reader {
         let Some(keyring) = &self.scope.store.keyring else {
             return body(entry.value);
         };
-        match keyring
-            .open(entry.key, entry.value)
-            .map_err(cfgstore_client::Error::from)?
-        {
+        match keyring.open(entry.key, entry.value).map_err(Error::from)? {
             Some(plaintext) => body(&Zeroizing::new(plaintext)),
             None => body(entry.value),
         }

@@ -4,6 +4,8 @@ declare(strict_types=1);
 
 namespace Cfgstore\Laravel;
 
+use Cfgstore\Envelope;
+use Cfgstore\Exception\SealedException;
 use Illuminate\Config\Repository;
 use Illuminate\Support\Arr;
 
@@ -44,6 +46,8 @@ class ConfigRepository extends Repository
     /** @var array<array-key, mixed> The items that $replaced was last given. */
     private array $copy = [];
     private bool $isCopyStale = false;
+    /** Whether a value has arrived sealed, because there is no keyring. */
+    private bool $hasEnvelopes = false;
 
     /** @param array<string, mixed> $items */
     public function __construct(#[\SensitiveParameter] array $items, private Source $source)
@@ -121,7 +125,7 @@ class ConfigRepository extends Repository
                 $this->overridden[$name][(string) $path] = true;
             }
             if ($this->replaced !== null) {
-                $section = $this->source->hasView() ? $this->combine($name, quiet: true) : null;
+                $section = $this->source->hasView() ? $this->copyOf($name) : null;
                 $this->copy[$name] = ($section ?? $this->items)[$name];
                 $this->replaced->items = $this->copy;
             }
@@ -157,19 +161,33 @@ class ConfigRepository extends Repository
         $this->isCopyStale = false;
         $this->adoptChanges();
         $sections = [];
-        if (($stored = $this->source->read('', quiet: true)) !== null) {
-            foreach ($stored ?: $this->items as $key => $value) {
-                $name = \substr("$key", 0, \strcspn("$key", './'));
-                $sections += $this->sections[$name] ?? $this->combine($name, quiet: true) ?? [];
-            }
+        foreach ($this->source->read('', quiet: true) ?? [] as $key => $value) {
+            $name = \substr("$key", 0, \strcspn("$key", './'));
+            $sections += isset($sections[$name]) ? [] : $this->copyOf($name) ?? [];
         }
         $this->replaced->items = $this->copy = \array_replace($this->items, $sections);
+    }
+
+    /** @return array<array-key, mixed>|null Like combine(), for the other repository. */
+    private function copyOf(string $name): ?array
+    {
+        $ofFiles = $this->items[$name] ?? null;
+        try {
+            $section = $this->sections[$name] ?? $this->combine($name, quiet: true);
+        } catch (SealedException $error) {
+            Warning::log("config('$name') cannot be decrypted: {$error->getMessage()}");
+            return [$name => new SealedItem($error->getMessage(), $ofFiles)];
+        }
+        if ($this->hasEnvelopes && isset($section[$name])) {
+            $section[$name] = SealedItem::guard($section[$name], $ofFiles, $name);
+        }
+        return $section;
     }
 
     /**
      * Gives another repository the stored values, and makes set() on either one visible in both.
      *
-     * Its all() must return a plain array, so every section is read in advance, and one that fails keeps the values of
+     * Its all() must return a plain array, so every section is read in advance. Without a store, it keeps the values of
      * the files. It gets a copy, because its clones would share a reference.
      *
      * @internal
@@ -205,6 +223,10 @@ class ConfigRepository extends Repository
         if ($value === null || (isset($path[1]) && \array_key_exists($key, $this->items))) {
             return parent::get($key, $default);
         }
+        if ($this->hasEnvelopes && $this->needsKeyring($value, $path)) {
+            Failure::raise(Envelope::error($key));
+            return parent::get($key, $default);
+        }
         foreach ($path as $depth => $name) {
             if (\is_array($value) && \array_key_exists($name, $value)) {
                 $value = $value[$name];
@@ -219,6 +241,27 @@ class ConfigRepository extends Repository
             $this->results[$key] = $value;
         }
         return $value;
+    }
+
+    /**
+     * Returns whether a path leads into a sealed value, or to one that must be merged with a file's array. A scalar or
+     * list that overrides one of its fields needs no keyring.
+     *
+     * @param list<string> $path
+     */
+    private function needsKeyring(mixed $value, array $path): bool
+    {
+        $isInside = false;
+        foreach ($path as $name) {
+            $isInside = $isInside || Envelope::is($value);
+            if (!\is_array($value) || !\array_key_exists($name, $value)) {
+                return $isInside;
+            }
+            $value = $value[$name];
+        }
+        return Envelope::is($value)
+            ? \is_array(parent::get(\implode('.', $path)))
+            : $isInside && \is_array($value) && !\array_is_list($value);
     }
 
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
@@ -291,6 +334,12 @@ class ConfigRepository extends Repository
      */
     private function merge(mixed $old, mixed $new, string $key, array $path = []): mixed
     {
+        // A sealed value may override any field of the file.
+        if (isset($new['$sealed']) && $path === [] && Envelope::is($new)) {
+            $this->hasEnvelopes = true;
+            Warning::log(Envelope::error($key)->getMessage());
+            return $new;
+        }
         if (!\is_array($old) || !\is_array($new) || \array_is_list($old)) {
             return $new;
         }

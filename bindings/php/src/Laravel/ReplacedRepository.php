@@ -60,7 +60,7 @@ final class ReplacedRepository
             if ($prefix !== '' && str_contains("$name", '.')) {
                 return [substr($prefix, 0, -1) => $new];
             }
-            $was = $old[$name] ?? [];
+            $was = ($old[$name] ?? null) instanceof SealedItem ? [] : $old[$name] ?? [];
             $isExtended = is_array($was) && is_array($value) && !array_is_list($value) && !array_diff_key($was, $value);
             $changes += $isExtended ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
         }

@@ -101,7 +101,7 @@ final class Source
 
     /**
      * Returns the stored keys that begin with $name, or null if this caller gets only the files. With $quiet, an
-     * error gives null too.
+     * error gives null too, except a SealedException. For an empty $name, values may stay sealed.
      *
      * @return array<array-key, mixed>|null
      */
@@ -115,13 +115,16 @@ final class Source
             try {
                 return $view->all($name);
             } catch (SealedException) {
+                if ($name === '') {
+                    return Connection::withoutKeyring($this->settings)->all();
+                }
                 // The value may belong to another name, as `mailer` does for `mail`.
                 $below = $view->all("$name/") + $view->all("$name.");
-                return $name !== '' && $view->has($name) ? [$name => $view->get($name)] + $below : $below;
+                return $view->has($name) ? [$name => $view->get($name)] + $below : $below;
             }
         } catch (ExceptionInterface $error) {
             $quiet || Failure::raise($error);
-            return null;
+            return $quiet && $error instanceof SealedException ? throw $error : null;
         }
     }
 

@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Cfgstore\Symfony;
 
+use Cfgstore\Envelope;
 use Cfgstore\Exception\KeyNotFoundException;
 use Cfgstore\ReaderInterface;
 use Symfony\Component\DependencyInjection\ContainerBuilder;
@@ -45,7 +46,8 @@ final class EnvVarProcessor implements EnvVarProcessorInterface
         }
         $key = strtr(preg_replace('/:_?$/', '', $name), ['::' => '/', ':' => '.']);
         try {
-            return $this->config->get($key);
+            $value = $this->config->get($key);
+            return Envelope::is($value) ? throw Envelope::error($key) : $value;
         } catch (KeyNotFoundException $missing) {
             // The processors "default" and "defined" catch only this exception.
             throw new EnvNotFoundException(

@@ -6,8 +6,8 @@ namespace Cfgstore\WordPress;
 
 use Cfgstore\ClientInterface;
 use Cfgstore\Connection;
+use Cfgstore\Envelope;
 use Cfgstore\Exception\KeyNotFoundException;
-use Cfgstore\Exception\SealedException;
 use Cfgstore\ReaderInterface;
 
 /**
@@ -104,7 +104,7 @@ final class Config
             foreach ($view->all($section) as $key => $value) {
                 // A client without a keyring returns the sealed form, which WordPress would use as the value.
                 if (is_array($value) && isset($value['$sealed'])) {
-                    throw new SealedException("The key \"$key\" is sealed. Set cfgstore.keyring to its keyring.");
+                    throw Envelope::error($key);
                 }
                 if ($value !== null) {
                     $values[substr($key, strlen($section))] = $value;

@@ -77,6 +77,18 @@ final class ConfigTest extends ShopTestCase
         $this->assertStringNotContainsString('sealed-1', $this->shop->read('bootstrap/cache/config.php'));
     }
 
+    public function testWithoutAKeyringASealedDocumentGivesNoValueOfTheFile(): void
+    {
+        file_put_contents("{$this->shop->path}/config/mail.php", '<?php return ["from" => ["address" => "file"]];');
+        $this->store->cfgctl('put', '/shop/prod/mail/from', '{"$sealed":"v1.k.AAAA.AAAA"}');
+        $this->store->put('/shop/prod/mail/name', 'plain');
+        $this->assertSame(['sealed', 'sealed', 'sealed', 'plain'], $this->shop->run('
+            return array_map(function ($key) {
+                try { return config($key, ""); } catch (\Cfgstore\Exception\SealedException) { return "sealed"; }
+            }, ["mail.from.address", "mail.from.other", "mail.from", "mail.name"]);'));
+        $this->assertStringContainsString('"mail/from" is sealed', $this->shop->read('storage/logs/laravel.log'));
+    }
+
     public function testDefaultsOfAPackageDoNotHideLaterChanges(): void
     {
         $this->store->put('/shop/prod/widget/size', 2);

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Tests\Laravel;
 
 use Cfgstore\Tests\Support\Php;
+use Cfgstore\Tests\Support\Scratch;
 
 /** A package that is registered before ours may keep Laravel's own repository. */
 final class EarlierProviderTest extends ShopTestCase
@@ -73,6 +74,21 @@ final class EarlierProviderTest extends ShopTestCase
             Cfgstore::putBytes("secret", json_encode([\'$sealed\' => "v1.k.AAAA.AAAA"]));
             event("Laravel\\Octane\\Events\\TaskReceived", new stdClass());
             return [$first, app("held")()->get("shop.name"), isset(config()->all()["only"])];'));
+    }
+
+    public function testAKeptRepositoryThrowsForASecretThatCannotBeDecrypted(): void
+    {
+        $ini = Scratch::folder();
+        self::withEarlierProvider($this->shop)->env['PHP_INI_SCAN_DIR'] .= ":$ini";
+        $this->store->cfgctl('--keyring', "$ini/wrong", 'keys', 'new', '--pattern', '/other/*');
+        $this->store->cfgctl('put', '/shop/prod/mail', '{"$sealed":"v1.k.AAAA.AAAA"}');
+        $this->store->put('/shop/prod/only/stored', 1);
+        foreach (['', "$ini/wrong"] as $keyring) {
+            file_put_contents("$ini/keyring.ini", "cfgstore.keyring=$keyring\n");
+            $this->assertSame(1, $this->shop->run('
+                try { return app("held")()->get("mail.from.address"); }
+                catch (\Cfgstore\Exception\SealedException) { return app("held")()->all()["only"]["stored"]; }'));
+        }
     }
 
     public function testHoldersFollowAFake(): void

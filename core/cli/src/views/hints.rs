@@ -11,7 +11,6 @@ use std::process::ExitCode;
 use cfgstore_client::browse::ListKeysRequest;
 use cfgstore_client::documents::Value;
 use cfgstore_client::paths::path;
-use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind};
 
 use crate::failure::Failure;
@@ -107,9 +106,6 @@ pub async fn about_watched(client: &Client, key: &str) {
 
 /// Prints where a path leaves the document of `key`. It names members, but shows no value.
 pub fn about_path(key: &str, document: &[u8], path: &[u8]) {
-    if is_envelope(document) {
-        return hint(&format!("key {key:?} is sealed; name its keyring with --keyring"));
-    }
     let Ok(document) = Value::of_stored(document) else {
         return;
     };

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value, leaves};
-use cfgstore_client::paths::{Layers, json, path};
+use cfgstore_client::paths::{Layers, json, path, sealed};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
 use cfgstore_common::Pattern;
@@ -145,6 +145,11 @@ impl Document<'_> {
 
     fn selected(&self) -> Option<&[u8]> {
         self.at_path(&self.value)
+    }
+
+    /// Returns the key, its value, and the path that the name selects in it.
+    pub fn parts(&self) -> (&[u8], &[u8], Option<&[u8]>) {
+        (&self.layers[0].1.key, &self.value, self.path)
     }
 
     /// Returns `name` with its last dots escaped, if only that exists, as it does in a `.properties` file.
@@ -324,6 +329,13 @@ pub async fn get(
         },
         false => reader.find(name).await?,
     };
+    // A script would take "does not exist" as the cue for its default.
+    if let Some(document) = &found
+        && document.path.is_some()
+        && sealed::hides(&document.value, document.selected())
+    {
+        return Err(Error::needs_keyring(&document.layers[0].1.key).into());
+    }
     let at_path = found
         .as_ref()
         .and_then(|document| Some((document, document.selected()?)));

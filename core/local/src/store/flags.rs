@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
+use cfgstore_client::Error;
+use cfgstore_client::seal::is_envelope;
 use cfgstore_flags::{Code, FOLDER, Fault, Flag, MAX_DEFINITION_BYTES};
 
 use super::{ReadGuard, Store};
@@ -64,6 +66,9 @@ impl Store {
             return Err(Fault::new(Code::General, "the name of the flag is empty"));
         }
         match self.get_unmerged(guard, &[FOLDER.as_bytes(), name].concat()) {
+            Ok(Some(kv)) if is_envelope(&kv.value) => {
+                Err(Fault::new(Code::General, Error::needs_keyring(&kv.key).message))
+            }
             Ok(Some(kv)) => self.shared.flags.compile(kv.key, kv.value),
             Ok(None) => Err(Fault::not_found(
                 &[self.shared.first_layer.bytes(), FOLDER.as_bytes(), name].concat(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_client::paths::{Unreadable, json, path, search, tree};
+use cfgstore_client::paths::{Unreadable, json, path, sealed, search, tree};
 use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
 use cfgstore_mirror::{Entry, KeyPrefix};
 
@@ -46,7 +46,12 @@ impl Store {
             match lookup.key(key)? {
                 Ok(Some(kv)) => {
                     let value = match name.get(key.len() + 1..) {
-                        Some(path) => json::find(&kv.value, path).map(Bytes::copy_from_slice),
+                        Some(path) => match json::find(&kv.value, path) {
+                            found if sealed::hides(&kv.value, found) => {
+                                return Err(Error::needs_keyring(key));
+                            }
+                            found => found.map(Bytes::copy_from_slice),
+                        },
                         None => Some(kv.value.clone()),
                     };
                     return Ok(value.map(|value| Found {

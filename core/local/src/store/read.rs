@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cfgstore_client::paths::{json, path};
+use cfgstore_client::paths::{json, path, sealed};
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{MAX_KEY_BYTES, RESERVED_PREFIX};
 use cfgstore_mirror::{Entry, KeyPrefix, Snapshot};
@@ -78,6 +78,9 @@ impl Store {
             match self.in_layers(guard, key) {
                 Mapped::Found(entry) => {
                     let value = json::find(entry.value, path);
+                    if sealed::hides(entry.value, value) {
+                        return None;
+                    }
                     return Some(value.map(|value| Entry { value, ..entry }));
                 }
                 Mapped::Missing | Mapped::Uncovered => {}
