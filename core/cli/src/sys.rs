@@ -2,26 +2,12 @@
 
 pub mod host;
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::Command;
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
-
-/// Creates a file for writing. It fails if the name exists, even as a link.
-pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
-    File::options().write(true).create_new(true).mode(mode).open(path)
-}
-
-/// Syncs the directory that contains `path`, which makes the file's name durable.
-pub fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-}
 
 /// Sends a signal to a process that this one has started and not yet waited for.
 pub fn send_signal(process: u32, signal: libc::c_int) {

@@ -112,7 +112,7 @@ impl Saved {
         let (folder, path) = (self.folder.clone(), self.folder.join(name));
         let work = move || {
             match content {
-                Some(content) => write(&folder, &path, &content)?,
+                Some(content) => return write(&folder, &path, &content),
                 None if path.exists() => fs::remove_file(path)?,
                 None => return Ok(()),
             }

@@ -1,15 +1,13 @@
 //! One generation as a reader sees it.
 
 use std::cmp::Ordering;
-use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use cfgstore_os::StagedFile;
+
 use crate::control::Control;
-use crate::directory::remove_if_exists;
 use crate::encode::{Identity, Image, Item, items_of, overlay};
 use crate::file::SnapshotFile;
 use crate::format::{FLAG_PARTIAL, FLAG_RESTORED, Header, Record};
@@ -372,6 +370,15 @@ impl Snapshot {
     ///
     /// This blocks on disk I/O and may be called from any thread.
     pub fn save_to(&self, path: &Path) -> Result<(), PublishError> {
+        self.save_with(path, |path, mode| StagedFile::with_suffix(path, ".tmp", mode))
+    }
+
+    /// Like [`Snapshot::save_to`], with the temporary file that `stage` creates for a path and a mode.
+    pub fn save_with(
+        &self,
+        path: &Path,
+        stage: fn(&Path, u32) -> std::io::Result<StagedFile>,
+    ) -> Result<(), PublishError> {
         for entry in self.iter() {
             entry?;
         }
@@ -394,37 +401,12 @@ impl Snapshot {
             .parent()
             .filter(|parent| !parent.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        let mut temporary = OsString::from(path);
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
-        let result = write_durably(&image, &temporary, path, parent);
-        if result.is_err() {
-            // If this fails too, the next save removes the file.
-            let _ = std::fs::remove_file(&temporary);
-        }
-        result
+        let mut staged = stage(path, 0o600).map_err(|error| PublishError::io(path, "create", error))?;
+        image.write_to(&mut staged.file, parent)?;
+        staged
+            .commit()
+            .map_err(|error| PublishError::io(path, "replace", error))
     }
-}
-
-fn write_durably(
-    image: &Image<'_>,
-    temporary: &Path,
-    path: &Path,
-    parent: &Path,
-) -> Result<(), PublishError> {
-    remove_if_exists(temporary)?;
-    let created = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(temporary);
-    let mut file = created.map_err(|error| PublishError::io(temporary, "create", error))?;
-    image.write_to(&mut file, parent)?;
-    file.sync_all()
-        .map_err(|error| PublishError::io(temporary, "fsync", error))?;
-    std::fs::rename(temporary, path).map_err(|error| PublishError::io(path, "rename to", error))?;
-    let synced = File::open(parent).and_then(|directory| directory.sync_all());
-    synced.map_err(|error| PublishError::io(parent, "fsync", error))
 }
 
 #[inline]

@@ -1,28 +1,10 @@
-//! File locks, atomic writes and free space.
+//! File locks and free space.
 
 use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::io;
 
 use rustix::fs::{FlockOperation, StatVfs, flock};
 use rustix::io::{Errno, retry_on_intr};
-
-/// Writes and syncs `PATH.new`, and renames it to `path`. It does not sync the directory.
-pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    // A leftover could have a wider mode. If it cannot be removed, creating the file fails.
-    let _ = std::fs::remove_file(&new);
-    let mut file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)
-}
 
 /// Takes an exclusive `flock` without blocking. Returns false if another open file description holds it.
 ///

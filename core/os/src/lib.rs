@@ -3,12 +3,14 @@
 //! A call that only one crate makes stays in that crate's module `sys`.
 
 mod accounts;
+mod durable;
 mod files;
 mod poll;
 mod process;
 
 pub use accounts::{User, effective_user_id, group_id, group_name};
-pub use files::{free_bytes, is_out_of_space, replace_file, try_lock, unlock};
+pub use durable::{StagedFile, create_dirs, replace_file, write_files};
+pub use files::{free_bytes, is_out_of_space, try_lock, unlock};
 pub use poll::{Epoll, Event, is_readable};
 pub use process::{block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child};
 

@@ -162,10 +162,12 @@ impl Issued {
         Ok(files)
     }
 
-    /// Creates or atomically replaces each of the files. Only the owner can read the key.
+    /// Creates or atomically replaces each of the files. Only the owner can read a new key.
     pub fn write_to(&self, files: &KeyFiles) -> Result<(), IssueError> {
-        replace(&files.key_file, &self.key_pem, 0o600)?;
-        replace(&files.cert_file, &self.certificate_pem, 0o644)
+        replace(&[
+            (&files.key_file, self.key_pem.as_bytes(), 0o600),
+            (&files.cert_file, self.certificate_pem.as_bytes(), 0o644),
+        ])
     }
 
     fn serial_number(&self) -> Option<SerialNumber> {
@@ -253,7 +255,7 @@ impl Authority {
     /// Writes only the certificate, and returns its path.
     pub fn write_certificate(&self, directory: &Path) -> Result<PathBuf, IssueError> {
         let path = Authority::files(directory).cert_file;
-        replace(&path, self.certificate_pem(), 0o644)?;
+        replace(&[(&path, self.certificate_pem().as_bytes(), 0o644)])?;
         Ok(path)
     }
 
@@ -301,8 +303,8 @@ fn since_epoch(time: SystemTime) -> Duration {
         .min(MAX_TIME)
 }
 
-fn replace(path: &Path, content: &str, mode: u32) -> Result<(), IssueError> {
-    cfgstore_os::replace_file(path, content.as_bytes(), mode).map_err(|source| IssueError::Write {
+fn replace(files: &[(&Path, &[u8], u32)]) -> Result<(), IssueError> {
+    cfgstore_os::write_files(files.iter().copied()).map_err(|(path, source)| IssueError::Write {
         path: path.to_owned(),
         source,
     })

@@ -32,7 +32,7 @@ async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Resu
     let target = file.to_path_buf();
     let (revision, keys) = (copy.revision(), copy.len());
     // Blocking is fine here, because no other task needs to run.
-    copy.save_to(&target)
+    copy.save_with(&target, cfgstore_os::StagedFile::new)
         .map_err(|error| Failure::new(&error.to_string()))?;
     output.print(
         format!("saved revision {revision}, {keys} keys, to {}", file.display()),

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use cfgstore_client::Client;
 use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_os::StagedFile;
 use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
 use serde_json::json;
 
@@ -14,7 +15,6 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::sys::{create_new, sync_parent};
 
 pub async fn run(
     connection: &Connection,
@@ -56,42 +56,21 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
     if fs::symlink_metadata(path).is_ok() {
         return Err(exists());
     }
-    let mut part = path.as_os_str().to_owned();
-    part.push(".part");
-    let part = PathBuf::from(part);
-    let written = async {
-        receive(client, &part, output).await?;
-        let _progress = Progress::spinner(output, "Verifying the snapshot");
-        SnapshotFile::open(&part, false)?;
-        // Unlike a rename, a hard link does not overwrite a file that was created in the meantime.
-        match fs::hard_link(&part, path) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists()),
-            linked => linked
-                .and_then(|()| fs::remove_file(&part))
-                // Not every file system has links.
-                .or_else(|_| fs::rename(&part, path))
-                .map_err(io_failure("rename to", path)),
-        }
-    };
-    let written = written.await;
-    if written.is_err() {
-        let _ = fs::remove_file(&part);
-        return written;
-    }
-    sync_parent(path).map_err(io_failure("sync the directory of", path))
-}
-
-async fn receive(client: &Client, part: &Path, output: &Output) -> Result<(), Failure> {
     let progress = Progress::bytes(output, "Saving the snapshot", None);
     let mut snapshot = client.snapshot().await?;
-    // The snapshot may hold secrets. Reusing an existing file would keep its mode or follow a link.
-    let _ = fs::remove_file(part);
-    let mut file = create_new(part, 0o600).map_err(io_failure("create", part))?;
+    // The snapshot may hold secrets.
+    let mut part = StagedFile::with_suffix(path, ".part", 0o600).map_err(io_failure("create", path))?;
     while let Some(chunk) = snapshot.next().await? {
-        file.write_all(&chunk).map_err(io_failure("write", part))?;
+        part.file.write_all(&chunk).map_err(io_failure("write", path))?;
         progress.advance(chunk.len() as u64);
     }
-    file.sync_all().map_err(io_failure("sync", part))
+    drop(progress);
+    let _progress = Progress::spinner(output, "Verifying the snapshot");
+    SnapshotFile::open(part.temporary_path(), false)?;
+    part.commit_new().map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => exists(),
+        _ => io_failure("write", path)(error),
+    })
 }
 
 fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(), Failure> {

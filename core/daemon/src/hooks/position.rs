@@ -1,8 +1,6 @@
 //! Saves the progress of a hook in the data directory.
 
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
@@ -54,15 +52,8 @@ pub(super) async fn save(path: &Path, position: &Position) {
 
 /// Replaces the file atomically. If a power loss removed it, the hook would be treated as new.
 fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    // Sync the data directory too, because the hooks directory may be new.
-    let dirs: Vec<&Path> = path.ancestors().skip(1).take(2).collect();
-    std::fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dirs[0])?;
-    cfgstore_os::replace_file(path, text.as_bytes(), 0o666)?;
-    dirs.into_iter()
-        .try_for_each(|directory| File::open(directory)?.sync_all())
+    cfgstore_os::create_dirs(path.parent().unwrap_or(path), 0o700)?;
+    cfgstore_os::replace_file(path, text.as_bytes(), 0o666)
 }
 
 #[cfg(test)]

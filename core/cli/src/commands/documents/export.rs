@@ -1,8 +1,8 @@
 //! `cfgctl export`.
 
 use std::fs;
-use std::io::{self, Write};
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use cfgstore_client::services::Instance;
@@ -18,7 +18,6 @@ use crate::input::is_json;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
 use crate::progress::Progress;
-use crate::sys::create_new;
 use crate::value::{quoted, to_line};
 use crate::views::{hints, leased};
 
@@ -81,17 +80,23 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         ));
     }
     let progress = Progress::items(output, "Writing files", Some(files.len() as u64));
-    fs::create_dir_all(dir).map_err(|error| unwritable(dir, &error))?;
+    cfgstore_os::create_dirs(dir, 0o777).map_err(|error| unwritable(dir, &error))?;
     // With a keyring, any file may hold a decrypted secret.
     let mode = if client.options().keyring.is_some() {
         0o600
     } else {
         0o666
     };
-    for (path, text) in &files {
-        write(dir, path, text, mode).map_err(|error| unwritable(&dir.join(path), &error))?;
-        progress.advance(1);
-    }
+    let paths = files
+        .iter()
+        .map(|(path, _)| prepare(dir, path).map_err(|error| unwritable(&dir.join(path), &error)));
+    let paths = paths.collect::<Result<Vec<_>, _>>()?;
+    let contents = paths
+        .iter()
+        .zip(&files)
+        .map(|(path, (_, text))| (path.as_path(), &text[..], mode));
+    cfgstore_os::write_files(contents.inspect(|_| progress.advance(1)))
+        .map_err(|(path, error)| unwritable(path, &error))?;
     drop(progress);
     let revision = arguments.revision.unwrap_or(found.revision);
     let text = format!(
@@ -139,28 +144,17 @@ fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
     )))
 }
 
-/// Writes a file atomically. Links are not followed, so nothing outside `root` is modified.
-fn write(root: &Path, path: &str, text: &[u8], mode: u32) -> io::Result<()> {
-    let mut dir = root.to_owned();
-    let (dirs, name) = path
-        .rsplit_once('/')
-        .map_or((None, path), |(dirs, name)| (Some(dirs), name));
-    for part in dirs.into_iter().flat_map(|dirs| dirs.split('/')) {
-        dir.push(part);
-        match fs::create_dir(&dir) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ if fs::symlink_metadata(&dir)?.is_dir() => {}
-            _ => return Err(io::Error::other(format!("{} is not a directory", dir.display()))),
+/// Creates a file's directories, and returns its full path. Links are not followed, so nothing outside `root` is modified.
+fn prepare(root: &Path, path: &str) -> io::Result<PathBuf> {
+    for (end, _) in path.match_indices('/') {
+        let dir = root.join(&path[..end]);
+        match fs::symlink_metadata(&dir) {
+            Ok(found) if found.is_dir() => {}
+            Ok(_) => return Err(io::Error::other(format!("{} is not a directory", dir.display()))),
+            Err(_) => cfgstore_os::create_dirs(&dir, 0o777)?,
         }
     }
-    let temporary = dir.join(format!(".cfgctl-{}", std::process::id()));
-    let written = create_new(&temporary, mode)
-        .and_then(|mut file| file.write_all(text))
-        .and_then(|()| fs::rename(&temporary, dir.join(name)));
-    if written.is_err() {
-        let _ = fs::remove_file(&temporary);
-    }
-    written
+    Ok(root.join(path))
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

@@ -1,20 +1,19 @@
 //! Creates keyring files and replaces them atomically.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::seal::{Keyring, Source};
+use cfgstore_os::StagedFile;
 
 use crate::failure::Failure;
-use crate::sys::{create_new, sync_parent};
 
 /// A keyring file that is locked for modification.
 pub struct KeyringFile {
     path: PathBuf,
-    /// Holds the lock.
-    file: File,
+    _lock: File,
     pub keyring: Keyring,
 }
 
@@ -38,12 +37,9 @@ pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
         )),
         _ => Failure::invalid(format!("cannot create {}: {error}", path.display())),
     };
-    let mut file = create_new(path, 0o600).map_err(failed)?;
-    let written = write(&mut file, keyring).and_then(|()| sync_parent(path));
-    if written.is_err() {
-        let _ = fs::remove_file(path);
-    }
-    written.map_err(failed)
+    stage(path, keyring)
+        .and_then(StagedFile::commit_new)
+        .map_err(failed)
 }
 
 impl KeyringFile {
@@ -71,7 +67,11 @@ impl KeyringFile {
             )));
         }
         let keyring = Source::File(path.clone()).load()?;
-        Ok(KeyringFile { path, file, keyring })
+        Ok(KeyringFile {
+            path,
+            _lock: file,
+            keyring,
+        })
     }
 
     /// Releases the lock and returns the keyring.
@@ -81,32 +81,14 @@ impl KeyringFile {
 
     /// Replaces the file atomically, keeping its owner, its group and their permissions.
     pub fn save(&self) -> Result<(), Failure> {
-        let mut name = self.path.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".{}.tmp", std::process::id()));
-        let temporary = self.path.with_file_name(name);
-        let saved = self.write_temporary(&temporary);
-        let saved = saved.and_then(|()| fs::rename(&temporary, &self.path));
-        if saved.is_err() {
-            let _ = fs::remove_file(&temporary);
-        }
-        saved
-            .and_then(|()| sync_parent(&self.path))
+        stage(&self.path, &self.keyring)
+            .and_then(StagedFile::commit)
             .map_err(|error| Failure::invalid(format!("cannot replace {}: {error}", self.path.display())))
-    }
-
-    fn write_temporary(&self, temporary: &Path) -> io::Result<()> {
-        let former = self.file.metadata()?;
-        let mut file = create_new(temporary, 0o600)?;
-        let own = file.metadata()?;
-        if (own.uid(), own.gid()) != (former.uid(), former.gid()) {
-            fchown(&file, Some(former.uid()), Some(former.gid()))?;
-        }
-        file.set_permissions(Permissions::from_mode(former.mode() & 0o770))?;
-        write(&mut file, &self.keyring)
     }
 }
 
-fn write(file: &mut File, keyring: &Keyring) -> io::Result<()> {
-    file.write_all(keyring.to_json().as_bytes())?;
-    file.sync_all()
+fn stage(path: &Path, keyring: &Keyring) -> io::Result<StagedFile> {
+    let mut staged = StagedFile::new(path, 0o600)?;
+    staged.file.write_all(keyring.to_json().as_bytes())?;
+    Ok(staged)
 }

@@ -265,7 +265,7 @@ fn write_once(path: &Path, content: &str, output: &mut Output) -> Result<(), Fai
     let failed = |error: io::Error| Failure::new(&format!("cannot write {}: {error}", path.display()));
     let is_new = !path.try_exists().map_err(failed)?;
     if is_new {
-        cfgstore_os::replace_file(path, content.as_bytes(), 0o644).map_err(failed)?;
+        cfgstore_os::write_files([(path, content.as_bytes(), 0o644)]).map_err(|(_, error)| failed(error))?;
     }
     let (verb, file) = (if is_new { "wrote" } else { "kept" }, path.to_string_lossy());
     output.print(

@@ -1,0 +1,215 @@
+//! Atomic file writes that survive a power cut.
+
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr, syncfs};
+
+const ACL: &str = "system.posix_acl_access";
+const MAX_ACL_BYTES: usize = 64 << 10;
+/// Each sync waits for the disk, so more files than this are flushed with their whole file system.
+const MAX_SINGLE_SYNCS: usize = 256;
+
+/// A temporary file that gets its real name once it is complete. Dropping it removes it.
+pub struct StagedFile {
+    /// Open for writing.
+    pub file: File,
+    names: Names,
+}
+
+struct Names {
+    temporary: PathBuf,
+    target: PathBuf,
+    is_renamed: bool,
+}
+
+impl Names {
+    fn rename(&mut self) -> io::Result<()> {
+        fs::rename(&self.temporary, &self.target)?;
+        self.is_renamed = true;
+        Ok(())
+    }
+}
+
+impl Drop for Names {
+    fn drop(&mut self) {
+        if !self.is_renamed {
+            let _ = fs::remove_file(&self.temporary);
+        }
+    }
+}
+
+impl StagedFile {
+    /// Stages a file that has only one writer. Its fixed temporary name lets the next write clean up after a crash.
+    pub fn with_suffix(path: &Path, suffix: &str, mode: u32) -> io::Result<StagedFile> {
+        let mut temporary = path.as_os_str().to_owned();
+        temporary.push(suffix);
+        StagedFile::create(temporary.into(), path, mode)
+    }
+
+    /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces.
+    ///
+    /// `mode` is for a new file. If it excludes other users, the content is secret, and it also replaces a mode that admits them.
+    pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
+        static COUNT: AtomicU64 = AtomicU64::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let temporary = parent(path).join(format!(".cfgstore-{}-{number}.tmp", std::process::id()));
+        let Some(old) = replaced(path) else {
+            return StagedFile::create(temporary, path, mode);
+        };
+        let staged = StagedFile::create(temporary, path, 0o600)?;
+        keep_owner(&staged.file, &old)?;
+        if mode & 0o007 != 0 || old.mode() & 0o007 == 0 {
+            let mut acl = vec![0; MAX_ACL_BYTES];
+            match getxattr(path, ACL, &mut acl[..]) {
+                Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
+                // The directory may have added its default ACL.
+                Err(_) => _ = fremovexattr(&staged.file, ACL),
+            }
+            staged
+                .file
+                .set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
+        }
+        Ok(staged)
+    }
+
+    fn create(temporary: PathBuf, target: &Path, mode: u32) -> io::Result<StagedFile> {
+        // A leftover could be a link, or have a wider mode. If it cannot be removed, creating the file fails.
+        let _ = fs::remove_file(&temporary);
+        Ok(StagedFile {
+            file: File::options()
+                .write(true)
+                .create_new(true)
+                .mode(mode)
+                .open(&temporary)?,
+            names: Names {
+                temporary,
+                target: target.to_owned(),
+                is_renamed: false,
+            },
+        })
+    }
+
+    /// Returns where the content is until it is committed.
+    pub fn temporary_path(&self) -> &Path {
+        &self.names.temporary
+    }
+
+    /// Durably creates or replaces the file.
+    pub fn commit(mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        self.names.rename()?;
+        sync_dir(parent(&self.names.target))
+    }
+
+    /// Like [`StagedFile::commit`], but fails with [`ErrorKind::AlreadyExists`] instead of replacing a file.
+    pub fn commit_new(mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        match fs::hard_link(&self.names.temporary, &self.names.target) {
+            Ok(()) => fs::remove_file(&self.names.temporary)?,
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(error),
+            // Not every file system has links.
+            Err(_) => self.names.rename()?,
+        }
+        sync_dir(parent(&self.names.target))
+    }
+}
+
+/// Returns the file whose permissions a replacement keeps.
+fn replaced(path: &Path) -> Option<Metadata> {
+    let (owner, dir) = (
+        fs::symlink_metadata(path).ok()?.uid(),
+        fs::metadata(parent(path)).ok()?,
+    );
+    // In a directory such as /tmp, anybody could have created the file in order to receive its content.
+    let is_trusted = dir.mode() & 0o002 == 0 || [dir.uid(), crate::effective_user_id()].contains(&owner);
+    fs::metadata(path).ok().filter(|old| is_trusted && old.is_file())
+}
+
+fn keep_owner(file: &File, old: &Metadata) -> io::Result<()> {
+    let (new, user, group) = (file.metadata()?, old.uid(), old.gid());
+    if (new.uid(), new.gid()) == (user, group) {
+        return Ok(());
+    }
+    let kept = fchown(file, None, Some(group)).and_then(|()| fchown(file, Some(user), None));
+    match kept {
+        // A world-readable file, as in a shared checkout, loses no reader.
+        Err(error) if old.mode() & 0o004 == 0 => Err(io::Error::new(
+            error.kind(),
+            format!(
+                "its owner and group {user}:{group} cannot be kept: {error}; run this as root, or remove the file first"
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Writes each path with its content and mode, as [`StagedFile::new`] describes. An error comes with its path.
+///
+/// No file is replaced until all are on disk, so a full disk does not leave a new key beside an old certificate.
+pub fn write_files<'a>(
+    files: impl IntoIterator<Item = (&'a Path, &'a [u8], u32)>,
+) -> Result<(), (&'a Path, io::Error)> {
+    let files = files.into_iter();
+    let is_bulk = files.size_hint().0 > MAX_SINGLE_SYNCS;
+    let (mut staged, mut file_systems) = (Vec::new(), BTreeMap::new());
+    for (path, content, mode) in files {
+        let mut stage = || {
+            let StagedFile { mut file, names } = StagedFile::new(path, mode)?;
+            file.write_all(content)?;
+            if is_bulk {
+                file_systems.entry(file.metadata()?.dev()).or_insert((path, file));
+            } else {
+                file.sync_all()?;
+            }
+            Ok(names)
+        };
+        staged.push((path, stage().map_err(|error| (path, error))?));
+    }
+    for (path, file) in file_systems.into_values() {
+        syncfs(file).map_err(|error| (path, error.into()))?;
+    }
+    for (path, names) in &mut staged {
+        names.rename().map_err(|error| (*path, error))?;
+    }
+    staged.dedup_by_key(|(path, _)| parent(path));
+    (staged.iter()).try_for_each(|(path, _)| sync_dir(parent(path)).map_err(|error| (*path, error)))
+}
+
+/// Durably creates or replaces one of a server's own files.
+pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let mut staged = StagedFile::with_suffix(path, ".new", mode)?;
+    staged.file.write_all(content)?;
+    staged.commit()
+}
+
+/// Durably creates a directory and its missing parents.
+pub fn create_dirs(dir: &Path, mode: u32) -> io::Result<()> {
+    let missing = Vec::from_iter(dir.ancestors().take_while(|dir| !dir.exists()));
+    DirBuilder::new().recursive(true).mode(mode).create(dir)?;
+    missing.into_iter().try_for_each(|dir| sync_dir(parent(dir)))
+}
+
+fn parent(path: &Path) -> &Path {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    parent.unwrap_or(Path::new("."))
+}
+
+fn sync_dir(dir: &Path) -> io::Result<()> {
+    match File::open(dir).and_then(|dir| dir.sync_all()) {
+        // A write-only directory cannot be opened, and some shared folders cannot sync one.
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::PermissionDenied | ErrorKind::InvalidInput
+            ) =>
+        {
+            Ok(())
+        }
+        synced => synced,
+    }
+}
