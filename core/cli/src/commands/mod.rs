@@ -20,6 +20,7 @@ mod releases;
 mod schema;
 mod services;
 mod snapshot;
+mod status;
 mod stop;
 mod tls;
 mod ui;
@@ -34,7 +35,6 @@ use crate::arguments::{
 use crate::clients::{connect, connect_running, connect_with_keyring, with_host_settings};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::server_process;
 
 pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, Failure> {
     let connection = &match &arguments.command {
@@ -69,18 +69,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
         Command::Cluster(ClusterCommand::Init(init)) => tls::cluster::init(&init, output),
-        Command::Status => {
-            let client = connect_running(connection)?;
-            let mut status = client.status().await?;
-            let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
-            let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
-            let outdated = outdated.map(|warning| format!("{warning}. {remedy}"));
-            let own = outdated
-                .into_iter()
-                .chain(tls::own_warnings(&client.options().tls));
-            status.warnings.extend(own.map(Into::into));
-            output.status(&status).map_err(Failure::from)
-        }
+        Command::Status => status::run(&connect_running(connection)?, output).await,
         Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,
         Command::Hosts => hosts::run(&connect_running(connection)?, output).await,

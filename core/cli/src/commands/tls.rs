@@ -1,14 +1,11 @@
-//! `cfgctl tls init`: certificate authorities and certificates for a cluster. Also the expiry of cfgctl's own.
+//! `cfgctl tls init`: certificate authorities and certificates for a cluster.
 
 pub mod cluster;
 
 use std::collections::BTreeSet;
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
-use cfgstore_tls::{Authority, ClientSettings, Connector, IssueError, Issued, KeyFiles, Subject};
+use cfgstore_tls::{Authority, IssueError, Issued, KeyFiles, Subject};
 use serde_json::json;
 
 use crate::arguments::TlsInit;
@@ -82,27 +79,6 @@ fn hosts_of(
     Ok(hosts.into_iter().chain(LOOPBACK.map(str::to_owned)).collect())
 }
 
-/// Describes the certificates of this command that expire soon.
-pub fn own_warnings(settings: &ClientSettings) -> Vec<String> {
-    // The files were valid for the call. A pipe cannot be read again.
-    let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];
-    let is_readable = files.into_iter().flatten().all(|path| path.is_file());
-    let has_files = settings.ca_file.is_some() || settings.cert_file.is_some();
-    let connector = (has_files && is_readable).then(|| Connector::new(settings).ok());
-    let expiries = connector
-        .flatten()
-        .map(|connector| connector.expiries())
-        .unwrap_or_default();
-    let named = [
-        ("cfgctl's certificate in --cert", expiries.identity),
-        ("an authority in cfgctl's --cacert", expiries.authority),
-    ];
-    let warnings = named
-        .into_iter()
-        .filter_map(|(name, expiry)| expiry?.warning(name, SystemTime::now()));
-    warnings.collect()
-}
-
 /// The directory of one authority, and the certificates that are to be added to it.
 struct Directory {
     path: PathBuf,
@@ -161,10 +137,7 @@ impl Directory {
     }
 
     fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.path)
+        cfgstore_os::create_dirs(&self.path, 0o700)
             .map_err(|error| Failure::new(&format!("cannot create {}: {error}", self.path.display())))?;
         // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
         let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();

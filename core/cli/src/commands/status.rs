@@ -1,0 +1,110 @@
+//! `cfgctl status`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use cfgstore_client::{Address, Client, ErrorCode, Options, Status};
+use cfgstore_tls::{ClientSettings, Connector};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::server_process;
+
+/// A member that is down must not hold up the status for a whole --timeout.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let mut status = client.status().await?;
+    let outdated = status.agent.as_ref().and_then(server_process::outdated_warning);
+    let remedy = "Restart its service, or run `cfgctl stop` if clients start it";
+    let mut warnings = Vec::from_iter(outdated.map(|warning| format!("{warning}. {remedy}")));
+    warnings.extend(own_warnings(&client.options().tls));
+    let mut calls = JoinSet::new();
+    for (url, name) in other_members(client, &status).await {
+        calls.spawn(member_warnings(client.options().clone(), url, name));
+    }
+    let mut of_members = calls.join_all().await.concat();
+    of_members.sort();
+    status
+        .warnings
+        .extend(warnings.into_iter().chain(of_members).map(Into::into));
+    Ok(output.status(&status)?)
+}
+
+/// Returns the names of the other members that use TLS, by URL.
+async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
+    let is_tls = |url: &String| url.starts_with("https://");
+    if status.leader_id != 0
+        && let Ok(Ok(list)) = timeout(PATIENCE, client.members()).await
+    {
+        let others = list.members.iter().filter(|member| {
+            member.id != status.member_id && member.client_urls.iter().chain(&member.peer_urls).any(is_tls)
+        });
+        return BTreeMap::from_iter(others.filter_map(|member| {
+            Some((
+                member.client_url(client.options()).ok()?.to_owned(),
+                member.name.clone(),
+            ))
+        }));
+    }
+    // The list needs a majority, which expired certificates may have cost the cluster.
+    let urls = client.options().address.urls();
+    let others = urls.iter().filter(|url| is_tls(url) && **url != status.endpoint);
+    others.map(|url| (url.clone(), url.clone())).collect()
+}
+
+/// Describes the certificates of a member that have expired or expire soon.
+async fn member_warnings(mut options: Options, url: String, name: String) -> Vec<String> {
+    // The user of a host's socket may have no access to the members, which is no fault.
+    let expects_access = matches!(options.address, Address::Members(_));
+    options.call_timeout = options.call_timeout.min(PATIENCE);
+    if !expects_access {
+        options.credentials = None;
+    }
+    let answer = async {
+        options.address = Address::parse_with(&url, &options.tls)?;
+        Client::new(options)?.status().await
+    };
+    let is_expiry = |code: &Option<ErrorCode>| {
+        matches!(
+            code,
+            Some(ErrorCode::CertificateExpired | ErrorCode::CertificateExpiring)
+        )
+    };
+    match answer.await {
+        Ok(status) => {
+            let expiries = status.warnings.iter().filter(|warning| is_expiry(&warning.code));
+            expiries
+                .map(|warning| format!("member {name}: {}", warning.message))
+                .collect()
+        }
+        Err(error) if is_expiry(&error.code) => vec![format!("member {name}: {error}")],
+        Err(error) if expects_access => vec![format!(
+            "member {name}: its certificates were not checked: {error}"
+        )],
+        Err(_) => Vec::new(),
+    }
+}
+
+/// Describes the certificates of this command that expire soon.
+fn own_warnings(settings: &ClientSettings) -> Vec<String> {
+    // The files were valid for the call. A pipe cannot be read again.
+    let files = [&settings.ca_file, &settings.cert_file, &settings.key_file];
+    let is_readable = files.into_iter().flatten().all(|path| path.is_file());
+    let has_files = settings.ca_file.is_some() || settings.cert_file.is_some();
+    let connector = (has_files && is_readable).then(|| Connector::new(settings).ok());
+    let expiries = connector
+        .flatten()
+        .map(|connector| connector.expiries())
+        .unwrap_or_default();
+    let named = [
+        ("cfgctl's certificate in --cert", expiries.identity),
+        ("an authority in cfgctl's --cacert", expiries.authority),
+    ];
+    let warnings = named
+        .into_iter()
+        .filter_map(|(name, expiry)| expiry?.warning(name, SystemTime::now()));
+    warnings.collect()
+}
