@@ -175,7 +175,11 @@ pub async fn user(client: &Client, command: UserCommand, output: &mut Output) ->
         }
         UserCommand::List => print_names("users", &client.users().await?, output),
         UserCommand::Passwd { user } => {
-            client.change_password(&user, &new_password(&user)?).await?;
+            let password = new_password(&user)?;
+            client.change_password(&user, &password).await?;
+            if password.expose().is_empty() {
+                output.warn("warning: the password is empty, so the user cannot log in with it");
+            }
             output.print("Password updated".to_owned(), json!({ "updated": user }))
         }
         UserCommand::GrantRole { user, role } => {

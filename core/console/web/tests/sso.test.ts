@@ -317,7 +317,8 @@ test("a person gets no password, and no user that has one", OWN, async (task) =>
   const { member, signOn, roles } = await setUp(task);
   const own = { name: "oidc:a1", password: "mine" };
   await assert.rejects(member.call(await signOn(), "auth/user/changepw", own), /403/);
-  await member.call(await signOn({ claims: { groups: "cn=admins,dc=example" } }), "auth/user/changepw", own);
+  const admin = await signOn({ claims: { groups: "cn=admins,dc=example" } });
+  await assert.rejects(member.call(admin, "auth/user/changepw", own), /without a password/);
   for (const password of ["mine", ""]) {
     await assert.rejects(member.ask("v3/auth/authenticate", { ...own, password }), /authentication failed/);
   }

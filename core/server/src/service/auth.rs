@@ -189,13 +189,26 @@ impl Auth {
             hashed_password,
         } = request.get_ref().clone();
         // As in etcd, changing to an empty password prevents logins.
-        let password_hash = match password.is_empty() && hashed_password.is_empty() {
+        let is_empty = password.is_empty() && hashed_password.is_empty();
+        let password_hash = match is_empty {
             true => Secret::new(b""),
             false => Secret::new(&self.0.auth.passwords.hash(password, &hashed_password).await?),
         };
-        let header = self
-            .change(&request, AuthCommand::UserChangePassword { name, password_hash })
-            .await?;
+        let state = self.0.read_as_root(&request.caller()).await?;
+        let has_no_password = state
+            .auth()
+            .user(&name)
+            .is_some_and(|user| user.password_hash.is_none());
+        let command = AuthCommand::UserChangePassword { name, password_hash };
+        // The store would drop the password, as etcd does.
+        if has_no_password && !is_empty {
+            request.describe(|_| object(&command));
+            return Err(Status::invalid_argument(
+                "this user was created without a password and cannot get one; add another user with a password, and \
+                 grant it the same roles",
+            ));
+        }
+        let header = self.change(&request, command).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
