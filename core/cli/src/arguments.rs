@@ -28,7 +28,8 @@ mod zookeeper;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Parser, Subcommand};
 
 pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
@@ -130,8 +131,8 @@ pub struct Connection {
     )]
     #[arg(hide_default_value = true, value_name = "ADDRESS")]
     pub endpoints: String,
-    /// Data directory of the embedded store, or the target of a restore [default: $CFGSTORE_DATA_DIR, else
-    /// the default of `cfgstored`]
+    /// Data directory of the embedded store, or the target of a restore; overrides $CFGSTORE_ENDPOINTS
+    /// [default: $CFGSTORE_DATA_DIR, else the default of `cfgstored`]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Seal (encrypt) and decrypt values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT…
@@ -155,6 +156,15 @@ pub struct Connection {
     pub timeout: f64,
     #[command(flatten)]
     pub security: Security,
+}
+
+impl Connection {
+    /// Drops $CFGSTORE_ENDPOINTS if --data-dir has chosen the store, and returns whether it did.
+    pub fn prefer_options(&mut self, matches: &ArgMatches) -> bool {
+        self.data_dir.is_some()
+            && matches.value_source("endpoints") == Some(ValueSource::EnvVariable)
+            && !std::mem::take(&mut self.endpoints).trim().is_empty()
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -273,7 +283,7 @@ pub enum MirrorCommand {
     ///
     /// A host started with the file (`cfgstored --endpoints … --seed FILE`, or $CFGSTORE_SEED) serves it
     /// until it first reaches a member. To reach members, this command starts an agent on this host and
-    /// leaves it running. The file contains every readable key and has mode 0600. An older seed is replaced
+    /// leaves it running. The file contains every readable key, so a new one has mode 0600. An older seed is replaced
     /// atomically, but other files are not overwritten.
     Save {
         /// The file

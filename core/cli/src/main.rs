@@ -33,7 +33,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
 
-use crate::arguments::Arguments;
+use crate::arguments::{Arguments, Command, SnapshotCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -46,8 +46,13 @@ fn main() -> ExitCode {
         return code;
     }
     let mut command = Arguments::command().version(cfgstore_process::version!());
-    let arguments = Arguments::from_arg_matches(&command.get_matches_mut())
-        .unwrap_or_else(|error| error.format(&mut command).exit());
+    let matches = command.get_matches_mut();
+    let mut arguments =
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());
+    let is_restore = matches!(arguments.command, Command::Snapshot(SnapshotCommand::Restore(_)));
+    if arguments.connection.prefer_options(&matches) && !arguments.json && !is_restore {
+        stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
+    }
     let mut output = Output::new(arguments.json);
     // One thread: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

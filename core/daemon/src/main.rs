@@ -48,6 +48,12 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
     if let Some(file) = &flags.autostart_file {
         tracing::info!(file = %file.display(), "flags are read from a file");
     }
+    if !flags.overridden.is_empty() {
+        tracing::warn!(
+            flags = flags.overridden.join(" "),
+            "these flags are ignored because of --config-file or ETCD_CONFIG_FILE; move them into that file"
+        );
+    }
     if !flags.without_effect().is_empty() {
         tracing::warn!(
             flags = flags.without_effect().join(" "),

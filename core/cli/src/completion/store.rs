@@ -61,7 +61,10 @@ fn connection(words: &[String]) -> Option<Connection> {
             None => {}
         }
     }
-    Connection::from_arg_matches(&command.try_get_matches_from(options).ok()?).ok()
+    let matches = command.try_get_matches_from(options).ok()?;
+    let mut connection = Connection::from_arg_matches(&matches).ok()?;
+    connection.prefer_options(&matches);
+    Some(connection)
 }
 
 fn with_home(value: &str) -> String {

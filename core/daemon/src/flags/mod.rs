@@ -49,6 +49,9 @@ pub struct Flags {
     /// The etcd flags that were given but have no effect.
     #[arg(skip)]
     without_effect: Vec<String>,
+    /// The flags of the command line that a configuration file has overridden.
+    #[arg(skip)]
+    pub overridden: Vec<String>,
     /// The file from which a server that a client has started took flags.
     #[arg(skip)]
     pub autostart_file: Option<PathBuf>,

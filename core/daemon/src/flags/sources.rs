@@ -64,7 +64,8 @@ impl Flags {
         arguments: Vec<OsString>,
         environment: Vec<(OsString, OsString)>,
     ) -> Result<Flags, clap::Error> {
-        let arguments = arguments.into_iter().map(normalized).collect();
+        let arguments: Vec<_> = arguments.into_iter().map(normalized).collect();
+        let (typed, mut overridden) = (names_in(&arguments), Vec::new());
         let arguments = with_environment(arguments, &environment);
         let matches = command().try_get_matches_from(&arguments)?;
         let given = matches
@@ -73,7 +74,11 @@ impl Flags {
         let is_autostart = given.is_none() && environment.iter().any(|(name, _)| name == STARTED_BY_CLIENT);
         let found = is_autostart.then(|| autostart_file(&matches)).flatten();
         let matches = match (given, &found) {
-            (Some(path), _) => from_file(Path::new(path), arguments.first())?,
+            (Some(path), _) => {
+                let of_file = from_file(Path::new(path), arguments.first())?;
+                overridden = differing(&typed, [&matches, &of_file]);
+                of_file
+            }
             (None, Some(path)) => with_autostart_file(path, arguments).map_err(|reason| {
                 clap::Error::raw(
                     ErrorKind::ValueValidation,
@@ -84,6 +89,7 @@ impl Flags {
         };
         let mut flags = Flags::from_arg_matches(&matches)?;
         flags.autostart_file = found;
+        flags.overridden = overridden;
         let unused = etcd_only::check(&matches)
             .map_err(|error| command().error(ErrorKind::ValueValidation, error.to_string()))?;
         flags.without_effect = unused.iter().map(|name| format!("--{name}")).collect();
@@ -124,13 +130,29 @@ fn long_names(is_wanted: fn(&Arg) -> bool) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Appends the flags from the environment that the command line does not set.
-fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
-    let given: BTreeSet<String> = arguments
+fn names_in(arguments: &[OsString]) -> BTreeSet<String> {
+    arguments
         .iter()
         .filter_map(|argument| argument.to_str()?.strip_prefix("--"))
         .map(|flag| flag.split_once('=').map_or(flag, |(name, _)| name).to_owned())
-        .collect();
+        .collect()
+}
+
+/// Returns the flags among `names` whose values differ between two sources.
+fn differing(names: &BTreeSet<String>, sources: [&ArgMatches; 2]) -> Vec<String> {
+    let differs = |flag: &Arg| {
+        let name = flag
+            .get_long()
+            .filter(|name| *name != CONFIG_FILE && names.contains(*name))?;
+        let [one, other] = sources.map(|source| source.get_raw(flag.get_id().as_str()).map(Vec::from_iter));
+        (one != other).then(|| format!("--{name}"))
+    };
+    command().get_arguments().filter_map(differs).collect()
+}
+
+/// Appends the flags from the environment that the command line does not set.
+fn with_environment(mut arguments: Vec<OsString>, environment: &[(OsString, OsString)]) -> Vec<OsString> {
+    let given = names_in(&arguments);
     let known = long_names(|_| true);
     let mut found: Vec<String> = Vec::new();
     for (variable, value) in environment {
