@@ -2,10 +2,11 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, IsTerminal, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use cfgstore_client::{Error, ErrorKind};
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
 use cfgstore_documents::{Format, ParseError, Value};
@@ -179,6 +180,20 @@ pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
     format!(
         "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
     )
+}
+
+pub fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Asks whether to write despite a warning, and fails unless the user agrees.
+pub fn confirm() -> Result<(), Error> {
+    eprint!("Write it? [y/N] ");
+    let answer = io::stdin().lines().next().and_then(Result::ok);
+    match &*answer.unwrap_or_default().trim().to_lowercase() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Error::new(ErrorKind::Canceled, "nothing is written")),
+    }
 }
 
 pub fn is_json(bytes: &[u8]) -> bool {

@@ -86,7 +86,7 @@ impl Value {
 }
 
 /// Appends a name to a path, escaping `.` and `\` as the PHP extension expects.
-pub(crate) fn join_path(path: &str, name: &str) -> String {
+pub fn join_path(path: &str, name: &str) -> String {
     let name = name.replace('\\', "\\\\").replace('.', "\\.");
     if path.is_empty() {
         name

@@ -65,6 +65,9 @@ pub enum KeysCommand {
         /// Delete the key after this many seconds [default: never]
         #[arg(long, value_parser = positive_seconds, value_name = "SECONDS", conflicts_with = "propose")]
         ttl: Option<f64>,
+        /// Do not ask on a terminal before changing a type or breaking a flag
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
         intent: super::Intent,
         #[command(flatten)]

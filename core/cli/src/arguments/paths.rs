@@ -9,6 +9,9 @@ pub struct PathWrite {
     /// Fail unless the document was last changed at this revision
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub if_revision: Option<i64>,
+    /// Do not ask on a terminal before changing a type or breaking a flag
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub intent: super::Intent,
 }

@@ -1,5 +1,6 @@
 //! The commands that read, write, watch and lock single keys.
 
+mod check;
 mod lock;
 mod set;
 
@@ -17,6 +18,7 @@ use crate::time::seconds;
 use crate::views::paths::{self, Shape};
 use crate::views::wait::{Waiter, report_written};
 use crate::views::{hints, proposal};
+use check::Check;
 
 pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     let put_argument = match &command {
@@ -84,6 +86,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_revision,
             if_absent,
             ttl,
+            yes,
             intent: Intent { comment, proposes },
             wait,
         } => {
@@ -108,18 +111,20 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 return proposal::report_proposed(client, &set, output).await;
             }
             let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
-            let revision = client
-                .put(
-                    &key,
-                    value,
-                    &PutOptions {
-                        if_revision,
-                        comment,
-                        ttl: ttl.map(seconds),
-                        ..PutOptions::default()
-                    },
-                )
-                .await?;
+            let options = PutOptions {
+                if_revision,
+                comment,
+                ttl: ttl.map(seconds),
+                ..PutOptions::default()
+            };
+            let check = Check {
+                client,
+                name: &key,
+                may_be_path: false,
+                value: Some(&value),
+                may_ask: !yes && !output.is_json(),
+            };
+            let revision = check.around(client.put(&key, value.clone(), &options)).await?;
             warn(output);
             paths::warn_if_shadowing(client, &key).await;
             report_written(revision, waiter, output).await?;

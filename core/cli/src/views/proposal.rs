@@ -9,6 +9,7 @@ use crate::output::Output;
 use crate::stderr;
 use crate::views::change_set::json::Details;
 use crate::views::change_set::text;
+use crate::views::mistakes::Write;
 use crate::views::paths;
 
 /// The states of a change set that may still be published.
@@ -51,15 +52,17 @@ pub async fn report_proposed(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the warnings about keys that would hide a field of a document.
+/// Returns the warnings about changed types, invalid flags, and keys that would hide a field of a document.
 pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let changes = set.differences.iter().filter(|_| UNDECIDED.contains(&set.state));
-    paths::shadowing(
-        client,
-        changes.map(|it| (&it.change.key[..], it.change.after.clone())),
-        &[],
-    )
-    .await
+    let mut warnings = Vec::from_iter(
+        changes
+            .clone()
+            .flat_map(|it| Write::of(client, &it.change).warnings()),
+    );
+    let writes = changes.map(|it| (&it.change.key[..], it.change.after.clone()));
+    warnings.extend(paths::shadowing(client, writes, &[]).await);
+    warnings
 }
 
 /// A proposal whose response was lost may have been stored.

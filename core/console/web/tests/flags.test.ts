@@ -204,3 +204,12 @@ test("10,000 flags have pages, also if some are large", { ...SLOW, only: "embedd
   await fill(page, { Filter: "F9999" });
   await link(card(page, "1 flag"), "f9999").waitFor();
 });
+
+test("a proposal that breaks a flag fails a check", async ({ world, prefix, open }) => {
+  const [broken, valid, other] = [`${prefix}flags/broken`, `${prefix}flags/valid`, `${prefix}flags/other`];
+  await world.put(broken, PLAIN);
+  const id = await propose(world, "Typo", { [broken]: PLAIN.replace("ENABLED", "ON"), [valid]: PLAIN, [other]: "1" });
+  const checks = field(await open(`/changes?id=${id}`, { user: "author" }), "Checks");
+  await sees(checks, broken);
+  assert.equal(await checks.getByText("A flag would be invalid").count(), 1);
+});

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::closed;
 use crate::value::to_line;
-use crate::views::{hints, paths, proposal};
+use crate::views::{hints, mistakes, paths, proposal};
 
 pub async fn run(
     client: &Client,
@@ -45,6 +45,7 @@ pub async fn run(
     if done.keys.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
+    mistakes::warn_of_transfer(client, &transfer, &done).await;
     if output.is_json() {
         let entry = |key: &TransferredKey| {
             let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));

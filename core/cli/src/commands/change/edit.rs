@@ -15,18 +15,19 @@ use cfgstore_client::{
 use cfgstore_common::printable;
 
 use super::draft::{Draft, resuming_command};
-use super::editor::{Answer, Editor, ask, is_interactive};
+use super::editor::{Answer, Editor, ask};
 use super::merge::{Lines, merge, mixes_flags};
 use crate::arguments::{Connection, Edit, EditFormat};
 use crate::clients::{connect, live_keyring};
 use crate::failure::Failure;
+use crate::input::is_interactive;
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::stderr::say;
 use crate::value::to_line;
 use crate::views::difference::JsonDifference;
 use crate::views::show::Style;
-use crate::views::{hints, paths, proposal};
+use crate::views::{hints, mistakes, paths, proposal};
 
 /// How a round of editing ends, unless it fails.
 enum Outcome {
@@ -202,7 +203,10 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
             Err(error) if is_about_value(&error) => return offer_editor(error.into(), output).await,
             checked => checked?,
         }
-        show(key, format, stored, Some(value), output)?;
+        show(key, format, stored.clone(), Some(value.clone()), output)?;
+        mistakes::Write::new(&key.client, key.name.as_bytes(), stored.as_deref(), Some(&value))
+            .secret(key.is_sealed())
+            .warn();
         if is_interactive() {
             let answers = [
                 ("yes", Answer::Write),

@@ -9,15 +9,12 @@ use std::time::Duration;
 use cfgstore_process::Child;
 
 use crate::failure::Failure;
+use crate::input::is_interactive;
 use crate::signals::Signals;
 use crate::sys;
 
 /// The time in which an editor may save its recovery file after a signal.
 const GRACE: Duration = Duration::from_secs(5);
-
-pub fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
 
 /// A command line for the shell, to which the file is appended.
 pub struct Editor(OsString);

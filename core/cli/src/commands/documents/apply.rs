@@ -21,7 +21,7 @@ use crate::views::sealed;
 use crate::views::secrets::warn_of_unsealing;
 use crate::views::show::Style;
 use crate::views::wait::Waiter;
-use crate::views::{leased, proposal};
+use crate::views::{leased, mistakes, proposal};
 
 #[derive(Serialize)]
 struct Report {
@@ -72,6 +72,12 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     };
     warn(arguments, &source, &plan, output);
     warn_of_seals(client, &plan, &differences, output);
+    for it in &plan.changes {
+        let (before, after) = (it.before.map(|kv| &kv.value[..]), it.after.as_deref());
+        mistakes::Write::new(client, &it.key, before, after)
+            .secret(envelopes.contains_key(&it.key))
+            .warn();
+    }
     if !output.is_json() {
         let writes = plan
             .changes

@@ -1,10 +1,9 @@
 //! `cfgctl flag init` and `cfgctl flag set`.
 
-use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use cfgstore_client::paths::{edit, json};
-use cfgstore_client::{Client, Error, ErrorKind, Txn};
+use cfgstore_client::{Client, Txn};
 use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, audience_warning, summary, switch};
 use serde_json::{Value, json};
@@ -13,7 +12,7 @@ use super::{assignment, existing, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
-use crate::input::Input;
+use crate::input::{Input, confirm, is_interactive};
 use crate::output::Output;
 use crate::stderr;
 use crate::views::{proposal, sealed};
@@ -87,7 +86,7 @@ pub async fn run(
     }
     if !is_new && let Some(warning) = audience_warning(&before, &definition) {
         warn([masked(warning)]);
-        if !edit.yes && !edit.intent.proposes {
+        if !edit.yes && !edit.intent.proposes && is_interactive() {
             confirm()?;
         }
     }
@@ -105,22 +104,6 @@ pub async fn run(
         json!({ "revision": revision, "name": name, "state": state }),
     )?;
     Ok(ExitCode::SUCCESS)
-}
-
-fn confirm() -> Result<(), Failure> {
-    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-        return Ok(());
-    }
-    eprint!("Write it? [y/N] ");
-    let answer = io::stdin()
-        .lines()
-        .next()
-        .and_then(Result::ok)
-        .unwrap_or_default();
-    match &*answer.trim().to_lowercase() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::new(ErrorKind::Canceled, "nothing is written").into()),
-    }
 }
 
 /// Returns whether the edit is more than a switch.

@@ -14,6 +14,7 @@ use crate::prefixes::{check_prefix, is_open_ended};
 use crate::value::to_line;
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::leased;
+use crate::views::mistakes::Write;
 use crate::views::proposal::report_proposed;
 use crate::views::secrets::warn_of_unsealing;
 use crate::views::show::Style;
@@ -129,6 +130,7 @@ pub async fn rollback(
     let differences = &done.changes;
     warn_of_leases(&present, differences, output);
     warn_of_unsealing(differences, output);
+    differences.iter().for_each(|it| Write::of(client, it).warn());
     if differences.is_empty() {
         warn_if_unknown(client, keys).await;
     }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, ErrorKind, PathOptions};
 
+use super::check::Check;
 use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -21,6 +22,7 @@ pub async fn write(
     let PathWrite {
         path,
         if_revision,
+        yes,
         intent: Intent { comment, proposes },
     } = target;
     let json = value.map(as_json).transpose()?;
@@ -42,10 +44,15 @@ pub async fn write(
             .await?;
         return proposal::propose(client, &txn, &options.comment, output).await;
     }
-    match client
-        .write_path(b"", path.as_bytes(), json.as_deref(), &options)
-        .await
-    {
+    let check = Check {
+        client,
+        name: &path,
+        may_be_path: true,
+        value: json.as_deref(),
+        may_ask: !yes && !output.is_json(),
+    };
+    let write = client.write_path(b"", path.as_bytes(), json.as_deref(), &options);
+    match check.around(write).await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
             let mut reader = Reader::new(client, &[], false, 0)?;

@@ -2,7 +2,9 @@ import type { ComponentChildren } from "preact";
 import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
 import { showKey } from "../../lib/bytes";
 import { authorName, count, person } from "../../lib/format";
+import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, Time, type Tone } from "../../ui";
+import { invalidFlags } from "./invalid-flags";
 import { isMet } from "./summary";
 
 const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
@@ -64,7 +66,8 @@ function Approvals({ requirement, steps }: { requirement: Requirement; steps: Ch
   );
 }
 
-export function Checks({ set: { requirements, conflicts, violations, steps } }: { set: ChangeSet }) {
+export function Checks({ set: { id, differences, requirements, conflicts, violations, steps } }: { set: ChangeSet }) {
+  const flags = useLoad((signal) => invalidFlags(differences, signal), [id], { live: false });
   const demands = requirements.filter(({ rule }) => rule?.approvals);
   const gradual = requirements.find(({ rule }) => rule?.require_release)?.rule;
   return (
@@ -86,6 +89,12 @@ export function Checks({ set: { requirements, conflicts, violations, steps } }: 
         ) : (
           <Item tone="good" title="No value violates a schema" />
         )}
+        {!!flags.error && <Item tone="warn" title="The flags could not be checked" />}
+        {flags.data?.map(({ key, problem }) => (
+          <Item key={key} tone="bad" title="A flag would be invalid">
+            <code>{showKey(key)}</code>: {problem}
+          </Item>
+        ))}
         {conflicts ? (
           <Item tone="bad" title={`${count(conflicts, "key has", "keys have")} changed since the proposal`}>
             This change set cannot be published. A copy in a new draft can resolve the conflict.
