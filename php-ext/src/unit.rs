@@ -64,7 +64,7 @@ impl Unit {
                 |mode| mode == "http",
             )
         });
-        let automatic = || is_web_request() || (self.0.get() == State::Called && *SERVES_HTTP);
+        let automatic = || is_web_request() || (self.state.get() == State::Called && *SERVES_HTTP);
         globals().settings.fail_fast.get().unwrap_or_else(automatic)
     }
 
