@@ -2,6 +2,7 @@
 Without a keyring, a field of a sealed document is neither the default nor a later layer's value
 --FILE--
 <?php
+
 require __DIR__ . '/setup.inc';
 $prefix = test_prefix();
 $cfg = client();
@@ -12,11 +13,12 @@ $cfg->put('plain/db', ['port' => 1, 'tls' => ['on' => true]]);
 $cfg->put('own', ['$sealed' => 'very']);
 $over = new Cfgstore\Client(layers: ["{$prefix}sealed/", "{$prefix}plain/"], merge: true);
 $under = new Cfgstore\Client(layers: ["{$prefix}plain/", "{$prefix}sealed/"], merge: true);
-foreach ([
+$reads = [
     fn () => $cfg->get('sealed/db.port', 0), fn () => $cfg->has('sealed/db.port'), fn () => $cfg['sealed/db.port'] ?? 0,
     fn () => $cfg->view()->getInt('sealed/db.port', 0), fn () => $cfg->getString('sealed/db', ''),
     fn () => $over->get('db.port'), fn () => $under->get('db.password', ''), fn () => $under->get('db.tls'),
-] as $number => $read) {
+];
+foreach ($reads as $number => $read) {
     foreach ([failure($read), failure($read)] as $result) {
         echo str_starts_with($result, 'SealedException: ') ? '' : "$number: $result\n";
     }
@@ -25,7 +27,6 @@ check('an override is certain', $under->get('db.port') === 1);
 check('a whole key stays sealed', array_keys($over->all()['db']) === ['$sealed']);
 check('another member of that name', $cfg->get('own.port', 0) === 0);
 check('a flag names the cause', str_contains($cfg->flagDetails('f')->message, 'no keyring'));
-?>
 --EXPECT--
 ok - an override is certain
 ok - a whole key stays sealed

@@ -28,45 +28,56 @@ final class SealedItem implements \ArrayAccess, \IteratorAggregate
         if (Envelope::is($value)) {
             return new self(Envelope::error($path)->getMessage(), $ofFiles);
         }
-        foreach (is_array($value) ? $value : [] as $name => $item) {
-            $value[$name] = self::guard($item, is_array($ofFiles) ? $ofFiles[$name] ?? null : null, "$path.$name");
+        if (!is_array($value)) {
+            return $value;
+        }
+        $ofFiles = is_array($ofFiles) ? $ofFiles : [];
+        foreach (array_keys($value) as $name) {
+            $value[$name] = self::guard($value[$name], $ofFiles[$name] ?? null, "$path.$name");
         }
         return $value;
     }
 
     public function offsetExists(mixed $offset): bool
     {
-        return array_key_exists($offset, (array) $this->read());
+        return array_key_exists($offset, $this->items());
     }
 
     public function offsetGet(mixed $offset): mixed
     {
-        return ((array) $this->read())[$offset] ?? null;
+        return $this->items()[$offset] ?? null;
     }
 
     public function offsetSet(mixed $offset, mixed $value): void
     {
-        $this->read();
+        $this->raise();
     }
 
     public function offsetUnset(mixed $offset): void
     {
-        $this->read();
+        $this->raise();
     }
 
     public function getIterator(): \Iterator
     {
-        return new \ArrayIterator((array) $this->read());
+        return new \ArrayIterator($this->items());
     }
 
     public function __toString(): string
     {
-        return (string) $this->read();
+        $this->raise();
+        return is_scalar($this->ofFiles) ? (string) $this->ofFiles : '';
     }
 
-    private function read(): mixed
+    /** @return array<array-key, mixed> */
+    private function items(): array
+    {
+        $this->raise();
+        return is_array($this->ofFiles) ? $this->ofFiles : [];
+    }
+
+    private function raise(): void
     {
         Failure::raise(new SealedException($this->message));
-        return $this->ofFiles;
     }
 }
