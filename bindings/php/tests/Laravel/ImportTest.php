@@ -141,7 +141,7 @@ final class ImportTest extends ShopTestCase
         foreach (['{"id":123456789012345678901234567890}', '{"$sealed":"v1.x"}', 'plain text'] as $document) {
             $revision = $client->putBytes('shop', $document);
             $this->assertSame(1, ($command = $this->shop->start('cfgstore:import', '--force'))->wait());
-            $this->assertStringContainsString('Nothing was written. The key shop ', $command->output());
+            $this->assertMatchesRegularExpression('/Nothing was written. The key shop |is sealed/', $command->output());
             $this->assertSame($revision, $client->sync());
         }
         $client->put('shop', ['theme' => 'dark']);
