@@ -96,6 +96,9 @@ pub struct Error {
     pub maybe_committed: bool,
     /// For [`ErrorKind::Timeout`]: the store responded, but other clients hold the lock or all permits.
     pub is_busy: bool,
+    /// For [`ErrorKind::Timeout`]: the store responded, and the call waited for other clients. Unlike `is_busy`, which
+    /// selects an exception class, this includes barriers and contended writes.
+    pub is_contended: bool,
     /// For [`ErrorKind::Conflict`]: the keys that were not at the wanted revision.
     pub conflicts: Vec<RevisionConflict>,
     /// For [`ErrorKind::SchemaViolation`]: the violations found.
@@ -121,6 +124,7 @@ impl Error {
             message: message.into(),
             maybe_committed: false,
             is_busy: false,
+            is_contended: false,
             conflicts: Vec::new(),
             violations: Violations::default(),
         }
@@ -157,6 +161,11 @@ impl Error {
 
     pub(crate) fn busy(mut self) -> Error {
         self.is_busy = true;
+        self.contended()
+    }
+
+    pub(crate) fn contended(mut self) -> Error {
+        self.is_contended = true;
         self
     }
 

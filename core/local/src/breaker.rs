@@ -1,6 +1,7 @@
 //! A circuit breaker that the workers of a pool share, so that a new worker need not discover an outage again.
 //!
-//! It opens when an outage has outlasted the timeout. Callers are then refused, except for one short trial at a time.
+//! It opens when an outage has outlasted the timeout. Callers are then refused, except for one trial at a time.
+//! Short trials notice a recovery soon. A slow store fails them all, so ever longer ones are mixed in.
 //! There is no lock, because a worker can be killed anywhere. A race costs one more trial or one more pause.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
@@ -15,11 +16,12 @@ use crate::sys::shared_words;
 pub(crate) const TRIAL_MS: u64 = 200;
 /// How long callers are refused after a failed trial.
 const PAUSE_MS: u64 = 800;
-/// A slow store fails every short trial. So after this many timeouts, one trial gets the full timeout.
-const TIMEOUTS_UNTIL_FULL_TRIAL: u64 = 4;
+/// Long trials start this many of their limits apart, so that they leave their worker free most of the time.
+const LONG_TRIAL_SPACING: u64 = 5;
+const GROWTH: u64 = 3;
 /// Keys with the same slot evict each other. Only the slots in use take memory.
 const SLOTS: usize = 4096;
-const SLOT_WORDS: usize = 4;
+const SLOT_WORDS: usize = 7;
 
 static TABLE: LazyLock<Option<&[AtomicU64]>> = LazyLock::new(|| shared_words(SLOTS * SLOT_WORDS));
 
@@ -36,22 +38,37 @@ pub(crate) struct Breaker {
     refuses_until: &'static AtomicU64,
     /// The [`ErrorKind`] of the last trial.
     kind: &'static AtomicU64,
+    /// The limit of the next long trial. It is set once a trial has failed.
+    long_ms: &'static AtomicU64,
+    long_due: &'static AtomicU64,
+    /// How long the last trial took, if it passed. With a stale mirror, every call needs a trial.
+    passed_ms: &'static AtomicU64,
 }
 
 impl Breaker {
     /// Returns `None` if there is no memory for it.
     pub fn of(key: impl Hash, timeout_ms: u64) -> Option<Breaker> {
         let key = BuildHasherDefault::<DefaultHasher>::default().hash_one((key, timeout_ms));
-        let [owner, open_since, refuses_until, kind] =
-            (*TABLE)?[key as usize % SLOTS * SLOT_WORDS..].first_chunk()?;
+        let [
+            owner,
+            open_since,
+            refuses_until,
+            kind,
+            long_ms,
+            long_due,
+            passed_ms,
+        ] = (*TABLE)?[key as usize % SLOTS * SLOT_WORDS..].first_chunk()?;
         let breaker = Breaker {
             timeout_ms,
             open_since,
             refuses_until,
             kind,
+            long_ms,
+            long_due,
+            passed_ms,
         };
         if owner.swap(key, Relaxed) != key {
-            breaker.close();
+            breaker.trial_passed(0);
         }
         Some(breaker)
     }
@@ -70,20 +87,25 @@ impl Breaker {
         if now < until {
             return None;
         }
+        let (long_ms, due) = (self.long_ms.load(Relaxed), self.long_due.load(Relaxed));
+        let is_long = long_ms != 0 && now >= due;
+        let wanted_ms = if is_long {
+            long_ms
+        } else {
+            2 * self.passed_ms.load(Relaxed)
+        };
+        let limit = wanted_ms.max(TRIAL_MS).min(self.timeout_ms);
         // Only a recent failure is a reason to refuse others during the trial.
         if now < until + PAUSE_MS {
             self.refuses_until
-                .compare_exchange(until, now + PAUSE_MS, Relaxed, Relaxed)
+                .compare_exchange(until, now + limit.max(PAUSE_MS), Relaxed, Relaxed)
                 .ok()?;
         }
-        let since = self.open_since.load(Relaxed);
-        let is_full = since != 0
-            && now >= since + self.timeout_ms * TIMEOUTS_UNTIL_FULL_TRIAL
-            && self
-                .open_since
-                .compare_exchange(since, now, Relaxed, Relaxed)
-                .is_ok();
-        Some(if is_full { self.timeout_ms } else { TRIAL_MS })
+        if is_long {
+            self.long_due.store(now + limit * LONG_TRIAL_SPACING, Relaxed);
+            self.long_ms.store(GROWTH * limit, Relaxed);
+        }
+        Some(limit)
     }
 
     pub fn call_failed(&self, now: u64, waited_ms: u64) {
@@ -102,8 +124,15 @@ impl Breaker {
     }
 
     pub fn trial_failed(&self, now: u64, kind: ErrorKind) {
+        let failed_ms = TRIAL_MS.max(2 * self.passed_ms.swap(0, Relaxed));
+        self.long_ms.fetch_max(GROWTH * failed_ms, Relaxed);
         self.kind.store(kind as u64, Relaxed);
         self.refuses_until.store(now + PAUSE_MS, Relaxed);
+    }
+
+    pub fn trial_passed(&self, took_ms: u64) {
+        self.passed_ms.store(took_ms, Relaxed);
+        self.close();
     }
 
     pub fn end_pause(&self) {
@@ -112,6 +141,8 @@ impl Breaker {
 
     pub fn close(&self) {
         self.open_since.store(0, Relaxed);
+        self.long_ms.store(0, Relaxed);
+        self.long_due.store(0, Relaxed);
         self.end_pause();
     }
 }
@@ -131,11 +162,36 @@ mod tests {
         assert_eq!(breaker.admit(10_000, false), Some(TRIAL_MS));
         breaker.trial_failed(10_200, ErrorKind::Timeout);
         assert_eq!(breaker.admit(10_999, false), None);
-        assert_eq!(breaker.admit(11_000, false), Some(TRIAL_MS));
+        assert_eq!(breaker.admit(11_000, false), Some(600));
         assert_eq!(breaker.admit(11_000, false), None);
-        assert_eq!(breaker.admit(30_000, false), Some(5_000));
-        assert_eq!(breaker.admit(30_000, false), Some(TRIAL_MS));
-        assert_eq!(breaker.admit(60_000, true), Some(TRIAL_MS));
-        assert!(!breaker.is_open(60_000));
+        assert_eq!(breaker.admit(12_000, true), Some(TRIAL_MS));
+        assert!(!breaker.is_open(12_000));
+    }
+
+    /// Calls a store with a stale mirror for 100 s. Returns the time of the last failure, and the time spent in failed trials.
+    fn simulate(latency_ms: u64) -> (u64, u64) {
+        let breaker = Breaker::of(latency_ms, 5_000).unwrap();
+        let (mut now, mut failed_at, mut blocked_ms) = (1_000, 0, 0);
+        while now < 101_000 {
+            match breaker.admit(now, true) {
+                Some(limit) if limit >= latency_ms => breaker.trial_passed(latency_ms),
+                Some(limit) => {
+                    now += limit;
+                    blocked_ms += limit;
+                    breaker.trial_failed(now, ErrorKind::Timeout);
+                }
+                None => failed_at = now - 1_000,
+            }
+            now += 10;
+        }
+        (failed_at, blocked_ms)
+    }
+
+    #[test]
+    fn a_slow_store_passes_and_a_dead_one_leaves_the_worker_mostly_free() {
+        assert!(simulate(250).0 <= 1_000);
+        assert!(simulate(1_000).0 <= 5_000);
+        assert!(simulate(4_900).0 <= 30_000);
+        assert!(simulate(u64::MAX).1 <= 40_000);
     }
 }

@@ -65,7 +65,7 @@ impl Client {
                     "{what} of {}: other clients kept changing the document until the timeout; try again",
                     printable(&whole)
                 );
-                return Err(Error::new(ErrorKind::Timeout, message));
+                return Err(Error::new(ErrorKind::Timeout, message).contended());
             }
             sleep(jittered(pause)).await;
             pause = (pause * 2).min(LONGEST_PAUSE);

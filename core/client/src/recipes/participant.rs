@@ -133,7 +133,7 @@ impl Participant {
     /// Returns the error for a wait that ended because of `obstacle`.
     pub fn timed_out(&self, obstacle: &str, wait: Duration) -> Error {
         let message = format!("{}: {obstacle}; {}", self.keys.label(), lock::waited(wait));
-        Error::new(ErrorKind::Timeout, message)
+        Error::new(ErrorKind::Timeout, message).contended()
     }
 }
 

@@ -115,6 +115,7 @@ impl Source {
             None if result
                 .as_ref()
                 .is_err_and(|error| error.kind == ErrorKind::Canceled) => {}
+            None if is_trial => breaker.trial_passed(millis(Some(began.elapsed()))),
             None => breaker.close(),
         }
         self.outage.causes[need as usize] = cause.cloned();
@@ -190,5 +191,5 @@ fn is_outage(error: &Error) -> bool {
     matches!(
         error.kind,
         ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::NotSynced
-    ) && !error.is_busy
+    ) && !error.is_contended
 }
