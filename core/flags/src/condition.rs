@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use crate::context::TARGETING_KEY;
 use crate::flag::MAX_DEFINITION_BYTES;
-use crate::operand::{self, Literal, is_among, word};
+use crate::operand::{self, LIST_OPERATORS, Literal, is_among, word};
 use crate::outcome::Invalid;
 use crate::value::quoted;
 
@@ -16,7 +16,6 @@ const EXPECTED: &str = "expected ATTRIBUTE OPERATOR VALUE with spaces between th
     operators are =, !=, <, <=, >, >=, in, not in, contains, not contains, starts_with, ends_with, and version>= and \
     the like";
 const EXPECTED_NUMBER: &str = "expected a number; to compare versions, write version>= and the like";
-const LIST_OPERATORS: [&str; 4] = ["in", "not in", "contains", "not contains"];
 const ORDER_OPERATORS: [&str; 4] = ["<", "<=", ">", ">="];
 
 /// A test of one attribute. What it displays parses to the same condition.
@@ -47,7 +46,7 @@ impl Condition {
     /// `contains` repeats its attribute for each value, so a short request could otherwise build a huge rule.
     pub(crate) fn check_size(all: &[Condition]) -> Result<(), Invalid> {
         let size = |it: &Condition| {
-            (it.attribute.len() + r#"{"in":["",{"var":""}]}"#.len()) * it.value.split(',').count()
+            (it.attribute.len() + r#"{"in":["",{"merge":[{"var":""}]}]}"#.len()) * it.value.split(',').count()
         };
         let sizes = all
             .iter()
@@ -114,7 +113,7 @@ impl Condition {
                 return Some(negated);
             }
             ("or", _) => {
-                var = &arguments[0]["in"][1]["var"];
+                var = &arguments[0]["in"][1]["merge"][0]["var"];
                 let mut items = arguments.as_array()?.iter().map(|test| &test["in"][0]);
                 ("contains".to_owned(), list(&mut items, true))
             }
@@ -143,32 +142,73 @@ impl Condition {
     /// Returns a newly typed condition as a stored flag would give it back.
     pub(crate) fn normalized(mut self) -> Result<Condition, Invalid> {
         // As numbers, the versions 2.1 and 2.10 are equal. `to_rule` allows that, so that stored rules stay editable.
-        let is_decimal =
-            serde_json::from_str(&self.value).is_ok_and(|number: serde_json::Number| number.is_f64());
-        let name = self.attribute.to_lowercase().replace("conversion", "");
-        if is_decimal && name.contains("version") && !LIST_OPERATORS.contains(&&*self.operator) {
-            if ORDER_OPERATORS.contains(&&*self.operator) {
+        if self.compares_version_with_decimal() {
+            if !ORDER_OPERATORS.contains(&&*self.operator) {
+                self.value = Json::from(self.value.trim()).to_string();
+            } else if self.attribute.contains("version") {
+                // Scripts rely on other spellings, such as `appVersion`, so those only get a warning.
                 return Err(refusal(&self.to_string(), EXPECTED_NUMBER));
             }
-            self.value = Json::from(self.value.trim()).to_string();
         }
         Ok(Condition::guess(&self.to_rule()?).unwrap_or(self))
     }
 
-    /// Warns of a typed limit such as 2.10, which is right for a price and wrong for a version.
+    fn compares_version_with_decimal(&self) -> bool {
+        serde_json::from_str(&self.value).is_ok_and(|number: serde_json::Number| number.is_f64())
+            && self
+                .attribute
+                .to_lowercase()
+                .replace("conversion", "")
+                .contains("version")
+            && !LIST_OPERATORS.contains(&&*self.operator)
+    }
+
+    /// Warns of a typed value with a second reading, such as 2.10, which is right for a price and wrong for a version.
     pub fn warning(&self) -> Option<String> {
         let (operator, value) = (&*self.operator, self.value.trim());
+        let is_list = LIST_OPERATORS.contains(&operator);
+        let (items, _) = operand::read(value, is_list).ok()?;
+        if let Some(text) = operand::doubtful(&items, is_list) {
+            return Some(format!(
+                "{} is taken as one string; if that is what you mean, quote it",
+                quoted(text)
+            ));
+        }
+        if operator.ends_with("contains") && value.starts_with(['@', '.', '/']) {
+            return Some(
+                "`contains` compares whole items; for a part of a string, use starts_with or ends_with"
+                    .to_owned(),
+            );
+        }
         let (number, decimals) = (value.parse::<f64>().ok()?, value.split_once('.')?.1);
-        (ORDER_OPERATORS.contains(&operator) && decimals.ends_with('0') && !decimals.starts_with('0')).then(
-            || format!("{value} is the number {number}; if it is a version, write version{operator} {value}"),
-        )
+        let loses_zero = decimals.ends_with('0') && !decimals.starts_with('0');
+        let is_doubtful = match operator {
+            "=" | "==" | "!=" => loses_zero && !self.compares_version_with_decimal(),
+            _ => ORDER_OPERATORS.contains(&operator) && (loses_zero || self.compares_version_with_decimal()),
+        };
+        let operator = operator.replace("==", "=");
+        is_doubtful.then(|| {
+            format!("{value} is the number {number}; if it is a version, write version{operator} {value}")
+        })
+    }
+
+    /// Returns whether an earlier release may have stored this `=` or `in` as `stored`. It took a version for a number,
+    /// and quotes and brackets for parts of a value.
+    pub fn repeats(&self, stored: &Condition) -> bool {
+        let [new, old] = [self, stored].map(|it| it.value.replace(['"', '\'', '[', ']', '(', ')'], ""));
+        let is_same_number = stored.compares_version_with_decimal() && new.parse::<f64>() == old.parse();
+        (&self.attribute, &self.operator) == (&stored.attribute, &stored.operator)
+            && ["=", "in"].contains(&&*self.operator)
+            && (new == old || is_same_number)
     }
 
     /// Splits off the first condition of a text.
     fn read(text: &str) -> Result<(Condition, &str), Invalid> {
         let (attribute, rest) = match (operand::string(text), word(text)) {
             (Some(found), _) => found,
-            (None, (name, rest)) if is_name(name) => (name.to_owned(), rest),
+            (None, (name, rest)) if !name.starts_with(['(', '!']) && !name.contains("->") => {
+                (name.to_owned(), rest)
+            }
             _ => return Err(refusal(text, EXPECTED)),
         };
         let (operator, value) = match word(rest) {
@@ -193,25 +233,22 @@ impl Condition {
     }
 }
 
-/// Returns whether an attribute needs no quotes. `$user->plan` and `count(roles)` would never be found.
+/// Returns whether an attribute needs no quotes. `count(roles)` looks like an expression.
 fn is_name(text: &str) -> bool {
     let is_syntax = |letter| "$()[]{}=<>!&|,+*%'\"`‘“„".contains(letter);
-    !text.strip_prefix("$flagd.").unwrap_or(text).contains(is_syntax)
+    !text.strip_prefix('$').unwrap_or(text).contains(is_syntax)
 }
 
 fn equality([loose, strict]: [&str; 2], attribute: &str, value: &Literal) -> Json {
     let (var, text) = (json!({ "var": attribute }), &value.text);
-    match value.scalar().map(|scalar| (scalar.to_string(), scalar)) {
-        Some((_, Json::Null)) => json!({ strict: [var, null] }),
+    match value.scalar() {
+        Some(Json::Null) => json!({ strict: [var, null] }),
         // An id is a text, and JsonLogic would compare it as a float.
-        Some((_, Json::Number(_)))
-            if attribute == TARGETING_KEY || text.len() > 15 && !text.contains('.') =>
-        {
+        Some(Json::Number(_)) if attribute == TARGETING_KEY || text.len() > 15 && !text.contains('.') => {
             json!({ strict: [{ "cat": [var] }, text] })
         }
-        Some((printed, scalar)) if printed == *text => json!({ loose: [var, scalar] }),
-        // As a string, 2.10 still equals the number 2.1, but not the version "2.1".
-        _ => json!({ loose: [var, text] }),
+        Some(scalar) => json!({ loose: [var, scalar] }),
+        None => json!({ loose: [var, text] }),
     }
 }
 
@@ -235,7 +272,8 @@ fn contains(var: &Json, items: &[Literal]) -> Json {
             .filter(|number| number.to_string() == *text);
         std::iter::once(json!(text)).chain(number.map(Json::Number))
     });
-    json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, var] }))) })
+    // `merge` makes a list of a single string, in which `in` would find "admin" inside "nonadmin".
+    json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, { "merge": [var] }] }))) })
 }
 
 impl FromStr for Conditions {
@@ -245,11 +283,20 @@ impl FromStr for Conditions {
         let mut conditions = Conditions::default();
         loop {
             let (typed, rest) = Condition::read(text.trim())?;
+            let name = &typed.attribute;
+            if word(text).0 == name
+                && (!is_name(name) || name.starts_with('$') && !name.starts_with("$flagd."))
+            {
+                conditions.warnings.push(format!(
+                    "{} is taken as the attribute's exact name; if that is what you mean, quote it",
+                    quoted(name)
+                ));
+            }
             conditions.warnings.extend(typed.warning());
             conditions.all.push(typed.normalized()?);
             match word(rest) {
                 ("", _) => return Ok(conditions),
-                (joint, next) if is_among(joint, &["and", "&&"]) && !word(next).1.is_empty() => text = next,
+                (joint, next) if is_among(joint, &["and", "&&"]) => text = next,
                 _ => {
                     let cause = "expected `and` and a further condition; use `in` for alternatives, and quotes around a string";
                     return Err(refusal(rest.trim(), cause));

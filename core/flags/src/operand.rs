@@ -1,8 +1,12 @@
-//! The syntax of a condition's values: quotes, lists, and what is too ambiguous to go without quotes.
+//! The syntax of a condition's values: quotes, lists, and what is ambiguous without quotes.
 
 use serde_json::Value as Json;
 
 use crate::value::quoted;
+
+pub(crate) const LIST_OPERATORS: [&str; 4] = ["in", "not in", "contains", "not contains"];
+const JOINTS: [&str; 4] = ["and", "&&", "or", "||"];
+const CONSTANTS: [&str; 3] = ["true", "false", "null"];
 
 /// A value without its quotes.
 pub(crate) struct Literal {
@@ -13,7 +17,8 @@ pub(crate) struct Literal {
 impl Literal {
     /// Returns the number, boolean or null that an unquoted value spells.
     pub fn scalar(&self) -> Option<Json> {
-        (!self.is_quoted).then(|| serde_json::from_str(&self.text).ok())?
+        (!self.is_quoted && !self.text.starts_with(['[', '{']))
+            .then(|| serde_json::from_str(&self.text).ok())?
     }
 
     pub fn number(&self) -> Option<Json> {
@@ -43,87 +48,132 @@ pub(crate) fn string(text: &str) -> Option<(String, &str)> {
     Some((string, &text[strings.byte_offset()..]))
 }
 
-/// Splits off one value, or a list with commas and optional brackets.
-pub(crate) fn read(text: &str, is_list: bool) -> Result<(Vec<Literal>, &str), String> {
-    let text = text.trim_start();
-    let (closer, mut rest) = match text.split_at_checked(1) {
-        Some(("[", rest)) if is_list => (Some(']'), rest),
-        Some(("(", rest)) if is_list => (Some(')'), rest),
-        _ => (None, text),
+/// Returns whether a text starts with `and` or `or`, an attribute and an operator. Otherwise such a word is part of a
+/// value, as in `Trinidad and Tobago`.
+fn starts_further_condition(text: &str) -> bool {
+    let (joint, rest) = word(text);
+    if !is_among(joint, &JOINTS) {
+        return false;
+    }
+    let (attribute, rest) = string(rest.trim_start()).map_or_else(|| word(rest), |(_, rest)| ("", rest));
+    let (operator, value) = match word(rest) {
+        (not, rest) if is_among(not, &["not"]) => word(rest),
+        other => other,
     };
-    let mut items = Vec::new();
-    loop {
-        let (item, after) = literal(rest.trim_start(), closer)?;
-        items.push(item);
-        rest = after.trim_start();
-        match rest.strip_prefix(',') {
-            Some(after) if is_list => rest = after,
-            Some(_) => return Err("expected one value; use `in` for a list, or quotes".to_owned()),
-            None => break,
-        }
+    let operator = operator.to_ascii_lowercase();
+    let symbol = operator.trim_start_matches("version").trim_start_matches('!');
+    let is_operator = symbol.starts_with(['=', '<', '>', '^', '~'])
+        || !value.is_empty() && is_among(&operator, &["in", "contains", "starts_with", "ends_with"]);
+    // In `plan=pro`, only the spaces are missing.
+    match attribute.find([',', '=', '<', '>']) {
+        Some(at) => at > 0 && !attribute[at..].starts_with(','),
+        None => is_operator,
     }
-    for Literal { text, .. } in items.iter().filter(|item| is_list && !item.is_quoted) {
-        let has_other_separator = items.len() == 1 && (text.contains([' ', ';', '|']) || text.contains(".."));
-        let has_comparison = text.trim_end_matches('=').contains(['=', '<', '>']);
-        if has_other_separator || has_comparison || is_among(text, &["true", "false", "null"]) {
-            let text = quoted(text);
-            return Err(format!(
-                "expected strings or numbers with commas between them; if {text} is one string, quote it"
-            ));
-        }
-    }
-    if let Some(closer) = closer {
-        rest = rest
-            .strip_prefix(closer)
-            .ok_or_else(|| format!("expected {closer} after the list"))?;
-    }
-    Ok((items, rest))
 }
 
-fn literal(text: &str, closer: Option<char>) -> Result<(Literal, &str), String> {
-    if let Some((text, rest)) = string(text) {
-        return Ok((
+fn ends_condition(rest: &str) -> bool {
+    rest.trim_start().is_empty() || starts_further_condition(rest)
+}
+
+/// Splits off one value, or a list with commas. Brackets are syntax only around a whole list.
+pub(crate) fn read(text: &str, is_list: bool) -> Result<(Vec<Literal>, &str), String> {
+    let text = text.trim_start();
+    for (opener, closer) in [('[', ']'), ('(', ')')] {
+        if is_list
+&& let Some(inner) = text.strip_prefix(opener)
+&& let (items, rest) = literals(inner, Some(closer))
+&& let Some(rest) = rest.strip_prefix(closer).filter(|rest| ends_condition(rest))
+// Analytics tools have values such as `(direct)`.
+&& (opener == '[' || items.len() > 1 || items[0].is_quoted || items[0].number().is_some())
+        {
+            return check(&items, is_list).map(|()| (items, rest));
+        }
+    }
+    let (items, rest) = literals(text, None);
+    check(&items, is_list).map(|()| (items, rest))
+}
+
+fn check(items: &[Literal], is_list: bool) -> Result<(), String> {
+    let mut bare = items
+        .iter()
+        .filter(|item| !item.is_quoted)
+        .map(|item| &*item.text);
+    if bare.clone().any(str::is_empty) {
+        return Err("expected a value; the empty string is \"\"".to_owned());
+    }
+    if !is_list && (items.len() > 1 || bare.any(|text| text.contains(" and ") || text.contains(" or "))) {
+        return Err("expected one value; use `in`, a further condition, or quotes".to_owned());
+    }
+    match bare.find(|text| is_list && (text.contains(['"', '\n']) || CONSTANTS.contains(text))) {
+        Some(text) => Err(format!(
+            "expected strings or numbers with commas between them; if {} is one string, quote it",
+            quoted(text)
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Splits off at least one value.
+fn literals(mut text: &str, closer: Option<char>) -> (Vec<Literal>, &str) {
+    let mut items = Vec::new();
+    loop {
+        let (item, rest) = literal(text.trim_start(), closer);
+        items.push(item);
+        match rest.trim_start().strip_prefix(',') {
+            Some(next) => text = next,
+            None => return (items, rest.trim_start()),
+        }
+    }
+}
+
+fn literal(text: &str, closer: Option<char>) -> (Literal, &str) {
+    let is_separator = |letter: char| letter == ',' || Some(letter) == closer;
+    if let Some((text, rest)) = string(text)
+        && (rest.trim_start().starts_with(is_separator) || ends_condition(rest))
+    {
+        return (
             Literal {
                 text,
                 is_quoted: true,
             },
             rest,
-        ));
+        );
     }
     let is_end = |&(at, letter): &(usize, char)| {
         // Looking ahead only once for each run of spaces keeps the work linear.
         let ends_word = letter.is_whitespace() && !text[..at].ends_with(char::is_whitespace);
-        letter == ','
-            || Some(letter) == closer
-            || ends_word && is_among(word(&text[at..]).0, &["and", "&&", "or", "||"])
+        is_separator(letter) || ends_word && starts_further_condition(&text[at..])
     };
     let (bare, rest) = text.split_at(text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at));
-    match bare.trim_end().to_owned() {
-        text if text.is_empty() => Err("expected a value; the empty string is \"\"".to_owned()),
-        text if looks_like_syntax(&text) => Err(format!(
-            "expected a word, a number, true, false or null; if {} is one string, quote it",
-            quoted(&text)
-        )),
-        text => Ok((
-            Literal {
-                text,
-                is_quoted: false,
-            },
-            rest,
-        )),
-    }
+    (
+        Literal {
+            text: bare.trim_end().to_owned(),
+            is_quoted: false,
+        },
+        rest,
+    )
 }
 
-/// Returns whether an unquoted value is more likely an expression of PHP, Python or SQL than a string.
+/// Returns the first unquoted value that may not be meant as one string.
+pub(crate) fn doubtful(items: &[Literal], is_list: bool) -> Option<&str> {
+    let mut bare = items
+        .iter()
+        .filter(|item| !item.is_quoted)
+        .map(|item| &*item.text);
+    bare.find(|text| {
+        let has_other_separator = items.len() == 1 && (text.contains([' ', ';', '|']) || text.contains(".."));
+        let has_comparison = text.trim_end_matches('=').contains(['=', '<', '>']);
+        looks_like_syntax(text) || is_list && (has_other_separator || has_comparison)
+    })
+}
+
+/// Returns whether an unquoted value could be an expression of PHP, Python or SQL.
 fn looks_like_syntax(text: &str) -> bool {
-    const CONSTANTS: [&str; 3] = ["true", "false", "null"];
     let is_operator = |word: &str| {
         word.contains(['=', '<', '>'])
             || word.starts_with('\'')
-            || is_among(
-                word,
-                &["in", "not", "xor", "contains", "starts_with", "ends_with", "|"],
-            )
+            || is_among(word, &JOINTS)
+            || is_among(word, &["xor", "contains", "starts_with", "ends_with", "|"])
     };
     text.starts_with([
         '\'', '`', '‘', '’', '“', '”', '„', '«', '[', '(', '{', '=', '<', '>', '!', '*',
@@ -149,7 +199,9 @@ pub(crate) fn is_word(text: &str) -> bool {
 pub(crate) fn write(text: &str, may_be_number: bool) -> String {
     let is_same = |item: &Literal| item.text == text && (may_be_number || item.scalar().is_none());
     match read(text, true) {
-        Ok((items, "")) if is_word(text) && items.iter().all(is_same) => text.to_owned(),
+        Ok((items, "")) if is_word(text) && doubtful(&items, true).is_none() && items.iter().all(is_same) => {
+            text.to_owned()
+        }
         _ => Json::from(text).to_string(),
     }
 }

@@ -220,8 +220,8 @@ fn a_condition_means_what_it_says() {
         ("a = New York", json!("New York"), json!("New")),
         ("a = null", json!(null), json!(0)),
         ("a != null", json!("null"), json!(null)),
-        ("a = 2.10", json!("2.10"), json!("2.1")),
-        ("a = 9.90", json!(9.9), json!(9)),
+        ("a = '2.10'", json!("2.10"), json!("2.1")),
+        ("a = 9.90", json!("9.9"), json!(9)),
         ("a in [DE,AT]", json!("DE"), json!("[DE")),
         (r#"a IN ('x and y', "b,c")"#, json!("b,c"), json!("b")),
         ("a in CA, OR , AND", json!("OR"), json!("WA")),
@@ -230,7 +230,7 @@ fn a_condition_means_what_it_says() {
         ("a contains x,y", json!(["z", "y"]), json!(["xy"])),
         ("a contains 7", json!([7]), json!([77])),
         ("a contains 7", json!(["7"]), json!(null)),
-        ("a contains @shop", json!("x@shop.test"), json!("shop")),
+        ("a contains admin", json!("admin"), json!("nonadmin")),
         ("a not contains x,y", json!([]), json!(["z", "x"])),
     ] {
         let definition = switch(&form(&[], &[condition], None).write(Form::NEW).unwrap(), true).unwrap();
@@ -245,26 +245,12 @@ fn a_condition_means_what_it_says() {
         "a > 2.1.0",
         "a = b,c",
         "a in b,c or d = e",
-        "a = b || c",
-        "a = b&&c",
-        "a = b & c = d",
-        "a in b, c=d",
-        "a = b and",
         "a = Trinidad and Tobago",
         "(a = b)",
         "$user->plan = pro",
-        "a = 'b",
-        "a = 'b' c",
-        "a = “b”",
-        "a = [b]",
-        "a = True",
-        "a != NULL",
-        "a = = b",
-        "a in [b,c",
         "a in []",
-        "a in DE AT",
+        "a in b,c and d=e",
         "a in 1\n2",
-        "appVersion >= 2.10",
         &format!("a contains {}1", "1,".repeat(3_000)),
         "a in true",
     ] {
@@ -309,6 +295,7 @@ fn a_printed_audience_parses_to_the_same_rule() {
             let [name, one, other] = [(); 3].map(|()| String::from_iter((0..below(4)).map(|_| PIECES[below(32)])));
             let name = format!("{}#{index}", name.trim());
             let var = json!({ "var": name });
+            let list = json!({ "merge": [var] });
             match below(9) {
                 0 => json!({"==": [var, one]}),
                 1 => json!({"!=": [var, below(999) as f64 / 10.0]}),
@@ -317,8 +304,8 @@ fn a_printed_audience_parses_to_the_same_rule() {
                 4 => json!({"ends_with": [var, one]}),
                 5 => json!({"in": [var, ["0.5", one + "x"]]}),
                 6 => json!({"!": [{"in": [{"cat": [var]}, [one, "7", other]]}]}),
-                7 => json!({"or": [{"in": [one + "x", var]}]}),
-                _ => json!({"!": [{"or": [{"in": ["7", var]}, {"in": [7, var]}, {"in": [format!("x{one}"), var]}]}]}),
+                7 => json!({"or": [{"in": [one + "x", list]}]}),
+                _ => json!({"!": [{"or": [{"in": ["7", list]}, {"in": [7, list]}, {"in": [format!("x{one}"), list]}]}]}),
             }
         }));
         let stored = definition(json!({"if": [{"and": rules}, "on", "off"]}));
@@ -376,4 +363,45 @@ fn only_an_unexpected_change_of_the_audience_gets_a_warning() {
         }
     }
     assert_eq!(audience_warning(Form::NEW, &enabled(&bob)), None);
+}
+
+#[test]
+fn a_value_that_resembles_syntax_is_a_string_with_a_warning_if_in_doubt() {
+    for (text, value, warns) in [
+        ("status = in progress", "in progress", false),
+        ("status = logged in", "logged in", false),
+        ("status = not started", "not started", false),
+        ("ua starts_with Mozilla/5.0 (iPhone", "Mozilla/5.0 (iPhone", true),
+        ("subject starts_with [beta]", "[beta]", true),
+        ("age in <18,18-25", "<18", true),
+        ("city = 's-Hertogenbosch", "'s-Hertogenbosch", true),
+        ("city in 's-Hertogenbosch,'t Zand", "'t Zand", true),
+        ("city in New York", "New York", true),
+        ("sub in auth0|123", "auth0|123", true),
+        ("tier in None,Basic", "None", true),
+        (
+            "country in Trinidad and Tobago,Jamaica",
+            "Trinidad and Tobago",
+            true,
+        ),
+        ("city = Portland OR", "Portland OR", true),
+        ("$browser = Chrome", "Chrome", true),
+        ("appVersion >= 2.5", "2.5", true),
+        ("price = 9.90", "9.9", true),
+        ("source in (direct),(none)", "(none)", true),
+        ("source in (direct)", "(direct)", true),
+        ("a = [1]", "[1]", true),
+        ("a = True", "True", true),
+        ("a = b || c", "b || c", true),
+        ("size = 15\"", "15\"", true),
+    ] {
+        let Conditions { all, warnings } = format!("{text} and b = 1").parse().unwrap();
+        assert_eq!((all.len(), !warnings.is_empty()), (2, warns), "{text}");
+        let (flag, context) = (
+            enabled(&form(&[], &[text], None)),
+            json!({ &all[0].attribute: value }),
+        );
+        assert_eq!(evaluate(&flag, &context), Ok(true), "{text}");
+        assert_eq!(Form::read(&flag).unwrap().conditions, all[..1], "{text}");
+    }
 }

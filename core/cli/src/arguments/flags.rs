@@ -19,7 +19,7 @@ pub enum FlagCommand {
     /// After the last condition is removed, the share applies to all users. Without a share, only the listed users keep
     /// the flag, and if none is left, the share becomes 0%.
     ///
-    /// In both cases, the command warns with the audience before and after. On a terminal, it asks first.
+    /// In both cases, the command warns with the audience before and after. Typed at a shell, it asks first.
     ///
     /// Changing who gets a flag does not turn it on. The options never rewrite a rule that they cannot express.
     Set(FlagEdit),
@@ -97,7 +97,8 @@ pub struct FlagEdit {
     ///
     /// Put single or double quotes around a value or an attribute that could be read as syntax. For a missing attribute,
     /// only `= null`, `= false`, `= 0` and the negations of other tests hold. In a comparison of numbers, false counts
-    /// as 0. The attribute `$flagd.timestamp` is the present Unix time.
+    /// as 0. The attribute `$flagd.timestamp` is the present Unix time. `contains` compares whole items, and takes a
+    /// single value as a list of one.
     #[arg(long, value_name = "CONDITION")]
     pub when: Vec<Conditions>,
     /// Remove the conditions on an attribute, before --when adds any; use both to replace one
