@@ -140,7 +140,24 @@ def test_the_console_limits_a_comparison(console):
     assert console(*deep, selected=[[encoded("/target/a"), encoded("a" + ".a" * 512)]]).json()["writes"]
 
 
-def test_no_option_divides_a_flag(shop):
+def test_the_state_and_the_rule_of_a_flag_move_separately(shop):
+    rest = {"variants": {"on": True, "off": False}}
+    new = rest | {"state": "ENABLED", "defaultVariant": "on"}
+    old = rest | {"state": "DISABLED", "defaultVariant": "off", "targeting": {"fractional": [["on", 1], ["off", 9]]}}
+    for options, result in (
+        (["--except=flags/a.state"], new | {"state": "DISABLED"}),
+        (["--only=flags/a.targeting", "--only=flags/a.defaultVariant"], new | {"state": "DISABLED"}),
+        (["--only=flags/a.state"], old | {"state": "ENABLED"}),
+        (["--except=flags/a.targeting"], old | {"state": "ENABLED"}),
+    ):
+        shop.fill({"flags/a": json.dumps(new)}, {"flags/a": json.dumps(old)})
+        shop.promote(*options)
+        assert json.loads(shop.stored()["flags/a"]) == result, options
+    shop.put(shop.source, {"flags/new": json.dumps(new)})
+    assert "a new flag" in shop.refusal("--only=flags/new.state")
+
+
+def test_no_option_divides_the_rule_of_a_flag(shop):
     forms = ["--on"], ["--share=50%"], ["--add-user=ann"], ["--share=10%", "--when=plan = pro", "--add-user=bob"]
     flags = []
     for number, form in enumerate(forms):

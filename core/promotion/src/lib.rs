@@ -14,7 +14,7 @@ mod sides;
 pub use error::Error;
 pub use names::outer_keys;
 pub use plan::{Key, Plan, Request};
-pub use rows::{Reason, Row, is_flag};
+pub use rows::{RULE_FIELDS, Reason, Row, is_flag};
 pub use sides::{Entry, Side, check_prefixes};
 
 /// Lets a server bound the work. It is called before each step, with roughly the bytes that the step keeps in memory.

@@ -159,6 +159,7 @@ impl Key {
                 before: None,
                 after: None,
                 skipped,
+                parts: Vec::new(),
             }],
             None => scope.rows(before.as_ref(), after.as_ref())?,
         };
@@ -179,7 +180,11 @@ impl Key {
 
     /// Returns the new value in plaintext, or `None` to delete the key. It takes the rows that are not skipped.
     pub fn merged(&self, budget: Budget) -> Result<Option<Vec<u8>>, Error> {
-        let (rows, key) = (Vec::from_iter(self.taken()), shown(&self.key));
+        let rows = self.taken().flat_map(|row| match &row.parts[..] {
+            [] => std::slice::from_ref(row),
+            parts => parts,
+        });
+        let (rows, key) = (Vec::from_iter(rows), shown(&self.key));
         if rows.len() > MAX_PATHS_PER_KEY {
             return Err(Error::Invalid(format!(
                 "nothing is proposed: more than {MAX_PATHS_PER_KEY} paths of {key} differ; promote them in parts with \

@@ -13,6 +13,9 @@ use crate::error::{Error, shown};
 /// The names of the members that lead into a document. The whole key has none.
 pub type Path = Vec<String>;
 
+/// The fields of a flag that refer to each other, and together decide who gets what.
+pub const RULE_FIELDS: [&str; 3] = ["variants", "defaultVariant", "targeting"];
+
 /// Why a difference is not promoted: its name in JSON, and the text that follows "it" in a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Reason(pub &'static str, pub &'static str);
@@ -35,6 +38,8 @@ pub struct Row {
     pub after: Option<Bytes>,
     /// Why it is not promoted.
     pub skipped: Option<Reason>,
+    /// If there are any, the row stands for only these fields of a flag, which move together.
+    pub(crate) parts: Vec<Row>,
 }
 
 impl Row {
@@ -47,7 +52,7 @@ impl Row {
     }
 }
 
-/// Returns whether a key holds a feature flag. Fields of two flags must not be merged: the result may be invalid, or
+/// Returns whether a key holds a feature flag. The rules of two flags must not be merged: the result may be invalid, or
 /// reach an audience that neither had.
 pub fn is_flag(key: &[u8], value: &[u8]) -> bool {
     key.windows(FOLDER.len()).any(|it| it == FOLDER.as_bytes()) && json::find(value, b"variants").is_some()
@@ -106,7 +111,7 @@ impl Scope<'_> {
         let is_opaque = matches!(old, Some(None)) || matches!(new, Some(None));
         let (old, new) = (old.flatten(), new.flatten());
         if !is_opaque && before.into_iter().chain(after).any(|it| is_flag(self.key, it)) {
-            rows.extend(self.flag_row(old.as_ref(), new.as_ref())?);
+            rows = self.flag_rows(old.as_ref(), new.as_ref())?;
         } else if !is_opaque {
             self.walk(&mut Path::new(), old.as_ref(), new.as_ref(), &mut rows)?;
         } else if self.only.iter().any(Path::is_empty) {
@@ -119,23 +124,64 @@ impl Scope<'_> {
         Ok(rows)
     }
 
-    /// The fields decide whether a flag differs and whether it is skipped, but it moves whole.
-    fn flag_row(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Option<Row>, Error> {
+    /// A flag moves whole, unless a name divides it. Its [`RULE_FIELDS`] are then still one row.
+    fn flag_rows(&self, old: Option<&Value>, new: Option<&Value>) -> Result<Vec<Row>, Error> {
         let mut fields = Vec::new();
         self.walk(&mut Path::new(), old, new, &mut fields)?;
-        if fields.is_empty() {
-            return Ok(None);
-        } else if !self.only.iter().any(Path::is_empty) {
+        if fields.iter().all(|it| it.path.is_empty()) {
+            return Ok(fields);
+        }
+        let has_kept = |rows: &[Row]| rows.iter().any(|it| it.skipped == Some(Reason::KEPT));
+        let whole = |is_kept| Ok(vec![row(&[], text(old), text(new), is_kept)]);
+        if self.only.iter().any(Path::is_empty) && !has_kept(&fields) {
+            return whole(false);
+        }
+        // A flag that is created or deleted must not end up as a fragment.
+        let is_one_sided = old.is_none() || new.is_none();
+        let names = Vec::from_iter(RULE_FIELDS.into_iter().chain(is_one_sided.then_some("state")));
+        let (rule, mut rows): (Vec<_>, Vec<_>) =
+            fields.into_iter().partition(|it| names.contains(&&*it.path[0]));
+        if rule.is_empty() && old.is_some() {
+            return Ok(rows);
+        } else if is_one_sided && has_kept(&rule) || new.is_none() && has_kept(&rows) {
+            return whole(true);
+        }
+        let all = Scope {
+            only: names.iter().map(|&name| vec![name.to_owned()]).collect(),
+            kept: Vec::new(),
+            ..*self
+        };
+        let mut parts = Vec::new();
+        all.walk(&mut Path::new(), old, new, &mut parts)?;
+        if !parts
+            .iter()
+            .all(|part| self.only.iter().any(|it| part.path.starts_with(it)))
+        {
             return Err(self.indivisible());
         }
-        let is_kept = fields.iter().any(|it| it.skipped == Some(Reason::KEPT));
-        Ok(Some(row(&[], text(old), text(new), is_kept)))
+        let [before, after] = [old, new].map(|flag| {
+            let members = members(Some(flag?))?.iter().filter(|it| names.contains(&&*it.0));
+            text(Some(&Value::Object(members.cloned().collect())))
+        });
+        // Whole fields, because a member with an empty name has no path.
+        parts.dedup_by(|a, b| a.path[0] == b.path[0]);
+        let parts = Vec::from_iter(parts.iter().map(|it| row(&it.path[..1], None, None, false)));
+        if !parts.is_empty() {
+            rows.insert(
+                0,
+                Row {
+                    parts,
+                    ..row(&[], before, after, has_kept(&rule))
+                },
+            );
+        }
+        Ok(rows)
     }
 
     fn indivisible(&self) -> Error {
         Error::Invalid(format!(
-            "--only names a part of a value in {} that is promoted whole, because it is a flag, or not an object \
-             on both sides; name the whole list, flag or value",
+            "--only names a part of a value in {} that is promoted whole, because it is a flag's rule (variants, \
+             defaultVariant and targeting), a new flag, or not an object on both sides; name the whole list, flag or value",
             shown(self.key)
         ))
     }
@@ -211,6 +257,7 @@ fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bo
         before: before.filter(|_| !is_secret),
         after: after.filter(|_| !is_secret),
         skipped,
+        parts: Vec::new(),
     }
 }
 

@@ -31,8 +31,11 @@ pub enum PromoteCommand {
     /// data and JSON with a repeated name are replaced whole.
     ///
     /// It skips keys with a lease on either side, sealed values inside a document, and new keys that would hide a
-    /// path of the target's list. It also skips a flag or JSON list in which such a path differs, and another value
+    /// path of the target's list. It also skips a JSON list in which such a path differs, and another value
     /// that is replaced whole if --except or the target's list names a path in it.
+    ///
+    /// --only, --except and the target's list can name a field of a flag, such as `flags/a.state`. Its `variants`,
+    /// `defaultVariant` and `targeting` move or stay together, and a new flag also needs its `state`.
     ///
     /// If nothing differs, the command succeeds without a change set. It exits with 4 if an affected key or a
     /// `not_promoted` list changes after the comparison. It exits with 9 if a release has frozen a key of the target:

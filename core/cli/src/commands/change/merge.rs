@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use cfgstore_client::documents::Value;
-use cfgstore_promotion::is_flag;
+use cfgstore_promotion::{RULE_FIELDS, is_flag};
 
 pub const MINE: &str = "<<<<<<< your edit";
 pub const THEIRS: &str = ">>>>>>> the store";
@@ -54,7 +54,7 @@ pub fn mixes_flags(key: &str, versions: [Option<&[u8]>; 3]) -> bool {
     let [base, mine, theirs] = versions.map(|version| {
         let mut flag = Value::of_stored(version.filter(|it| is_flag(key.as_bytes(), it))?).ok()?;
         if let Value::Object(members) = &mut flag {
-            members.retain(|(name, _)| ["variants", "defaultVariant", "targeting"].contains(&name.as_str()));
+            members.retain(|(name, _)| RULE_FIELDS.contains(&name.as_str()));
         }
         Some(flag)
     });
