@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+from harness import BUILD, run
 from terminal.terminal import Store
 
 
@@ -33,3 +35,17 @@ def test_a_decrypted_export_is_never_world_readable(store: Store) -> None:
         file.chmod(before)
         store.run("--keyring=keys", "export", "--prefix", "/a/", "-o", ".", "--force")
         assert file.stat().st_mode & 0o777 == after
+
+
+@pytest.mark.root
+def test_the_file_of_a_colleague_is_replaced_without_wider_access(store: Store) -> None:
+    store.run("put", "/a/db", "1")
+    file = store.dir / "db.json"
+    file.touch()
+    without_chown = "setpriv", "--bounding-set=-chown", "--inh-caps=-chown", "--groups=34"
+    export = BUILD / "cfgctl", "--timeout=60", "export", "--prefix=/a/", "-o", store.dir, "--force"
+    for group, expected in (34, (0o660, 34)), (35, (0o600, os.getegid())):
+        os.chown(file, 33, group)
+        file.chmod(0o660)
+        assert f"no longer belongs to 33:{group}" in run(*without_chown, *export, env=store.env).stderr
+        assert (file.stat().st_mode & 0o777, file.stat().st_gid) == expected

@@ -52,6 +52,7 @@ impl StagedFile {
     }
 
     /// Stages a user's file, which keeps the owner, group, mode and ACL of the file that it replaces.
+    /// If this user may not set the owner, the file becomes its own. If it may not set the group, no group has special access.
     ///
     /// `mode` is for a new file. If it excludes other users, the content is secret, and it also replaces a mode that admits them.
     pub fn new(path: &Path, mode: u32) -> io::Result<StagedFile> {
@@ -62,17 +63,27 @@ impl StagedFile {
             return StagedFile::create(temporary, path, mode);
         };
         let staged = StagedFile::create(temporary, path, 0o600)?;
-        keep_owner(&staged.file, &old)?;
+        let _ = fchown(&staged.file, None, Some(old.gid()));
+        let _ = fchown(&staged.file, Some(old.uid()), None);
+        let keeps_group = staged.file.metadata()?.gid() == old.gid();
         if mode & 0o007 != 0 || old.mode() & 0o007 == 0 {
             let mut acl = vec![0; MAX_ACL_BYTES];
             match getxattr(path, ACL, &mut acl[..]) {
+                // Its entry for the group would apply to another one.
+                Ok(_) if !keeps_group && old.mode() & 0o004 == 0 => return Ok(staged),
                 Ok(length) => fsetxattr(&staged.file, ACL, &acl[..length], XattrFlags::empty())?,
                 // The directory may have added its default ACL.
                 Err(_) => _ = fremovexattr(&staged.file, ACL),
             }
+            let common = (old.mode() >> 3) & old.mode() & 0o007;
+            let allowed = if keeps_group {
+                0o777
+            } else {
+                0o700 | (common << 3) | common
+            };
             staged
                 .file
-                .set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
+                .set_permissions(Permissions::from_mode(old.mode() & allowed))?;
         }
         Ok(staged)
     }
@@ -128,24 +139,6 @@ fn replaced(path: &Path) -> Option<Metadata> {
     // In a directory such as /tmp, anybody could have created the file in order to receive its content.
     let is_trusted = dir.mode() & 0o002 == 0 || [dir.uid(), crate::effective_user_id()].contains(&owner);
     fs::metadata(path).ok().filter(|old| is_trusted && old.is_file())
-}
-
-fn keep_owner(file: &File, old: &Metadata) -> io::Result<()> {
-    let (new, user, group) = (file.metadata()?, old.uid(), old.gid());
-    if (new.uid(), new.gid()) == (user, group) {
-        return Ok(());
-    }
-    let kept = fchown(file, None, Some(group)).and_then(|()| fchown(file, Some(user), None));
-    match kept {
-        // A world-readable file, as in a shared checkout, loses no reader.
-        Err(error) if old.mode() & 0o004 == 0 => Err(io::Error::new(
-            error.kind(),
-            format!(
-                "its owner and group {user}:{group} cannot be kept: {error}; run this as root, or remove the file first"
-            ),
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// Writes each path with its content and mode, as [`StagedFile::new`] describes. An error comes with its path.

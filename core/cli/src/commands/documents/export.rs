@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -91,6 +92,7 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
         .iter()
         .map(|(path, _)| prepare(dir, path).map_err(|error| unwritable(&dir.join(path), &error)));
     let paths = paths.collect::<Result<Vec<_>, _>>()?;
+    let owners = Vec::from_iter(paths.iter().map(|path| private_owner(path)));
     let contents = paths
         .iter()
         .zip(&files)
@@ -98,6 +100,16 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     cfgstore_os::write_files(contents.inspect(|_| progress.advance(1)))
         .map_err(|(path, error)| unwritable(path, &error))?;
     drop(progress);
+    for (path, old) in paths.iter().zip(owners) {
+        if let Some((user, group)) = old
+            && private_owner(path) != old
+        {
+            output.warn(&format!(
+                "warning: {} no longer belongs to {user}:{group}; check that its readers still have access",
+                path.display()
+            ));
+        }
+    }
     let revision = arguments.revision.unwrap_or(found.revision);
     let text = format!(
         "{} files in {} at revision {revision}",
@@ -155,6 +167,12 @@ fn prepare(root: &Path, path: &str) -> io::Result<PathBuf> {
         }
     }
     Ok(root.join(path))
+}
+
+/// Returns the user and group of a file that is not world-readable.
+fn private_owner(path: &Path) -> Option<(u32, u32)> {
+    let file = fs::metadata(path).ok()?;
+    (file.mode() & 0o004 == 0).then(|| (file.uid(), file.gid()))
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {

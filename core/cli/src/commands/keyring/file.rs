@@ -82,7 +82,16 @@ impl KeyringFile {
     /// Replaces the file atomically, keeping its owner, its group and their permissions.
     pub fn save(&self) -> Result<(), Failure> {
         stage(&self.path, &self.keyring)
-            .and_then(StagedFile::commit)
+            .and_then(|staged| {
+                // With another owner, the application could no longer read its keys.
+                let (old, new) = (fs::metadata(&self.path)?, staged.file.metadata()?);
+                if (old.uid(), old.gid()) != (new.uid(), new.gid()) {
+                    return Err(io::Error::other(
+                        "its owner and group cannot be kept; run this as root",
+                    ));
+                }
+                staged.commit()
+            })
             .map_err(|error| Failure::invalid(format!("cannot replace {}: {error}", self.path.display())))
     }
 }
