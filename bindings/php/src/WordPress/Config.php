@@ -103,7 +103,7 @@ final class Config
             $values = [];
             foreach ($view->all($section) as $key => $value) {
                 // A client without a keyring returns the sealed form, which WordPress would use as the value.
-                if (is_array($value) && isset($value['$sealed'])) {
+                if (Envelope::is($value)) {
                     throw Envelope::error($key);
                 }
                 if ($value !== null) {
