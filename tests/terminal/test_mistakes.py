@@ -34,6 +34,16 @@ def test_a_terminal_asks_first(store: Store) -> None:
         assert (terminal.wait() == 0) == (answer != "\r")
         assert store.run("get", "k.on").strip() == stored
     assert store.terminal("cfgctl", "--timeout=60", "put", "--yes", "k", "1").wait() == 0
+    assert store.terminal("cfgctl", "--timeout=60", "put", "k", "1.5").wait() == 0
+
+
+def test_a_script_that_inherits_a_terminal_is_only_warned(store: Store) -> None:
+    store.run("put", "k", "true")
+    store.run("flag", "init", "flags/f", "--on")
+    for command in "put k 1", "flag set flags/f --add-user bob":
+        terminal = store.terminal("sh", "-c", f"cfgctl --timeout=60 {command}; exit $?")
+        terminal.wait_for("warning")
+        assert terminal.wait() == 0
 
 
 def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
@@ -69,6 +79,18 @@ def test_data_dir_overrides_the_endpoints_of_the_environment(store: Store) -> No
     store.env["CFGSTORE_ENDPOINTS"] = other.socket
     assert store.run(option, "get", "k") == store.run("get", "k", option) == "own\n"
     assert store.run("get", "k") == store.run(option, "get", "k", "--endpoints", other.socket) == "other\n"
+    assert "overrides" in stderr(store, option, "--json", "get", "k")
+
+
+def test_the_data_dir_of_an_agent_keeps_the_endpoints(store: Store) -> None:
+    members = store.world.cluster(1)
+    agent = store.world.agent(members)
+    agent.ctl("put", "k", "cluster")
+    agent.kill()
+    (store.dir / "root/agents").mkdir(parents=True)
+    store.env["CFGSTORE_ENDPOINTS"] = members.endpoints
+    for folder in agent.dir, store.dir / "root":
+        assert store.run(f"--data-dir={folder}", "--no-start", "get", "k") == "cluster\n"
 
 
 def test_a_server_names_the_flags_that_its_file_overrides(world: World) -> None:

@@ -274,8 +274,11 @@ def test_sealing_a_value_does_not_show_its_plaintext(shop, world):
     shop.put(shop.key, shop.kind.old)
     shop.show("change", "publish", number, codes=[4])
     shop.show("diff", shop.key, plain)
-    shop.show("history", shop.key, "--limit=1")
+    shop.show("history", shop.key, CFGSTORE_KEYRING="")
     shop.write("rollback", shop.key, "--to", plain)
+    shop.host.ctl("put", shop.key, shop.kind.new)
+    shop.show("history", shop.key)
+    shop.show("log", "--prefix", shop.prod)
     assert "<hidden plaintext> → <sealed>" in shop.said and "with plaintext" in shop.said
     message = messages.get(timeout=harness.PATIENCE_SECS)
     assert '"previous_value":{"sealed":false}' in message and SECRET not in message
@@ -292,6 +295,11 @@ def test_a_sealed_flag_is_changed_without_printing_its_rule(host, world):
     broken = shop.file("secret.json", flag({SECRET: [1]}))
     shop.show("apply", "--prefix", f"{shop.prod}flags/", "-f", broken, "--dry-run")
     shop.propose("put", key, f"@{broken}")
+    shop.show("flag", "set", key, "--file", broken, codes=[2])
+    for rule, code in ({SECRET: [1]}, 2), ({"fractional": [{"var": SECRET}, ["true"], ["false"]]}, 0):
+        file = shop.file("all.json", b'{"flags":{"secret":%s}}' % flag(rule))
+        shop.show("flag", "import", file, shop.prod, codes=[code])
+    shop.show("flag", "import", shop.file("all.yaml", b"a: !Pa55 x"), shop.prod, codes=[2])
     shop.seal()
     shop.ctl("flag", "set", key, "--off", codes=[10])
 

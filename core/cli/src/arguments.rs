@@ -28,8 +28,7 @@ mod zookeeper;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::parser::ValueSource;
-use clap::{ArgMatches, Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 
 pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
@@ -132,7 +131,7 @@ pub struct Connection {
     #[arg(hide_default_value = true, value_name = "ADDRESS")]
     pub endpoints: String,
     /// Data directory of the embedded store, or the target of a restore; overrides $CFGSTORE_ENDPOINTS
-    /// [default: $CFGSTORE_DATA_DIR, else the default of `cfgstored`]
+    /// unless it is an agent's [default: $CFGSTORE_DATA_DIR, else the default of `cfgstored`]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Seal (encrypt) and decrypt values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT…
@@ -156,15 +155,6 @@ pub struct Connection {
     pub timeout: f64,
     #[command(flatten)]
     pub security: Security,
-}
-
-impl Connection {
-    /// Drops $CFGSTORE_ENDPOINTS if --data-dir has chosen the store, and returns whether it did.
-    pub fn prefer_options(&mut self, matches: &ArgMatches) -> bool {
-        self.data_dir.is_some()
-            && matches.value_source("endpoints") == Some(ValueSource::EnvVariable)
-            && !std::mem::take(&mut self.endpoints).trim().is_empty()
-    }
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,9 +1,13 @@
 //! Creates the client that the arguments describe.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::Source;
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection};
+use clap::ArgMatches;
+use clap::parser::ValueSource;
 
 use crate::arguments::Connection;
 use crate::failure::Failure;
@@ -25,6 +29,34 @@ pub fn with_host_settings(mut connection: Connection) -> Result<Connection, Fail
     connection.data_dir = selected.data_dir;
     connection.security.of_host = selected.security;
     Ok(connection)
+}
+
+/// Drops `$CFGSTORE_ENDPOINTS` if --data-dir has chosen the store, and returns whether it did.
+pub fn prefer_data_dir(connection: &mut Connection, matches: &ArgMatches) -> bool {
+    let overrides = matches.value_source("endpoints") == Some(ValueSource::EnvVariable)
+        && names_other_store(connection, matches.subcommand_name() == Some("mirror"));
+    if overrides {
+        connection.endpoints.clear();
+    }
+    overrides
+}
+
+/// Returns whether --data-dir names an embedded store, rather than the directory of an agent for the endpoints.
+fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
+    let endpoints = connection.endpoints.trim();
+    let Some(dir) = connection.data_dir.as_ref().filter(|_| !endpoints.is_empty()) else {
+        return false;
+    };
+    let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
+    let socket = endpoints.strip_prefix("unix:").map(Path::new);
+    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+    let has_agents = entries.any(|it| it.file_name().as_encoded_bytes().starts_with(b"agents"));
+    if socket.is_some_and(|it| it.starts_with(dir)) || has_agents {
+        return false;
+    }
+    // Every server leaves a lock file, but only a member has an identity.
+    dir.join("identity").exists()
+        || !(starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock()))
 }
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.

@@ -50,7 +50,7 @@ fn main() -> ExitCode {
     let mut arguments =
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());
     let is_restore = matches!(arguments.command, Command::Snapshot(SnapshotCommand::Restore(_)));
-    if arguments.connection.prefer_options(&matches) && !arguments.json && !is_restore {
+    if clients::prefer_data_dir(&mut arguments.connection, &matches) && !is_restore {
         stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
     }
     let mut output = Output::new(arguments.json);

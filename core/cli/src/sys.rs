@@ -55,3 +55,11 @@ pub fn without_echo<T>(read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let result = read();
     set(&saved).and(result)
 }
+
+/// Returns whether this process leads its process group, and would not be stopped for reading standard input.
+pub fn leads_foreground_job() -> bool {
+    // SAFETY: the call takes no pointer. It returns -1 unless the descriptor is the controlling terminal.
+    let foreground = unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) };
+    let own = rustix::process::getpid();
+    rustix::process::getpgrp() == own && [-1, own.as_raw_nonzero().get()].contains(&foreground)
+}

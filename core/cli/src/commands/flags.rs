@@ -12,6 +12,7 @@ use cfgstore_flags::{FOLDER, Flag, Invalid, Reason, parse_context, summary};
 use serde_json::{Value, json};
 
 use crate::arguments::FlagCommand;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_promotion_list;
@@ -113,8 +114,27 @@ fn warn(warnings: impl IntoIterator<Item = impl Display>) {
     }
 }
 
-fn refusal(key: &str, invalid: &Invalid) -> Failure {
-    Failure::invalid(printable(&format!("{key}: {invalid}")).into_owned())
+/// A warning may quote the rule or its users.
+fn masked(warning: String, is_secret: bool) -> String {
+    match is_secret {
+        true => "the sealed rule may not reach the users that you expect; check it with `cfgctl flag eval`"
+            .to_owned(),
+        false => warning,
+    }
+}
+
+/// Both the place and the cause may quote the definition.
+fn problem(invalid: &Invalid, is_secret: bool) -> String {
+    match is_secret {
+        true => {
+            "the flag or its change is invalid; the details are hidden, because the flag is sealed".to_owned()
+        }
+        false => invalid.to_string(),
+    }
+}
+
+fn refusal(key: &str, invalid: &Invalid, is_secret: bool) -> Failure {
+    Failure::invalid(printable(&format!("{key}: {}", problem(invalid, is_secret))).into_owned())
 }
 
 async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {
@@ -145,7 +165,12 @@ async fn stored(client: &Client, prefix: &str) -> Result<Vec<Stored>, Failure> {
     }
     let read = |kv: KeyValue| {
         let name = &kv.key[folder.len()..];
-        let invalid = || Some(Flag::compile(name, &kv.value).err()?.to_string());
+        let invalid = || {
+            Some(problem(
+                &Flag::compile(name, &kv.value).err()?,
+                seals(client, &kv.key),
+            ))
+        };
         Stored {
             name: String::from_utf8_lossy(name).into_owned(),
             problem: kv
@@ -178,7 +203,8 @@ fn list(flags: &[Stored], output: &mut Output) -> Result<(), Failure> {
 
 async fn evaluate(client: &Client, key: &str, context: &Value, output: &mut Output) -> Result<(), Failure> {
     let (name, stored) = (name_of(key)?, existing(client, key).await?);
-    let flag = Flag::compile(name.as_bytes(), &stored.value).map_err(|invalid| refusal(key, &invalid))?;
+    let flag = Flag::compile(name.as_bytes(), &stored.value)
+        .map_err(|invalid| refusal(key, &invalid, seals(client, key)))?;
     warn(flag.warnings(context));
     let (outcome, steps) = flag.explain(context, cfgstore_os::now_unix_ms);
     let mut json: Value = serde_json::from_str(&outcome.to_json("null")).unwrap_or_default();

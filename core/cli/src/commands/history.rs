@@ -9,14 +9,31 @@ use std::process::ExitCode;
 
 use cfgstore_client::{Client, HistoryQuery, Range};
 
-use crate::arguments::{HistoryCommand, Keys};
+use crate::arguments::{Connection, HistoryCommand, Keys};
+use crate::clients::{connect, live_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::stderr;
 
-pub async fn run(client: &Client, command: HistoryCommand, output: &mut Output) -> Result<ExitCode, Failure> {
+pub async fn run(
+    connection: &Connection,
+    command: HistoryCommand,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let client = &connect(connection)?;
+    // Only its patterns are used, so the history stays readable without it.
+    let keyring = || match live_keyring(connection) {
+        Ok(keyring) => keyring?.for_reading(),
+        Err(_) => {
+            stderr::say("warning: the keyring cannot be loaded, so its patterns hide no plaintext");
+            None
+        }
+    };
     match command {
-        HistoryCommand::History(arguments) => log::history(client, &arguments, output).await?,
-        HistoryCommand::Log(arguments) => log::log(client, &arguments, output).await?,
+        HistoryCommand::History(arguments) => {
+            log::history(client, keyring().as_deref(), &arguments, output).await?
+        }
+        HistoryCommand::Log(arguments) => log::log(client, keyring().as_deref(), &arguments, output).await?,
         HistoryCommand::Diff(arguments) => return compare::diff(client, &arguments, output).await,
         HistoryCommand::Blame { key } => blame::run(client, &key, output).await?,
         HistoryCommand::Rollback(arguments) => return compare::rollback(client, &arguments, output).await,

@@ -77,7 +77,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             let page = connect_running(connection)?.metrics().await?;
             output.print(page.trim_end().to_owned(), serde_json::json!({ "metrics": page }))
         }
-        Command::History(command) => return history::run(&connect(connection)?, command, output).await,
+        Command::History(command) => return history::run(connection, command, output).await,
         Command::Documents(command) => {
             return documents::run(&connect_with_keyring(connection)?, command, output).await;
         }

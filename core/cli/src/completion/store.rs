@@ -63,7 +63,7 @@ fn connection(words: &[String]) -> Option<Connection> {
     }
     let matches = command.try_get_matches_from(options).ok()?;
     let mut connection = Connection::from_arg_matches(&matches).ok()?;
-    connection.prefer_options(&matches);
+    crate::clients::prefer_data_dir(&mut connection, &matches);
     Some(connection)
 }
 

@@ -16,6 +16,7 @@ use crate::value::{quoted, to_line};
 
 const MAX_WARNINGS_PER_KEY: usize = 10;
 const MAX_QUOTED_BYTES: usize = 40;
+const TO_FLOAT: &str = "changes from an integer to a float, which a read of an integer refuses";
 
 /// The write of one key.
 pub struct Write<'a> {
@@ -142,6 +143,9 @@ impl<'a> Write<'a> {
             true => format!("a sealed value in {}", to_line(self.key)),
             false => to_line(path.as_bytes()),
         };
+        if let (Value::Number(_), Value::Number(_)) = (old, new) {
+            return format!("{place} {TO_FLOAT}");
+        }
         let meant = spelling(old, new)
             .filter(|it| !self.is_secret && self.argument == Some(path) && it.len() <= MAX_QUOTED_BYTES);
         let advice = meant.as_deref().unwrap_or(match old {
@@ -152,12 +156,14 @@ impl<'a> Write<'a> {
             Value::Object(_) => "it as {...}",
             Value::String(_) | Value::Null => "it in double quotes",
         });
-        let (from, to) = match (old, new) {
-            (Value::Number(_), Value::Number(_)) => ("an integer", "a float"),
-            _ => (type_name(old), type_name(new)),
-        };
+        let (from, to) = (type_name(old), type_name(new));
         format!("{place} changes from {from} to {to}; to keep the type, write {advice}")
     }
+}
+
+/// A ratio that goes from 1 to 1.5 is an ordinary edit.
+pub fn deserves_question(warning: &str) -> bool {
+    !warning.ends_with(TO_FLOAT)
 }
 
 pub fn print(warnings: &[String]) {

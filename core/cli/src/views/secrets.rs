@@ -1,8 +1,10 @@
 //! Keeps secrets out of differences. Only a command that was asked for a value may print it.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
-use cfgstore_client::KeyDifference;
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::seal::{Keyring, is_envelope};
+use cfgstore_client::{HistoryChange, KeyDifference};
 use cfgstore_documents::Value;
 
 use crate::output::Output;
@@ -33,6 +35,33 @@ pub fn masked_difference(difference: &KeyDifference) -> KeyDifference {
         before,
         after,
         ..difference.clone()
+    }
+}
+
+/// Hides the plaintext of the keys that the keyring covers, and of those that a later one of these changes seals.
+pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
+    let mut last_sealed = HashMap::new();
+    for change in &*changes {
+        if change
+            .previous_value
+            .iter()
+            .chain([&change.value])
+            .any(|it| is_sealed(it))
+        {
+            let revision = last_sealed.entry(change.key.clone()).or_insert(0);
+            *revision = change.revision.max(*revision);
+        }
+    }
+    for change in changes {
+        let is_secret = keyring.is_some_and(|it| it.covers(&change.key))
+            || last_sealed
+                .get(&change.key)
+                .is_some_and(|&last| change.revision <= last);
+        for value in change.previous_value.iter_mut().chain([&mut change.value]) {
+            if is_secret && !is_sealed(value) {
+                *value = HIDDEN_PLAINTEXT.into();
+            }
+        }
     }
 }
 

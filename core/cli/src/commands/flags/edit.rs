@@ -8,7 +8,7 @@ use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, audience_warning, summary, switch};
 use serde_json::{Value, json};
 
-use super::{assignment, existing, name_of, refusal, warn};
+use super::{assignment, existing, masked, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
@@ -58,7 +58,7 @@ pub async fn run(
         definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
     }
     let (definition, flag) =
-        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid))?;
+        apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;
     let state = match summary(&definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
         (false, _) if is_secret => "off; its rule is sealed".to_owned(),
@@ -68,12 +68,7 @@ pub async fn run(
     if Form::read(&definition).is_some_and(|form| form.share == Some(0.0) && !form.conditions.is_empty()) {
         stderr::hint("the share is 0%, so its conditions give the flag to nobody; set one with --share");
     }
-    // A warning may quote the rule or its users.
-    let masked = |warning: String| match is_secret {
-        true => "the sealed rule may not reach the users that you expect; check it with `cfgctl flag eval`"
-            .to_owned(),
-        false => warning,
-    };
+    let masked = |warning| masked(warning, is_secret);
     warn(
         edit.when
             .iter()
@@ -169,8 +164,15 @@ fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {
         }
     }
     add(&mut form.users, &ids(&edit.add_user));
-    for when in &edit.when {
-        add(&mut form.conditions, &when.all);
+    let stored = form.conditions.clone();
+    for new in edit.when.iter().flat_map(|when| &when.all) {
+        if stored.iter().any(|old| old != new && new.repeats(old)) {
+            warn([
+                "the flag has this condition in another spelling, which stays; to replace it, add --remove-when",
+            ]);
+        } else {
+            add(&mut form.conditions, std::slice::from_ref(new));
+        }
     }
     form.share = edit.share.or(form.share);
     Ok(form)

@@ -9,8 +9,9 @@ use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
 
-use super::{Stored, refusal, warn};
+use super::{Stored, masked, refusal, warn};
 use crate::arguments::Intent;
+use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
@@ -27,18 +28,20 @@ pub async fn import(
     intent: Intent,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let input = Input::of_file(path)?;
+    // Until the file is parsed, any of its flags may be one that the keyring seals.
+    let input = Input::of_file(path)?.secret(client.options().keyring.is_some());
     let file: Value =
         serde_json::from_str(&input.any_document()?).map_err(|error| input.invalid(&error.to_string()))?;
     let flags = by_name(&file["flags"]).map_err(|cause| input.invalid(&cause))?;
     let (mut apply, mut has_split) = (Apply::default(), false);
     for (name, flag) in &flags {
+        let is_secret = seals(client, format!("{folder}{name}"));
         let (definition, flag) =
-            standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid))?;
+            standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid, is_secret))?;
         warn(
             flag.warnings(&Value::Null)
-                .iter()
-                .map(|warning| format!("{name}: {warning}")),
+                .into_iter()
+                .map(|warning| format!("{name}: {}", masked(warning, is_secret))),
         );
         has_split |= flag.has_split();
         apply

@@ -1,5 +1,6 @@
 //! `cfgctl history` and `cfgctl log`.
 
+use cfgstore_client::seal::Keyring;
 use cfgstore_client::{ChangeKind, Client, HistoryChange, HistoryQuery, KeyDifference, Range};
 use serde::Serialize;
 
@@ -11,6 +12,7 @@ use crate::time::{Since, utc};
 use crate::value::to_line;
 use crate::views::author::{JsonAuthor, author_text};
 use crate::views::difference::JsonDifference;
+use crate::views::secrets::mask_history;
 use crate::views::show::Style;
 
 #[derive(Serialize)]
@@ -27,7 +29,12 @@ struct JsonChange<'a> {
     comment: &'a str,
 }
 
-pub async fn history(client: &Client, arguments: &History, output: &mut Output) -> Result<(), Failure> {
+pub async fn history(
+    client: &Client,
+    keyring: Option<&Keyring>,
+    arguments: &History,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let mut query = HistoryQuery {
         author: arguments.author.clone(),
         newest_first: true,
@@ -43,10 +50,15 @@ pub async fn history(client: &Client, arguments: &History, output: &mut Output) 
     if changes.is_empty() {
         warn_if_unknown(client, &arguments.keys).await;
     }
-    print_all(&changes, output)
+    print_all(changes, keyring, output)
 }
 
-pub async fn log(client: &Client, arguments: &Log, output: &mut Output) -> Result<(), Failure> {
+pub async fn log(
+    client: &Client,
+    keyring: Option<&Keyring>,
+    arguments: &Log,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let mut query = HistoryQuery {
         author: arguments.author.clone(),
         from_time_unix_ms: arguments.from.map_or(0, |time| time.0),
@@ -54,22 +66,27 @@ pub async fn log(client: &Client, arguments: &Log, output: &mut Output) -> Resul
         ..HistoryQuery::of(Range::prefix(&arguments.prefix))
     };
     if !arguments.follow {
-        return print_all(&client.history(&query).await?, output);
+        return print_all(client.history(&query).await?, keyring, output);
     }
     // Read the existing history separately, because a follower cannot start in a partly pruned range.
     let present = client.revision().await?;
     query.to_revision = present;
-    print_all(&client.history(&query).await?, output)?;
+    print_all(client.history(&query).await?, keyring, output)?;
     (query.from_revision, query.to_revision) = (present + 1, 0);
     let mut follower = client.follow(&query)?;
     loop {
-        print_all(&follower.next().await?, output)?;
+        print_all(follower.next().await?, keyring, output)?;
     }
 }
 
-fn print_all(changes: &[HistoryChange], output: &mut Output) -> Result<(), Failure> {
+fn print_all(
+    mut changes: Vec<HistoryChange>,
+    keyring: Option<&Keyring>,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let style = Style::of_stdout();
-    for change in changes {
+    mask_history(&mut changes, keyring);
+    for change in &changes {
         print(change, &style, output)?;
     }
     Ok(())

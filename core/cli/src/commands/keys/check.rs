@@ -33,7 +33,7 @@ impl Check<'_> {
             warnings => warnings.unwrap_or_default(),
         };
         mistakes::print(&warnings);
-        if !warnings.is_empty() {
+        if warnings.iter().any(|it| mistakes::deserves_question(it)) {
             confirm()?;
         }
         write.await
