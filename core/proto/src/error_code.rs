@@ -48,6 +48,9 @@ codes! {
     KeyExpires = "KEY_EXPIRES",
     /// A key belongs to the running release with this id, which is sent as `cfgstore-release-id`.
     KeyFrozen(i64) = "KEY_FROZEN",
+    /// The member's disk is full or hangs, or its replication makes no progress. The request had no effect, and
+    /// another member may serve it.
+    MemberStalled = "MEMBER_STALLED",
     /// The agent reached no member, so it is safe to retry.
     NotSent = "NOT_SENT",
     /// A protected prefix requires a change set, or more approvals.

@@ -7,6 +7,10 @@ use thiserror::Error;
 
 use crate::snapshot::SnapshotError;
 
+/// A copy of a data directory is no remedy, because it lacks the member's latest votes and entries.
+const RECOVERY: &str = "To recover, remove this member (`cfgctl member remove`) and add it again with an empty data \
+    directory; a single store needs `cfgctl snapshot restore`, or the last resort in docs/wal-format.md";
+
 /// A setting that contradicts another or is out of range.
 #[derive(Clone, Debug, Error)]
 #[error("setting {setting} {reason}")]
@@ -196,15 +200,12 @@ pub enum OpenError {
     /// The write-ahead log is damaged before its end, so acknowledged data is missing.
     #[error(
         "the write-ahead log is damaged before its end, so acknowledged writes may be missing: {0}. This \
-         member will not start, because it could return wrong data. To recover, restore the data directory \
-         from a backup; or, in a cluster, remove this member and let it rejoin empty under a new id; the \
-         last resort is described in docs/wal-format.md"
+         member will not start, because it could return wrong data. {RECOVERY}"
     )]
     LogDamaged(Damage),
     /// No valid checkpoint or snapshot covers the purged part of the log.
     #[error(
-        "the log starts after index {purged_index}, but no valid checkpoint or snapshot reaches that far ({found}). To recover, \
-         restore the data directory from a backup; or, in a cluster, remove this member and let it rejoin empty under a new id"
+        "the log starts after index {purged_index}, but no valid checkpoint or snapshot reaches that far ({found}). {RECOVERY}"
     )]
     StateMissing {
         /// Last index purged from the log.
@@ -214,8 +215,8 @@ pub enum OpenError {
     },
     /// The checkpoint or snapshot is newer than the log: the log's end has been lost.
     #[error(
-        "the checkpoint covers log index {applied_index}, but the log ends at {last_index}: log files are missing from the end. \
-         To recover, put the missing files of the wal directory back, or restore the data directory from a backup"
+        "the checkpoint covers log index {applied_index}, but the log ends at {last_index}: the last write is damaged, or log files are missing. \
+         Put them back if you can. {RECOVERY}"
     )]
     LogTooShort {
         /// Index the checkpoint or snapshot covers.
@@ -226,9 +227,8 @@ pub enum OpenError {
     /// The last frames of the log are missing, so acknowledged entries or votes may be lost.
     #[error(
         "{} holds {found_frames} frames of the log, but {written_frames} were written: files are missing \
-         from its end, or it is an older copy. This member may have lost acknowledged writes and its vote. \
-         To recover, put the missing files back; or, in a cluster, remove this member (`cfgctl member \
-         remove`) and add it again with an empty data directory; or, for a single member, restore a backup",
+         from its end, its end is damaged, or it is an older copy. This member may have lost acknowledged writes and its vote. \
+         Put missing files back if you can. {RECOVERY}",
         .directory.display()
     )]
     LogEndLost {
@@ -281,12 +281,10 @@ pub enum OpenError {
         member: u64,
     },
     /// The identity file is damaged.
-    #[error(
-        "the member's identity is unreadable: {0}. Restore the file from a backup; without it the directory cannot be used safely"
-    )]
+    #[error("the member's identity is unreadable: {0}. {RECOVERY}")]
     IdentityDamaged(Damage),
     /// `wal/` holds a log but the identity file is missing.
-    #[error("{} is missing although the directory holds a log: restore it from a backup", .0.display())]
+    #[error("{} is missing although the directory holds a log. {RECOVERY}", .0.display())]
     IdentityMissing(PathBuf),
     /// Raft could not start from the recovered state.
     #[error("Raft could not start: {0}")]
@@ -328,6 +326,12 @@ impl OpenError {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ProposeError {
+    /// This member makes no progress. Nothing was written.
+    #[error("this member is stalled: {0}; nothing was written, so try another member")]
+    Stalled(crate::Stall),
+    /// This follower's disk is full. Nothing was written.
+    #[error("this member's disk is full; nothing was written, so try another member")]
+    FollowerFull,
     /// No leader accepted the command. Nothing was written.
     #[error("no leader: this member cannot accept writes now, retry or use another member")]
     NoLeader {
@@ -396,6 +400,9 @@ impl ProposeError {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadError {
+    /// This member has long been behind the leader.
+    #[error("this member lags behind the leader; try another member")]
+    Lagging,
     /// There is no leader, or the request reached a member that is not the leader.
     #[error("no leader: this member cannot confirm a linearizable read now, retry or use another member")]
     NoLeader {

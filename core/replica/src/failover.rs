@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::leadership::Leadership;
 use crate::peer::convert;
-use crate::peer::link::Peers;
+use crate::peer::link::{Peer, Peers};
 use crate::raft::types::{LogId, TypeConfig, Vote};
 
 /// The pause after each attempt. A dying process may close its listener after its connections.
@@ -155,23 +155,31 @@ impl Failover {
         view.configs.iter().all(agrees)
     }
 
-    /// Polls one voter. Returns `None` if it does not respond in time.
     async fn poll(&self, id: u64, view: &View) -> Option<VoteResponse<TypeConfig>> {
         let vote = Vote::new(view.vote.leader_id.term + 1, self.peers.own_id());
         let mut poll = VoteRequest::new(vote, view.last);
         poll.leadership_transfer_from = Some(view.vote);
-        let peer = self.peers.peer(id, None);
-        let (channel, generation) = self.peers.channel(&peer, &peer.raft).ok()?;
-        let request = self.peers.request(&peer, convert::from_vote_request(&poll, true));
-        match timeout(self.limit, RaftClient::new(channel).vote(request))
-            .await
-            .ok()?
-        {
-            Ok(response) => convert::to_vote_response(response.get_ref()).ok(),
-            Err(status) => {
-                self.peers.failed(&peer.raft, generation, &status);
-                None
-            }
+        pre_vote(&self.peers, &self.peers.peer(id, None), &poll, self.limit).await
+    }
+}
+
+/// Sends a pre-vote outside Raft. Returns `None` if there is no response in time.
+pub(crate) async fn pre_vote(
+    peers: &Peers,
+    peer: &Peer,
+    request: &VoteRequest<TypeConfig>,
+    limit: Duration,
+) -> Option<VoteResponse<TypeConfig>> {
+    let (channel, generation) = peers.channel(peer, &peer.raft).ok()?;
+    let request = peers.request(peer, convert::from_vote_request(request, true));
+    match timeout(limit, RaftClient::new(channel).vote(request))
+        .await
+        .ok()?
+    {
+        Ok(response) => convert::to_vote_response(response.get_ref()).ok(),
+        Err(status) => {
+            peers.failed(&peer.raft, generation, &status);
+            None
         }
     }
 }

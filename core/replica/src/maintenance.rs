@@ -216,6 +216,7 @@ impl Maintenance {
         let mut snapshot_bytes_base: Option<u64> = None;
         let mut retry = Retry::default();
         let mut noted_term = 0;
+        let (mut seen_frame, mut noted_frame) = (0, 0);
         self.purge(&raft, false).await;
         loop {
             let progressed = async {
@@ -231,8 +232,15 @@ impl Maintenance {
                 false
             };
             // Other programs use the disk too, so free space can change while this member writes nothing.
-            if timeout(POLL_INTERVAL, progressed).await == Ok(false) {
+            let woken = timeout(POLL_INTERVAL, progressed).await;
+            if woken == Ok(false) {
                 return;
+            }
+            // Once the log is idle, only this note tells damage to its last frame from an incomplete write.
+            let frame = shared.log.writer().stats().next_sequence.load(Relaxed);
+            let is_idle = std::mem::replace(&mut seen_frame, frame) == frame && woken.is_err();
+            if is_idle && std::mem::replace(&mut noted_frame, frame) != frame {
+                self.send(Job::Note(shared.published.position()));
             }
             let index = *applied.borrow_and_update();
             let appended = shared.log.appended_bytes();

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use crate::barrier::Barrier;
 use crate::disk::{AnchoredDisk, Disk};
 use crate::error::{OpenError, ProposeError, ReadError, ShutdownError};
+use crate::health::{Health, Stall};
 use crate::identity;
 use crate::leadership::{Leadership, Mandate};
 use crate::lease::requests::{LeaseOperation, LeaseRequests};
@@ -83,6 +84,7 @@ pub(crate) struct Inner {
     pub(crate) tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,
     /// Result of the shutdown. The mutex makes a second caller wait for the first.
     pub(crate) ended: Mutex<Option<Result<(), ShutdownError>>>,
+    pub(crate) health: Arc<Health>,
     pub(crate) space: LogSpace,
     pub(crate) leadership: Leadership,
     pub(crate) lease_requests: LeaseRequests,
@@ -170,15 +172,6 @@ impl Member {
         command.grows() && is_raised() && self.read_barrier().await.is_ok() && is_raised()
     }
 
-    /// Returns whether there is disk space for a command. A follower forwards a command that does not grow
-    /// the data even when its own disk is full.
-    async fn has_space_for(&self, command: &Command) -> bool {
-        let inner = &self.0;
-        let leader = inner.leadership.newest();
-        let is_led = leader.is_some_and(|leader| leader.id != inner.leadership.own_id());
-        is_led && !command.grows() || inner.space.has_space_for(command).await
-    }
-
     /// Checks that the members can apply `commands`, which need `level`, and raises the store to that level if
     /// the commands themselves do not.
     async fn prepare_level(
@@ -244,14 +237,30 @@ impl Member {
         if has_alarm || self.0.space.is_full() {
             Box::pin(self.check_space(commands)).await?;
         }
+        // The write would time out with an unknown outcome. After a refusal, the client can use another member.
+        for stall in [Stall::Disk, Stall::Lag] {
+            if self.0.health.is_stalled_by(stall) {
+                return Err(ProposeError::Stalled(stall));
+            }
+        }
         let receiver = self.0.proposer.enqueue(&caller, commands, origin)?;
         self.await_outcome(receiver).await
     }
 
+    /// A follower forwards a command that does not grow the data even when its own disk is full.
     async fn check_space(&self, commands: &[Command]) -> Result<(), ProposeError> {
+        let Inner {
+            leadership, space, ..
+        } = &**self.0;
+        let is_led = leadership
+            .newest()
+            .is_some_and(|leader| leader.id != leadership.own_id());
         for command in commands {
-            if self.is_forbidden(command).await || !self.has_space_for(command).await {
+            if self.is_forbidden(command).await || !is_led && !space.has_space_for(command).await {
                 return Err(ProposeError::NoSpace);
+            }
+            if is_led && command.grows() && space.is_short(true) {
+                return Err(ProposeError::FollowerFull);
             }
         }
         Ok(())
@@ -277,6 +286,14 @@ impl Member {
     /// Waits until [`Member::state`] holds every write that any client saw acknowledged before this call
     /// (Raft's ReadIndex). Concurrent calls share one round.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
+        if self.0.health.is_stalled_by(Stall::Lag) {
+            // Callers that retry must not spin.
+            Box::pin(tokio::time::sleep(Duration::from_millis(
+                self.0.config.heartbeat_interval_ms,
+            )))
+            .await;
+            return Err(ReadError::Lagging);
+        }
         let receiver = self.0.barrier.enqueue(&self.0.deliver)?;
         self.await_response(receiver).await
     }
@@ -344,6 +361,18 @@ impl Member {
     /// was in contact within the maximum election timeout. Cheap enough to call for every request.
     pub fn has_leader(&self) -> bool {
         self.0.leadership.present().is_some()
+    }
+
+    /// Returns whether there is a live leader, and this member has applied what it had committed a few seconds ago.
+    /// A hung disk alone does not make the data old.
+    pub fn is_current(&self) -> bool {
+        self.0.health.is_current()
+    }
+
+    /// Returns why this member makes no progress, if that is so. An idle member also syncs its log, so that a later
+    /// call finds a hung disk.
+    pub fn check_progress(&self) -> Option<Stall> {
+        self.0.health.check()
     }
 
     /// Returns whether this member was added as a learner and has not been promoted. The call is cheap on a

@@ -4,6 +4,7 @@
 mod force_new;
 mod monitor;
 mod recover;
+mod replay;
 pub(crate) mod restart;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::barrier::{Barrier, BarrierTask};
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::failover::Failover;
+use crate::health::Health;
 use crate::identity::Identity;
 use crate::leadership::{Contact, Leadership};
 use crate::lease::lessor::Lessor;
@@ -47,6 +49,7 @@ use crate::raft::log_store::LogStore;
 use crate::raft::network::Network;
 use crate::raft::state_machine::{Published, StateMachine};
 use crate::raft::types::Raft;
+use crate::repair::Repair;
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::transfer;
 use crate::space::DiskSpace;
@@ -166,6 +169,7 @@ struct Parts {
     config: MemberConfig,
     timing: Timing,
     identity: Identity,
+    repair: Repair,
     counters: Arc<Counters>,
     log: LogStore,
     snapshots: SnapshotDir,
@@ -209,6 +213,7 @@ impl Parts {
             timing: Timing::new(&config),
             config,
             identity: recovered.identity,
+            repair: recovered.repair,
             counters,
             log,
             snapshots: recovered.snapshots,
@@ -257,6 +262,7 @@ impl Parts {
         );
         let network = Network {
             peers: peers.clone(),
+            repair: self.repair.clone(),
             kept_from,
             snapshots: transfer::Sender {
                 peers: peers.clone(),
@@ -352,6 +358,7 @@ impl Parts {
             contact,
             leadership,
             failover,
+            repair: self.repair.clone(),
             proposer: self.proposer.clone(),
             appender,
             lease_service,
@@ -445,6 +452,12 @@ impl Parts {
             maintenance,
             tasks: Default::default(),
             ended: tokio::sync::Mutex::new(None),
+            health: Health::new(
+                &self.config,
+                services.leadership.clone(),
+                services.space.clone(),
+                self.published.applied_index(),
+            ),
             space: services.space.clone(),
             leadership: services.leadership.clone(),
             lease_requests: LeaseRequests::default(),
@@ -512,6 +525,13 @@ impl Parts {
                     .clone()
                     .send_heartbeats(heartbeat, self.counters.clone(), note_quorum),
             ),
+            tokio::spawn(member.health.clone().run(services.lead.clone())),
+            tokio::spawn(self.repair.clone().run(
+                services.raft.clone(),
+                peers.clone(),
+                self.log.clone(),
+                timing.call / 2,
+            )),
             tokio::spawn(services.failover.clone().run()),
             tokio::spawn(services.lead.clone().run(heartbeat)),
             tokio::spawn(peer::removal::probe_while_leaderless(
@@ -611,6 +631,8 @@ fn raft_config(config: &MemberConfig, group_id: u64) -> Result<Arc<Config>, Open
         // A restarted leader must be elected again, because its log may lack entries that the other members
         // committed.
         enable_leader_restore: Some(false),
+        // A follower whose last write was damaged may mistake it for an incomplete one, and must get it again.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     raft.validate().map(Arc::new).map_err(OpenError::raft)

@@ -141,9 +141,9 @@ impl Context {
         self.member.cluster_id()
     }
 
-    /// Returns whether this member has been without a leader for several election timeouts.
+    /// Returns whether this member has been without a leader, or behind it, for several election timeouts.
     pub fn is_cut_off(&self) -> bool {
-        !self.member.has_leader() && self.leader_loss.lost().now_or_never().is_some()
+        !self.member.is_current() && self.leader_loss.lost().now_or_never().is_some()
     }
 
     /// Returns whether this member serves only the host's socket, because it has `--secure` and authentication is off.

@@ -118,6 +118,8 @@ pub(crate) fn of_propose(error: ProposeError) -> Status {
         E::TooManyRequests => too_many_requests(),
         E::TooLarge { .. } => too_large(),
         E::NoSpace => no_space(),
+        E::FollowerFull => ErrorCode::MemberStalled.attach(no_space()),
+        E::Stalled(_) => stalled(),
         E::MemberTooOld { .. } | E::MemberVersionUnknown { .. } => {
             cfgstore_error(Code::FailedPrecondition, &error)
         }
@@ -139,6 +141,7 @@ pub(crate) fn of_read(error: ReadError) -> Status {
         E::TooManyRequests => too_many_requests(),
         E::ShuttingDown => stopped(),
         E::Timeout { .. } => timed_out(),
+        E::Lagging => stalled(),
         E::Unavailable { .. } => Status::unavailable("etcdserver: leader changed"),
         other => unexpected(&other),
     }
@@ -205,6 +208,11 @@ const REQUEST_TOO_LARGE: &str = "etcdserver: request is too large";
 
 pub(crate) fn too_large() -> Status {
     Status::invalid_argument(REQUEST_TOO_LARGE)
+}
+
+/// This text makes older clients try another member too.
+fn stalled() -> Status {
+    ErrorCode::MemberStalled.attach(Status::unavailable("etcdserver: unhealthy cluster"))
 }
 
 pub(crate) fn no_space() -> Status {

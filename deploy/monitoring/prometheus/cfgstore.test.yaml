@@ -75,6 +75,15 @@ tests:
       - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 1m
         exp_samples: [{labels: '{alertname="CfgstoreNoLeader", instance="bad"}', value: 1}]
+  - name: Stalled
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_stalled{kind="disk", instance="bad"}', values: 1 1}
+      - {series: 'cfgstore_stalled{kind="lag", instance="brief"}', values: 1 0}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 1m
+        exp_samples: [{labels: '{alertname="CfgstoreStalled", instance="bad"}', value: 1}]
   - name: QuotaLow
     interval: 1m
     input_series:

@@ -55,6 +55,13 @@ NoLeader:
   prometheus: etcd_server_has_leader == 0 and on (job, instance) cfgstore_build_info
   for: 1m
   datadog: max(last_1m):min:etcd.server.has_leader{*} by {host} < 1
+Stalled:
+  severity: critical
+  summary: A member responds, but its disk or its replication makes no progress.
+  action: Run `cfgctl doctor`, and check that member's disk and the MTU of its network.
+  prometheus: max without (kind) (cfgstore_stalled) == 1
+  for: 1m
+  datadog: min(last_1m):max:cfgstore.stalled{*} by {host} > 0
 QuotaLow:
   severity: warning
   summary: The store uses more than 80% of its quota.

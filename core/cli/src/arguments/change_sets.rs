@@ -90,7 +90,7 @@ pub enum ChangeSetCommand {
     /// in the order of their ids. Of two that write the same key, the second is then in conflict.
     ///
     /// A store that was restored from a backup gives up, because the change may have been published or called off
-    /// since. After --force-new-cluster, look at `change list`, because that member may have missed an `unschedule`.
+    /// since. The same holds after --force-new-cluster.
     #[command(mut_group("Plan", |plan| plan.requires("release")))]
     Schedule {
         /// The change set

@@ -58,6 +58,8 @@ pub struct Watch {
     cluster_id: u64,
     /// The highest revision that this store is known to have reached. A watch may begin beyond it.
     reached: i64,
+    /// The store's revision when it accepted the current stream.
+    opened_at: Option<i64>,
     state: State,
     backoff: Duration,
     /// Deadline for the first connection. Later reconnects are retried indefinitely.
@@ -140,6 +142,7 @@ impl Watch {
                 0 => 0,
                 _ => options.from_revision - 1,
             },
+            opened_at: None,
             state: State::Idle,
             backoff: Duration::ZERO,
             connect_deadline: None,
@@ -256,6 +259,15 @@ impl Watch {
     /// Returns whether the watch is connected and confirmed by the server.
     pub fn is_open(&self) -> bool {
         matches!(self.state, State::Open(_)) && self.times_opened > 0
+    }
+
+    /// Returns whether the watch is open and has received what it missed while it reconnected. A link that loses large
+    /// packets passes only the confirmation. This suits only a watch that sees every revision.
+    pub fn has_caught_up(&self) -> bool {
+        self.is_open()
+            && self
+                .opened_at
+                .is_some_and(|revision| self.next_revision > revision)
     }
 
     /// Returns the latest connection error while the watch is not open.
@@ -388,6 +400,7 @@ impl Watch {
     }
 
     fn start_connecting(&mut self) {
+        self.opened_at = None;
         let bound = if self.times_opened > 0 {
             self.client.deadline()
         } else {
@@ -482,6 +495,7 @@ impl Watch {
             }
             self.cluster_id = now.cluster_id;
             self.times_opened += 1;
+            self.opened_at = Some(current);
             self.last_error = None;
             self.backoff = Duration::ZERO;
             if self.next_revision == 0 {

@@ -79,6 +79,9 @@ impl Attempts<'_> {
     }
 
     async fn connection(&self) -> Result<Connection> {
+        if self.call.writes {
+            self.client.connections().test_shared(self.deadline).await;
+        }
         let connection = self.client.shared_connection(self.deadline).await;
         connection.map_err(|error| self.after_previous(error))
     }

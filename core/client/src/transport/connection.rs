@@ -5,10 +5,11 @@
 
 use std::error::Error as _;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use cfgstore_common::IgnorePoison;
 use cfgstore_tls::{Connector, HandshakeError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -92,6 +93,7 @@ struct Shared {
     origin: Uri,
     client_name: Option<HeaderValue>,
     socket: Arc<SocketFd>,
+    last_response: Arc<Mutex<Instant>>,
     alert: AlertFlag,
 }
 
@@ -155,6 +157,7 @@ impl Connection {
             origin,
             client_name: setup.client_name.clone(),
             socket: Arc::new(second),
+            last_response: Arc::new(Mutex::new(Instant::now())),
             alert,
         };
         Ok(Connection {
@@ -211,6 +214,11 @@ impl Connection {
         self.requests.is_closed()
     }
 
+    /// Returns the time since the server last responded to a call.
+    pub fn idle_for(&self) -> Duration {
+        self.shared.last_response.lock().ignore_poison().elapsed()
+    }
+
     pub fn endpoint(&self) -> &Endpoint {
         &self.shared.endpoint
     }
@@ -256,7 +264,7 @@ impl Service<Request<Body>> for Connection {
         let context = trace::current().inspect(|context| context.add_to(headers));
         let traced_origin = context.map(|_| self.origin());
         let response = self.requests.try_send_request(request);
-        let alert = self.shared.alert.clone();
+        let (alert, last_response) = (self.shared.alert.clone(), self.shared.last_response.clone());
         Box::pin(async move {
             let mut response = response.await.map_err(|mut error| {
                 if alert.is_set() {
@@ -271,6 +279,7 @@ impl Service<Request<Body>> for Connection {
                     cause: crate::transport::refusal::root_cause(error.error()),
                 }
             })?;
+            *last_response.lock().ignore_poison() = Instant::now();
             if let Some(origin) = traced_origin {
                 // The span of an agent names the member that responded.
                 response.extensions_mut().insert(origin);

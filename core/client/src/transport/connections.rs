@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_proto::ErrorCode;
+use cfgstore_proto::etcdserverpb::MemberListRequest;
+use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
 use cfgstore_tls::{HandshakeError, SettingsError};
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -18,6 +20,7 @@ use crate::settings::address::Address;
 use crate::settings::host::HostPaths;
 use crate::settings::options::Options;
 use crate::settings::trust::UntrustedPath;
+use crate::transport::call::{needing_leader, on};
 use crate::transport::connection::{Connection, Setup, jittered};
 use crate::transport::endpoint::Endpoint;
 use crate::transport::interrupt;
@@ -27,6 +30,8 @@ use crate::transport::refusal::Failure;
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_millis(500);
+/// Idle time after which a connection is tested before a write.
+const TEST_AFTER: Duration = Duration::from_secs(1);
 
 /// The endpoint that was tried last, and the reason why it could not be used.
 type LastError = Option<(Endpoint, io::Error)>;
@@ -145,8 +150,31 @@ impl Connections {
         Ok(connection)
     }
 
+    /// Moves to another member if that of an idle shared connection has died, hangs or is not current. A write that
+    /// found this out could not be repeated. Pings would cost idle members work, and etcd forbids them without a call.
+    pub async fn test_shared(&self, deadline: Instant) {
+        let is_due = |shared: &Connection| shared.idle_for() >= TEST_AFTER && self.endpoints().len() > 1;
+        let Some(connection) = self.ready_shared().filter(is_due) else {
+            return;
+        };
+        let limit = self
+            .setup
+            .connect_timeout
+            .min(deadline.saturating_duration_since(Instant::now()) / 2);
+        let mut cluster = on!(ClusterClient, connection.clone());
+        let call = Box::pin(cluster.member_list(needing_leader(MemberListRequest::default())));
+        let is_usable = match timeout(limit, call).await {
+            Ok(Err(status)) => connection.failure(&status).kind != ErrorKind::Unavailable,
+            response => response.is_ok(),
+        };
+        if !is_usable {
+            self.abandon(&connection);
+        }
+    }
+
     /// Like [`Connections::shared`], with a token that the server has just accepted.
     pub async fn shared_for_stream(&self, deadline: Instant) -> Result<Connection> {
+        self.test_shared(deadline).await;
         match self.log_in_shared(deadline).await? {
             Some(connection) => Ok(connection),
             None => self.shared(deadline).await,

@@ -168,6 +168,7 @@ fn of_text(text: &str) -> Option<(ErrorKind, Effect)> {
 fn of_error_code(code: ErrorCode, grpc_code: Code) -> (ErrorKind, Effect) {
     use ErrorCode as E;
     match code {
+        E::MemberStalled => (of_grpc_code(grpc_code).0, NotDone),
         E::NotSent => (ErrorKind::Unavailable, NotDone),
         E::AuthDisabled if grpc_code == Code::Unavailable => (ErrorKind::Unavailable, NotDone),
         E::TlsFailed | E::CertificateExpired => (ErrorKind::Tls, Refused),
@@ -205,6 +206,7 @@ impl Failure {
         match self.kind {
             _ if self.needs_login() => "",
             _ if self.text == NO_SPACE => NO_SPACE_ADVICE,
+            _ if self.code == Some(ErrorCode::MemberStalled) => "; a member is stalled: run `cfgctl doctor`",
             // Unlike etcd's messages, ours name the permission or the limit, and general advice could mislead.
             ErrorKind::Denied | ErrorKind::Exhausted if of_text(&self.text).is_none() => "",
             kind => advice(kind),

@@ -93,6 +93,7 @@ impl Forwarder {
         let mut attempts = connections.endpoints().len() + 1;
         let mut rejected_tokens = 0;
         let is_own = is_own_call(path, headers);
+        connections.test_shared(self.deadline()).await;
         loop {
             let mut connection = match connections.shared(self.deadline()).await {
                 Ok(connection) if is_own => connection,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cfgstore_store::{Put, Store};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
@@ -136,7 +136,7 @@ impl Leader {
         previous: LogId,
         entries: std::ops::RangeInclusive<u64>,
         committed: LogId,
-    ) -> AppendEntriesResponse<crate::raft::types::TypeConfig> {
+    ) -> AppendResult<crate::raft::types::TypeConfig> {
         let request = AppendEntriesRequest {
             vote: self.vote(),
             prev_log_id: Some(from_wal_id(previous)),
@@ -272,7 +272,7 @@ impl Follower {
         let first_entry = log_id(0, member.0.owner.member_id, 0);
         for (previous, entries) in [(first_entry, 1..=OLD), (committed, OLD + 1..=UNCOMMITTED)] {
             let response = former.append(&member, previous, entries, committed).await;
-            assert!(matches!(response, AppendEntriesResponse::Success), "{response}");
+            assert!(response.is_ok(), "{response:?}");
         }
         applied(&member, OLD).await;
         for index in [5, 8] {
@@ -344,16 +344,13 @@ impl Follower {
         // The leader continues with the log, and resends the snapshot if necessary.
         let next = self.leader.log_id(new + 1);
         let mut response = self.leader.append(&member, last, new + 1..=new + 1, next).await;
-        if !matches!(response, AppendEntriesResponse::Success) {
-            assert_eq!(found, OLD, "{context}: {response}");
+        if !response.is_ok() {
+            assert_eq!(found, OLD, "{context}: {response:?}");
             let sent = self.leader.send(&member, last).await;
             sent.unwrap_or_else(|status| panic!("{context}: {status}"));
             response = self.leader.append(&member, last, new + 1..=new + 1, next).await;
         }
-        assert!(
-            matches!(response, AppendEntriesResponse::Success),
-            "{context}: {response}"
-        );
+        assert!(response.is_ok(), "{context}: {response:?}");
         applied(&member, new + 1).await;
         assert_eq!(reached(&member, &context), new + 1);
         let _ = member.shutdown().await;

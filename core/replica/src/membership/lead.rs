@@ -320,7 +320,7 @@ impl Coordinator {
     }
 
     /// Transfers leadership if this member leads. At shutdown this avoids waiting for an election timeout. On
-    /// a full disk it keeps the cluster writable.
+    /// a full or hung disk it keeps the cluster writable.
     pub(crate) async fn hand_over(&self) {
         let began = Instant::now();
         let successor = loop {
@@ -344,6 +344,40 @@ impl Coordinator {
             Ok(Err(error)) => tracing::info!(%error, "the leader transfer failed"),
             Err(_) => tracing::info!("the leader transfer timed out"),
         }
+    }
+
+    /// Leaves the cluster to the other voters if they are a majority, and a link to one of them passes only
+    /// heartbeats. A slow disk or link breaks no connection, so it causes no election.
+    ///
+    /// This member has the longest log and would win again, so it does not campaign for `pause`.
+    pub(crate) async fn step_down_if_links_fail(&self, pause: Duration) {
+        let metrics = self.metrics();
+        let membership = metrics.membership_config.membership();
+        let mut others = self.health(&metrics).reachable;
+        others.retain(|id| *id != metrics.id && !self.is_full(*id));
+        let has_majority = |voters: &BTreeSet<u64>| 2 * voters.intersection(&others).count() > voters.len();
+        let loses_data =
+            |id: &u64| others.contains(id) && self.peers.peer(*id, None).loses_data.load(Relaxed);
+        if !membership.get_joint_config().iter().all(has_majority)
+            || self.leadership.has_resigned(metrics.current_term)
+        {
+            return;
+        }
+        let Some(to) = membership.voter_ids().find(loses_data) else {
+            return;
+        };
+        tracing::warn!(
+            "stepping down, because member {to:016x} receives heartbeats but no log entries; check the network's MTU \
+             and bandwidth"
+        );
+        self.raft.runtime_config().elect(false);
+        // This fails only if Raft has stopped.
+        let _ = self.leadership.resign(to).await;
+        let raft = self.raft.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(pause).await;
+            raft.runtime_config().elect(true);
+        });
     }
 
     /// Periodically completes joint memberships, promotes new voters that have caught up, and transfers

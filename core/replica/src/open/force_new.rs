@@ -4,42 +4,45 @@
 //! A membership that lists only this member is appended to the log. All earlier entries are kept, even those
 //! not known to be committed, because the lost members may have acknowledged them. The member also gets a new
 //! incarnation. Former members that come back therefore refuse it, and it never belongs to two clusters.
+//!
+//! The lost members may have committed revisions that this member would now use again. The store therefore gets a new
+//! cluster id, as in a restore, and skips those revisions, so that etcd's clients notice too and fencing tokens rise.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use cfgstore_store::Ancestor;
 use openraft::EntryPayload;
 
 use crate::MemberConfig;
 use crate::bootstrap::single_member;
-use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity::{self, Identity};
+use crate::open::recover::Recovered;
+use crate::open::replay;
 use crate::position::Position;
 use crate::raft::log_store::encode_entry;
 use crate::raft::types::{Membership, new_entry};
 use crate::wal::format::{LogId, Record, Vote};
 use crate::wal::index::next_index;
-use crate::wal::log::Log;
 
-/// Durably rewrites the log and identity of a member that is not running. `position` is the recovered state,
-/// and `applied` is the last entry known to have been applied.
+/// The number of skipped revisions.
+const REVISION_BUMP: u64 = 1_000_000_000;
+
+/// Durably rewrites the log and identity of a member that is not running.
 ///
 /// An interrupted call must be repeated, because the other members may already refuse this member.
-pub(crate) fn force(
-    disk: &dyn Disk,
-    config: &MemberConfig,
-    identity: Identity,
-    log: &mut Log,
-    position: &Position,
-    applied: Option<LogId>,
-) -> Result<Identity, OpenError> {
+pub(super) fn force(config: &MemberConfig, recovered: &mut Recovered) -> Result<(), OpenError> {
+    let Recovered {
+        identity,
+        log,
+        store,
+        position,
+        ..
+    } = recovered;
+    let applied = recovered.maintenance.progress.applied;
     // A snapshot from a leader may be ahead of the log.
-    let is_behind = next_index(position.log_id) > next_index(log.state.last);
-    let last = if is_behind {
-        position.log_id
-    } else {
-        log.state.last
-    };
+    let last = std::cmp::max_by_key(position.log_id, log.state.last, |log_id| next_index(*log_id));
     if next_index(applied) > next_index(last) {
         // No other member is left to supply the missing entries.
         return Err(OpenError::LogTooShort {
@@ -49,18 +52,37 @@ pub(crate) fn force(
     }
     let own_id = identity.owner.member_id;
     let term = log.state.vote.map_or(0, |vote| vote.term);
-    let entry = LogId {
+    let mut entry = LogId {
         term: term.max(last.map_or(0, |log_id| log_id.term)) + 1,
         leader: own_id,
         index: next_index(last),
     };
-    let identity = Identity::new(identity.owner, entry.index)?;
-    identity::write(disk, &config.data_dir, identity)?;
+    *identity = Identity::new(identity.owner, entry.index)?;
+    identity::write(&*log.settings.disk, &config.data_dir, *identity)?;
+    // A sole voter has missed nothing. The snapshot keeps the old membership, so a repeated call gets here again.
+    if let Some(membership) = replay::shared_membership(log, position)? {
+        replay::apply_rest(log, position, store)?;
+        store.succeed(Ancestor {
+            cluster_id: store.state().cluster_id(identity.owner.group_id),
+            revision: store.revision(),
+            // The handshake recognises a forced member by this.
+            backup: own_id,
+        });
+        store.bump_revision(REVISION_BUMP).map_err(OpenError::raft)?;
+        *position = Position {
+            log_id: Some(entry),
+            membership: Arc::new(membership),
+            state: Arc::new(store.state()),
+        };
+        recovered.snapshots.write(position).map_err(OpenError::snapshot)?;
+        entry.index += 1;
+    }
 
-    let membership = Membership::new(vec![BTreeSet::from([own_id])], single_member(config, identity))
+    let membership = Membership::new(vec![BTreeSet::from([own_id])], single_member(config, *identity))
         .map_err(OpenError::raft)?;
     let mut records = Vec::new();
-    records.extend(last.filter(|_| is_behind).map(Record::Purge));
+    let is_behind = next_index(position.log_id) > next_index(log.state.last);
+    records.extend(position.log_id.filter(|_| is_behind).map(Record::Purge));
     records.push(Record::Vote(Vote {
         term: entry.term,
         member: own_id,
@@ -75,5 +97,5 @@ pub(crate) fn force(
         "this member is now the only member of its cluster. Remove the data directories of the other \
          members before they rejoin, and start this member without --force-new-cluster from now on"
     );
-    Ok(identity)
+    Ok(())
 }

@@ -7,11 +7,14 @@ use cfgstore_store::Store;
 use crate::disk::Disk;
 use crate::error::OpenError;
 use crate::identity::Identity;
-use crate::open::{force_new, restart};
+use crate::open::{force_new, replay, restart};
 use crate::position::Position;
+use crate::repair::{self, Repair};
 use crate::snapshot::SnapshotDir;
+use crate::wal::format::Record;
 use crate::wal::index::next_index;
-use crate::wal::log::LogSettings;
+use crate::wal::log::{Log, LogSettings};
+use crate::wal::recover::Defects;
 use crate::{MemberConfig, checkpoint, identity, wal};
 
 /// The data recovered from disk.
@@ -19,7 +22,8 @@ pub(super) struct Recovered {
     pub(super) identity: Identity,
     /// The directory was empty.
     pub(super) is_new: bool,
-    pub(super) log: wal::log::Log,
+    pub(super) log: Log,
+    pub(super) repair: Repair,
     pub(super) snapshots: SnapshotDir,
     pub(super) store: Store,
     pub(super) position: Position,
@@ -41,7 +45,7 @@ pub(super) fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<I
 pub(super) fn recover(
     disk: Arc<dyn Disk>,
     config: &MemberConfig,
-    mut identity: Identity,
+    identity: Identity,
     is_new: bool,
 ) -> Result<Recovered, OpenError> {
     let wal_dir = config.data_dir.join("wal");
@@ -56,50 +60,85 @@ pub(super) fn recover(
         owner,
         segment_size_bytes: config.segment_size_bytes,
     };
-    let (mut log, cut) = wal::recover::open(settings.clone())?;
+    let (mut log, mut defects) = wal::recover::read(settings.clone())?;
     disk.anchor(&settings.dir.join(wal::log::segment_name(log.active.id)));
-    if let Some(cut) = cut {
-        tracing::warn!(
-            file = %cut.file.display(),
-            offset = cut.offset,
-            bytes = cut.bytes,
-            "discarded an incomplete write at the end of the log; nothing in it was acknowledged"
-        );
-    }
     let snapshots = SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id)
         .map_err(OpenError::snapshot)?;
-    let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log, lock)?;
+    let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log, lock)
+        .map_err(|error| defects.gap.take().unwrap_or(error))?;
+    let repair = check_end(config, &mut log, &defects, &position, &maintenance)?;
+    if let Some(OpenError::LogDamaged(damage)) = defects.gap {
+        // The state may come from the checkpoint, which must never be the only copy.
+        snapshots.write(&position).map_err(OpenError::snapshot)?;
+        log.commit_without_writer(position.log_id.map(Record::Purge).as_slice())
+            .map_err(OpenError::io("write the log in", &config.data_dir))?;
+        tracing::warn!(
+            "{damage}. Nothing is lost, because a snapshot covers that part of the log; check the disk"
+        );
+    }
+    let mut recovered = Recovered {
+        identity,
+        is_new,
+        log,
+        repair,
+        snapshots,
+        store,
+        position,
+        maintenance,
+    };
+    if config.force_new_cluster && !is_new {
+        force_new::force(config, &mut recovered)?;
+    }
+    Ok(recovered)
+}
+
+/// Makes the log writable. If its last frame or its vote may be lost, the other voters must repair it. A refusal
+/// leaves the log unchanged.
+fn check_end(
+    config: &MemberConfig,
+    log: &mut Log,
+    defects: &Defects,
+    position: &Position,
+    start: &restart::Start,
+) -> Result<Repair, OpenError> {
+    let failed = || OpenError::io("repair the log in", &config.data_dir);
+    let lost_frames = start.progress.next_frame.saturating_sub(log.next_sequence);
+    let is_damaged = lost_frames > 0 || defects.cut.as_ref().is_some_and(|cut| !cut.is_torn);
+    let needs_repair =
+        (is_damaged || defects.lacks_vote) && replay::shared_membership(log, position)?.is_some();
     // The state can be ahead of the log after a leader's snapshot was installed. In a single-member cluster
     // it means that the end of the log is lost. The member id is checked because a joining member may have a
     // snapshot that lists only the leader.
     let members = position.membership.membership();
-    let alone = members.nodes().count() == 1 && members.get_node(&owner.member_id).is_some();
-    let applied = position.log_id.max(maintenance.progress.applied);
-    if alone && next_index(applied) > next_index(log.state.last) {
+    let alone = members.nodes().count() == 1 && members.get_node(&start.owner.member_id).is_some();
+    let applied = position.log_id.max(start.progress.applied);
+    if alone && !needs_repair && next_index(applied) > next_index(log.state.last) {
         return Err(OpenError::LogTooShort {
             applied_index: applied.map_or(0, |log_id| log_id.index),
             last_index: log.state.last.map_or(0, |log_id| log_id.index),
         });
     }
-    let noted = maintenance.progress.next_frame;
-    if log.next_sequence < noted {
+    // More than one lost frame suggests an old copy of the directory, whose membership cannot be trusted.
+    if lost_frames > u64::from(needs_repair) {
         return Err(OpenError::LogEndLost {
-            directory: settings.dir,
+            directory: log.settings.dir.clone(),
             found_frames: log.next_sequence - 1,
-            written_frames: noted - 1,
+            written_frames: start.progress.next_frame - 1,
         });
     }
-    if config.force_new_cluster && !is_new {
-        let applied = maintenance.progress.applied;
-        identity = force_new::force(&*settings.disk, config, identity, &mut log, &position, applied)?;
+    if needs_repair {
+        repair::begin(log, &config.data_dir).map_err(failed())?;
     }
-    Ok(Recovered {
-        identity,
-        is_new,
-        log,
-        snapshots,
-        store,
-        position,
-        maintenance,
-    })
+    if let Some(cut) = &defects.cut {
+        cut.erase(log)?;
+        let what = match is_damaged {
+            true => "a damaged write at the end of the log, which may have been acknowledged; check the disk",
+            false => "an incomplete write at the end of the log",
+        };
+        tracing::warn!(file = %cut.file.display(), offset = cut.offset, bytes = cut.bytes, "discarded {what}");
+    }
+    if defects.lacks_vote {
+        repair::enter_term(log, repair::safe_term(log)).map_err(failed())?;
+    }
+    Repair::resume(log, &config.data_dir).map_err(failed())
 }

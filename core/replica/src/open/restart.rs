@@ -13,7 +13,7 @@ use crate::position::Position;
 use crate::progress::{self, Progress};
 use crate::raft::types::StoredMembership;
 use crate::snapshot::{self, SnapshotDir, SnapshotInfo};
-use crate::wal::format::{BaseState, LogId};
+use crate::wal::format::LogId;
 use crate::wal::index::next_index;
 use crate::wal::log::{Log, Owner};
 
@@ -61,7 +61,7 @@ pub(crate) fn load(
     };
     let mut search = StateSearch {
         snapshots,
-        purged: log.state.purged,
+        first: log.index.lock().first().max(next_index(log.state.purged)),
         start,
         found: Vec::new(),
         newer_checkpoint: None,
@@ -76,7 +76,7 @@ pub(crate) fn load(
     if let Some((store, position)) = search.checkpoint(newest_snapshot) {
         return Ok((store, position, search.start));
     }
-    match search.any_snapshot(log.state)? {
+    match search.any_snapshot()? {
         Some((store, position)) => Ok((store, position, search.start)),
         None => {
             let (store, position) = empty();
@@ -93,7 +93,8 @@ fn empty() -> (Store, Position) {
 
 struct StateSearch<'a> {
     snapshots: &'a SnapshotDir,
-    purged: Option<LogId>,
+    /// Index of the first entry that the log has.
+    first: u64,
     start: Start,
     /// Descriptions of the rejected candidates, for the error message.
     found: Vec<String>,
@@ -104,7 +105,7 @@ struct StateSearch<'a> {
 impl StateSearch<'_> {
     /// Returns whether the log still has the entries from `index_after` onwards.
     fn covers(&self, index_after: u64) -> bool {
-        index_after >= next_index(self.purged)
+        index_after >= self.first
     }
 
     /// Returns whether to try the snapshot first. If the checkpoint's position is unknown, the checkpoint is
@@ -120,7 +121,7 @@ impl StateSearch<'_> {
     fn newest_snapshot(&mut self) -> Option<(Store, Position)> {
         match self.snapshots.newest() {
             Some(info) => self.snapshot(&info),
-            None => self.purged.is_none().then(empty),
+            None => self.covers(0).then(empty),
         }
     }
 
@@ -175,16 +176,16 @@ impl StateSearch<'_> {
 
     /// Loads the newest usable snapshot. Without one, returns `None` if the log was never purged and fails
     /// otherwise.
-    fn any_snapshot(&mut self, log: BaseState) -> Result<Option<(Store, Position)>, OpenError> {
+    fn any_snapshot(&mut self) -> Result<Option<(Store, Position)>, OpenError> {
         for info in self.snapshots.list().into_iter().rev() {
             if let Some(state) = self.snapshot(&info) {
                 return Ok(Some(state));
             }
         }
-        match log.purged {
+        match self.first.checked_sub(1) {
             None => Ok(None),
-            Some(purged) => Err(self.newer_format().unwrap_or(OpenError::StateMissing {
-                purged_index: purged.index,
+            Some(purged_index) => Err(self.newer_format().unwrap_or(OpenError::StateMissing {
+                purged_index,
                 found: if self.found.is_empty() {
                     "neither was found".to_owned()
                 } else {

@@ -201,7 +201,11 @@ impl Gate {
             return Ok(CallerId(from));
         };
         let origin = position.state.origin();
-        if number(metadata, ORIGIN).is_some_and(|theirs| theirs != origin) {
+        // After `--force-new-cluster`, a former member must learn that it was removed.
+        let ancestor = position.state.ancestors().last();
+        let is_former = ancestor.is_some_and(|ancestor| ancestor.backup == own.member_id)
+            && membership.membership().get_node(&from).is_none();
+        if !is_former && number(metadata, ORIGIN).is_some_and(|theirs| theirs != origin) {
             let text = match (origin, number(metadata, ORIGIN)) {
                 (0, _) => format!(
                     "member {from:016x} was restored from a backup, and the others of cluster {cluster:016x} began without data: stop \
@@ -220,7 +224,9 @@ impl Gate {
         }
         let Some(node) = membership.membership().get_node(&from) else {
             // The caller was added after this membership.
-            if number(metadata, SINCE).is_some_and(|since| since > membership_index) {
+            if number(metadata, SINCE).is_some_and(|since| since > membership_index)
+                && number(metadata, ORIGIN).is_none_or(|theirs| theirs == origin)
+            {
                 return Ok(CallerId(from));
             }
             let text = format!("member {from:016x} is not in cluster {cluster:016x}");

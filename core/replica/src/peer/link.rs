@@ -63,6 +63,8 @@ pub(crate) struct Peer {
     pub(crate) awaited: Arc<Awaited>,
     /// Whether the last heartbeat or vote request failed to reach the peer.
     unreachable: AtomicBool,
+    /// Whether entries or a snapshot failed to arrive while heartbeats did, and none has arrived since.
+    pub(crate) loses_data: AtomicBool,
     pub(crate) counters: Arc<PeerCounters>,
     /// URLs from Raft's membership, which may be newer than the applied membership.
     urls: Mutex<Vec<String>>,
@@ -94,6 +96,12 @@ impl Peer {
         if !self.unreachable.swap(true, Relaxed) {
             tracing::warn!("member {:016x} is unreachable: {}", self.id, status.message());
         }
+    }
+
+    /// Records whether entries or a snapshot arrived.
+    pub(crate) fn note_delivery(&self, has_arrived: bool) {
+        self.loses_data
+            .store(!has_arrived && !self.is_unreachable(), Relaxed);
     }
 
     pub(crate) fn is_unreachable(&self) -> bool {
@@ -170,6 +178,7 @@ impl Peers {
                     counters: self.0.counters.peer(id),
                     urls: Mutex::default(),
                     unreachable: AtomicBool::new(false),
+                    loses_data: AtomicBool::new(false),
                     raft: Link::new(false),
                     log: Link::new(true),
                     snapshots: Link::new(true),

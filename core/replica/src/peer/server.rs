@@ -15,7 +15,7 @@ use cfgstore_store::FeatureLevel;
 use cfgstore_tls::ServerTls;
 use futures_util::{Stream, StreamExt};
 use openraft::errors::RaftError;
-use openraft::raft::AppendError;
+use openraft::raft::{AppendError, VoteResponse};
 use tokio::task::JoinHandle;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
@@ -42,6 +42,7 @@ use crate::proposal::append::Appender;
 use crate::proposal::queue::Proposer;
 use crate::raft::state_machine::Published;
 use crate::raft::types::Raft;
+use crate::repair::Repair;
 use crate::snapshot::SnapshotDir;
 use crate::snapshot::transfer::SnapshotService;
 use crate::space::LogSpace;
@@ -90,6 +91,7 @@ pub(crate) struct Services {
     pub(crate) contact: Contact,
     pub(crate) leadership: Leadership,
     pub(crate) failover: Failover,
+    pub(crate) repair: Repair,
     pub(crate) proposer: Proposer,
     pub(crate) appender: Appender,
     pub(crate) lease_service: LeaseService,
@@ -212,7 +214,10 @@ impl raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let request = request.into_inner();
         let mut vote = convert::to_vote_request(&request)?;
-        let response = if request.pre && request.leader_transfer {
+        let response = if !self.0.repair.allows(vote.last_log_id) {
+            let own = self.0.raft.pre_vote(vote).await;
+            own.map(|own| VoteResponse::new(own.vote, own.last_log_id, false))
+        } else if request.pre && request.leader_transfer {
             self.0.failover.respond(vote).await.map_err(RaftError::Fatal)
         } else if request.pre {
             self.0.raft.pre_vote(vote).await

@@ -233,7 +233,8 @@ impl LogStore {
         }
     }
 
-    async fn submit_and_wait(&self, records: Vec<Record>) -> io::Result<()> {
+    /// Waits until these records and all earlier ones are durable.
+    pub(crate) async fn submit_and_wait(&self, records: Vec<Record>) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         let done = move |result| {
             // The caller may have cancelled, which does not undo the write.
@@ -246,7 +247,7 @@ impl LogStore {
     }
 }
 
-fn decode_entry(raw: RawEntry) -> io::Result<Entry> {
+pub(crate) fn decode_entry(raw: RawEntry) -> io::Result<Entry> {
     let payload = decode_payload(raw.kind, raw.payload).map_err(|error| {
         io::Error::new(
             io::ErrorKind::InvalidData,

@@ -30,6 +30,7 @@ use crate::peer::link::{MAX_MESSAGE_BYTES, Peer, Peers};
 use crate::peer::traffic::PeerChannel;
 use crate::raft::commit_notice::DeferNotices;
 use crate::raft::types::{self, LogId, MemberNode, TypeConfig};
+use crate::repair::Repair;
 use crate::snapshot::SnapshotFile;
 use crate::snapshot::transfer;
 
@@ -49,6 +50,7 @@ type BoxStream<'s, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 's>>;
 /// Creates peer clients for openraft.
 pub(crate) struct Network {
     pub(crate) peers: Peers,
+    pub(crate) repair: Repair,
     pub(crate) snapshots: transfer::Sender,
     /// First retained log index. A member that needs earlier entries must receive a snapshot.
     pub(crate) kept_from: watch::Receiver<u64>,
@@ -61,6 +63,7 @@ impl Network {
         PeerNetwork {
             peer: self.peers.peer(target, Some(node)),
             peers: self.peers.clone(),
+            repair: self.repair.clone(),
             snapshots: self.snapshots.clone(),
             kept_from: self.kept_from.clone(),
             backoff: self.backoff,
@@ -85,6 +88,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(crate) struct PeerNetwork {
     peer: Arc<Peer>,
     peers: Peers,
+    repair: Repair,
     snapshots: transfer::Sender,
     kept_from: watch::Receiver<u64>,
     backoff: Duration,
@@ -171,6 +175,9 @@ impl PeerNetwork {
         option: RPCOption,
         pre: bool,
     ) -> Rpc<VoteResponse<TypeConfig>> {
+        if !self.repair.allows(request.last_log_id) {
+            return Ok(VoteResponse::new(types::Vote::new(0, self.peer.id), None, false));
+        }
         let message = convert::from_vote_request(&request, pre);
         let send = |mut client: RaftClient<PeerChannel>, message| async move { client.vote(message).await };
         let response = self.call(option.hard_ttl(), message, send).await?;
@@ -224,8 +231,6 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // All work happens while openraft polls the stream, because openraft can drop the stream but cannot
-        // cancel this future.
         let this = &*self;
         let responses: BoxStream<'s, _> = if self.heartbeats {
             // Time out just before openraft does.
@@ -282,6 +287,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             sent = sending => sent,
             closed = cancel => return Err(closed.into()),
         };
+        self.peer.note_delivery(sent.is_ok());
         // `Unreachable` makes openraft retry after a backoff.
         sent.map(SnapshotResponse::new)
             .map_err(|status| Unreachable::from_string(self.mark_repeated(status).message()).into())
@@ -373,6 +379,7 @@ where
             Ok(Some(Err(refusal))) => Some((Ok(Err(refusal)), None)),
             Err(End::Failed(status)) => {
                 this.network.peer.counters.failed();
+                this.network.peer.note_delivery(false);
                 let generation = this.call.as_ref().map(|call| call.generation);
                 if let Some(generation) = generation {
                     this.network
@@ -414,6 +421,9 @@ where
                     self.in_flight_bytes -= oldest.bytes;
                     self.network.peer.counters.succeeded();
                     let result = convert::to_append_result(response, oldest.previous, oldest.last)?;
+                    if oldest.last != oldest.previous {
+                        self.network.peer.note_delivery(true);
+                    }
                     return Ok(Some(result));
                 }
             }

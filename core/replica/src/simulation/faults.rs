@@ -15,6 +15,7 @@ use crate::disk::sim::{SimDisk, Survival};
 use crate::position::Position;
 use crate::restore::restore_on;
 use crate::snapshot::{self, SnapshotDir};
+use crate::wal::format::{FRAME_HEADER_BYTES, Frame, SECTOR_BYTES, SegmentHeader};
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,9 +54,12 @@ pub(super) enum Fault {
     MoveLeader,
     Restore,
     RestoreWithoutOne,
+    SmallPacketsOnly,
+    HungDisk,
+    DamagedLastWrite,
 }
 
-pub(super) const ALL: [Fault; 34] = [
+pub(super) const ALL: [Fault; 37] = [
     Fault::Kill,
     Fault::KillLeader,
     Fault::ShutDown,
@@ -90,6 +94,9 @@ pub(super) const ALL: [Fault; 34] = [
     Fault::MoveLeader,
     Fault::Restore,
     Fault::RestoreWithoutOne,
+    Fault::SmallPacketsOnly,
+    Fault::HungDisk,
+    Fault::DamagedLastWrite,
 ];
 
 const HOUR_MS: i64 = 3_600_000;
@@ -197,6 +204,23 @@ pub(super) fn begin(world: &mut World, fault: Fault) -> bool {
             world.hosts[any].sync_ms = random(20, 3_000);
             world.after(lasts_ms, move |world| world.hosts[any].sync_ms = 1);
         }
+        Fault::HungDisk => {
+            world.hosts[any].sync_ms = super::HUNG;
+            world.after(2 * lasts_ms, move |world| world.hosts[any].sync_ms = 1);
+        }
+        Fault::SmallPacketsOnly => {
+            links(world, 2 * lasts_ms, drop_large, move |from, to| {
+                from == any || to == any
+            });
+            world.request(|member| async move { super::workload::write_large(&member).await });
+        }
+        Fault::DamagedLastWrite => {
+            if !world.may_lose(any) {
+                return false;
+            }
+            restart(world, any, lasts_ms, World::kill);
+            return damage_last_write(world, any);
+        }
         Fault::FailedWrite => {
             let disk = &world.hosts[any].disk;
             disk.fail_at(disk.operations() + random(1, 30));
@@ -269,6 +293,11 @@ pub(super) fn cut(link: &mut Link) {
     link.is_cut = true;
 }
 
+pub(super) fn drop_large(link: &mut Link) {
+    // h2 splits a larger frame into two writes, the first of 1 KiB.
+    link.max_bytes = 1_000;
+}
+
 pub(super) fn refuse(link: &mut Link) {
     link.refuses = true;
 }
@@ -308,6 +337,25 @@ pub(super) fn add_member(world: &mut World) -> bool {
     let url = format!("http://{}", network::address(spare));
     let learner = random(0, 3) == 0;
     world.request(|member| async move { drop(member.add_member(vec![url], learner).await) });
+    true
+}
+
+/// Corrupts one byte in the last frame of a stopped member's log, if its newest segment has one.
+pub(super) fn damage_last_write(world: &mut World, host: usize) -> bool {
+    let (dir, disk) = (Path::new("/simulated/wal"), world.hosts[host].disk.clone());
+    let names = disk.list(dir).unwrap_or_default();
+    let Some(name) = names.iter().filter(|name| name.ends_with(".wal")).max() else {
+        return false;
+    };
+    let bytes = disk.content(&dir.join(name));
+    let salt = SegmentHeader::decode(&bytes).unwrap().salt;
+    let mut offsets = (0..bytes.len()).step_by(SECTOR_BYTES).rev();
+    let Some((offset, frame)) = offsets.find_map(|at| Some((at, Frame::decode(&bytes[at..], salt)?))) else {
+        return false;
+    };
+    let within = random(0, (FRAME_HEADER_BYTES + frame.payload_bytes) as u64);
+    damage(&disk, &dir.join(name), offset + within as usize);
+    world.damaged = Some(host);
     true
 }
 

@@ -99,13 +99,17 @@ impl Host {
         }
     }
 
-    /// Returns the member's status, evaluated with its machine's clock.
     pub(super) fn status(&self, world_ms: u64) -> Option<MemberStatus> {
+        self.inspect(world_ms, Member::status)
+    }
+
+    /// Queries the member with its machine's clock.
+    pub(super) fn inspect<T>(&self, world_ms: u64, query: impl FnOnce(&Member) -> T) -> Option<T> {
         let member = self.member()?;
         clock::take_turn(self.turn(world_ms));
-        let status = member.status();
+        let result = query(&member);
         clock::take_world_turn(world_ms);
-        Some(status)
+        Some(result)
     }
 
     /// Starts the process.

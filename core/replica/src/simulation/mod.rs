@@ -16,6 +16,7 @@ mod clock;
 mod faults;
 mod host;
 mod network;
+mod partial_failures;
 mod readers;
 mod release_scenarios;
 mod releases;
@@ -61,8 +62,14 @@ pub(crate) fn published(position: &Position) {
     }
 }
 
+/// The sync latency of a disk that hangs.
+const HUNG: u64 = u64::MAX;
+
 /// Waits for the sync latency of the current machine's disk.
 pub(crate) async fn disk_time() {
+    while clock::turn().is_some_and(|turn| turn.sync_ms == HUNG) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     if let Some(turn) = clock::turn() {
         let millis = rand::rng().random_range(0..=turn.sync_ms);
         tokio::time::sleep(Duration::from_millis(millis)).await;

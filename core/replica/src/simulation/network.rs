@@ -34,6 +34,8 @@ pub(super) struct Link {
     pub(super) bytes_per_ms: u64,
     /// Percentage of packets that are lost and retransmitted.
     pub(super) lost_percent: u32,
+    /// Larger writes block their connection, as with a wrong MTU.
+    pub(super) max_bytes: usize,
     pub(super) is_cut: bool,
     /// New connections are refused, as by a firewall.
     pub(super) refuses: bool,
@@ -46,6 +48,7 @@ impl Default for Link {
             jitter_ms: 2,
             bytes_per_ms: u64::MAX,
             lost_percent: 0,
+            max_bytes: usize::MAX,
             is_cut: false,
             refuses: false,
         }
@@ -312,7 +315,11 @@ impl Network {
                 if self.is_open(from, to) {
                     let is_unknown = connection.gone[1 - side];
                     let pipe = &mut connection.pipes[side];
-                    if pipe.arrive(self.now_ms) && is_unknown {
+                    let max_bytes = self
+                        .links
+                        .get(&(from, to))
+                        .map_or(usize::MAX, |state| state.link.max_bytes);
+                    if pipe.arrive(self.now_ms, max_bytes) && is_unknown {
                         connection.reset[side] = true;
                         connection.pipes.iter_mut().for_each(Pipe::wake);
                     }
@@ -337,12 +344,12 @@ impl Pipe {
     }
 
     /// Moves the due data to the reader. Returns whether anything arrived.
-    fn arrive(&mut self, now_ms: u64) -> bool {
+    fn arrive(&mut self, now_ms: u64, max_bytes: usize) -> bool {
         let mut has_arrived = false;
         while self
             .in_flight
             .front()
-            .is_some_and(|(arrival, _)| *arrival <= now_ms)
+            .is_some_and(|(arrival, bytes)| *arrival <= now_ms && bytes.len() <= max_bytes)
             && let Some((_, bytes)) = self.in_flight.pop_front()
         {
             has_arrived = true;

@@ -45,7 +45,7 @@ fn all_members_write_again_when_their_leader_regains_its_quorum() {
     });
 }
 
-fn highest_term(world: &World) -> u64 {
+pub(super) fn highest_term(world: &World) -> u64 {
     let serving = world.serving();
     serving.iter().map(|(_, member)| member.term()).max().unwrap()
 }

@@ -136,7 +136,10 @@ fn failed(error: Option<ProposeError>, value: Bytes) {
 /// Writes a key and returns whether that succeeded.
 async fn put(member: &Member, user: &str, key: Bytes) -> bool {
     let len = if random(0, 20) == 0 { 2_000 } else { 40 };
-    let value = checks::new_value(len);
+    put_value(member, user, key, checks::new_value(len)).await
+}
+
+async fn put_value(member: &Member, user: &str, key: Bytes, value: Bytes) -> bool {
     let command = Command::Put(Put {
         key: key.clone(),
         value: value.clone(),
@@ -159,6 +162,11 @@ async fn put(member: &Member, user: &str, key: Bytes) -> bool {
             false
         }
     }
+}
+
+/// Writes a value that does not fit into one packet.
+pub(super) async fn write_large(member: &Member) {
+    put_value(member, ROOT, key(), checks::new_value(2_000)).await;
 }
 
 async fn write(member: &Member, key: Bytes) {

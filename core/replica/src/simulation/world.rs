@@ -21,8 +21,8 @@ pub(super) const FIRST: usize = 3;
 const HOSTS: usize = 5;
 /// How often the operator checks for missing members.
 const COUNTED_EVERY_MS: u64 = 10_000;
-/// Part of the error of a member whose files are too damaged to start.
-const NO_STATE: &str = "no valid checkpoint or snapshot";
+/// Parts of the errors of a member whose files are too damaged to start.
+const NO_STATE: [&str; 2] = ["no valid checkpoint or snapshot", "which have not been purged"];
 /// How long a cluster without faults may take until all its members serve and agree.
 const SETTLED_WITHIN_MS: u64 = 240_000;
 
@@ -233,7 +233,7 @@ impl World {
                 checks::note((host, &reason));
                 if reason.contains(POWER_IS_OFF) {
                     faults::cut_power(self, host);
-                } else if self.damaged == Some(host) && reason.contains(NO_STATE) {
+                } else if self.damaged == Some(host) && NO_STATE.iter().any(|text| reason.contains(text)) {
                     self.wipe(host, Role::Lost);
                 } else {
                     self.kill(host);

@@ -378,6 +378,29 @@ impl Frame {
         })
     }
 
+    /// Returns whether an interrupted write explains the invalid frame at the start of `bytes`. A disk writes a
+    /// sector completely or not at all, so one of the frame's sectors must then still be blank.
+    pub(crate) fn is_torn(bytes: &[u8], salt: u64) -> bool {
+        let has_blank_sector = |start: usize, end: usize| {
+            let sectors = bytes.chunks(SECTOR_BYTES).take(end.div_ceil(SECTOR_BYTES));
+            sectors
+                .skip(start / SECTOR_BYTES)
+                .any(|sector| sector.iter().all(|byte| *byte == 0))
+        };
+        let field = |offset| u32_at(bytes, offset).unwrap_or(0) as usize;
+        if field(0) != FRAME_MAGIC as usize {
+            return has_blank_sector(0, 1);
+        }
+        let mut offset = FRAME_HEADER_BYTES;
+        for _ in 0..field(20) {
+            match bytes.get(offset..).and_then(|rest| decode_record(rest, salt)) {
+                Some((_, len)) => offset += len,
+                None => return has_blank_sector(offset, FRAME_HEADER_BYTES + field(16)),
+            }
+        }
+        false
+    }
+
     /// Returns the space it takes in the segment, padding included.
     pub(crate) fn total_bytes(&self) -> usize {
         frame_bytes(self.payload_bytes)

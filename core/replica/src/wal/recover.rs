@@ -1,9 +1,9 @@
-//! Recovers the log at startup. An incomplete last frame is erased, and any other damage is an error.
+//! Recovers the log at startup. It reports an invalid last frame and earlier gaps, which the caller may repair.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::{Disk, DiskFile, read_file_into};
+use crate::disk::{Disk, read_file_into};
 use crate::error::{Damage, OpenError};
 use crate::wal::format::{
     BaseState, FORMAT_VERSION, FRAME_HEADER_BYTES, Frame, HeaderError, Record, SECTOR_BYTES,
@@ -16,12 +16,34 @@ use crate::wal::log::{
 };
 use crate::wal::pages::PageWriter;
 
-/// An incomplete frame that was erased from the end of the log. It was never acknowledged.
+/// The bytes after the last valid frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TailCut {
     pub(crate) file: PathBuf,
     pub(crate) offset: u64,
     pub(crate) bytes: u64,
+    /// Whether an interrupted write explains them. Otherwise the frame may have been acknowledged.
+    pub(crate) is_torn: bool,
+}
+
+impl TailCut {
+    /// Zeroes the bytes, so that they are never mistaken for data. This must precede any write to the log.
+    pub(crate) fn erase(&self, log: &Log) -> Result<(), OpenError> {
+        let file = &log.active.file;
+        file.write_all_at(&vec![0; self.bytes as usize], self.offset)
+            .and_then(|()| file.sync())
+            .map_err(OpenError::io("erase the incomplete tail of", &self.file))
+    }
+}
+
+/// What is wrong with a log that could be read to its end.
+#[derive(Default)]
+pub(crate) struct Defects {
+    pub(crate) cut: Option<TailCut>,
+    /// Damage that cost entries which were not purged. The log's index starts after it.
+    pub(crate) gap: Option<OpenError>,
+    /// Whether the newest vote may have been in a damaged frame before the end.
+    pub(crate) lacks_vote: bool,
 }
 
 /// Returns whether the directory holds at least one segment.
@@ -29,8 +51,16 @@ pub(crate) fn has_segments(disk: &dyn Disk, dir: &Path) -> Result<bool, OpenErro
     Ok(!segment_ids(disk, dir)?.is_empty())
 }
 
-/// Opens the log, or creates it in an empty directory.
+/// Like [`read`], but erases the tail and refuses a gap.
 pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), OpenError> {
+    let (log, Defects { cut, gap, .. }) = read(settings)?;
+    gap.map_or(Ok(()), Err)?;
+    cut.iter().try_for_each(|cut| cut.erase(&log))?;
+    Ok((log, cut))
+}
+
+/// Reads the log, or creates it in an empty directory.
+pub(crate) fn read(settings: LogSettings) -> Result<(Log, Defects), OpenError> {
     let dir = settings.dir.clone();
     let ids = segment_ids(&*settings.disk, &dir)?;
     let mut left: Option<Spare> = None;
@@ -67,43 +97,63 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
                 salt: active.salt,
             },
         );
-        return Ok((Log::new(settings, active, 1, base, index), None));
+        return Ok((Log::new(settings, active, 1, base, index), Defects::default()));
     }
     let mut replay = Replay {
         settings: &settings,
         state: BaseState::default(),
         index: SharedIndex::default(),
         sequence: 0,
+        gap: None,
+        unknown: Unknown::ALL,
     };
     let mut active = None;
     let mut cut = None;
-    let mut continues = false;
     let mut bytes = Vec::new();
     for (position, id) in ids.iter().enumerate() {
         let path = dir.join(segment_name(*id));
-        let first_id = ids[0];
-        if *id != first_id + position as u64 {
-            return Err(damaged(
-                &dir.join(segment_name(first_id + position as u64)),
+        if position > 0 && *id != ids[position - 1] + 1 {
+            replay.skip(damaged(
+                &dir.join(segment_name(id - 1)),
                 0,
                 "this segment, but it is missing",
             ));
         }
         let file = settings.disk.open(&path).map_err(OpenError::io("open", &path))?;
         read_file_into(&*file, &mut bytes).map_err(OpenError::io("read", &path))?;
-        let header = replay.header(&path, *id, &bytes, position == 0)?;
-        if position == 0 {
-            continues = header.base.last.is_some();
-        }
         let is_last = position + 1 == ids.len();
-        let end = replay.frames(&path, &header, &bytes, is_last)?;
+        let header = match replay.header(&path, *id, &bytes) {
+            Err(error @ OpenError::LogDamaged(_)) if !is_last => {
+                replay.skip(error);
+                // Nothing reads the file, but a purge must remove it.
+                replay.index.lock().add_file(*id, SegmentFile { file, salt: 0 });
+                continue;
+            }
+            header => header?,
+        };
+        if position == 0 && header.base.last.is_some() {
+            let expected = format!(
+                "log entries {} to {}, which have not been purged",
+                next_index(header.base.purged),
+                next_index(header.base.last) - 1
+            );
+            replay.gap = Some(damaged(
+                &dir.join(segment_name(id.saturating_sub(1))),
+                0,
+                &expected,
+            ));
+        }
+        let end = replay.frames(&path, &header, &bytes)?;
+        if !is_last && let Err(error) = replay.require_continuation(&path, &header, end) {
+            replay.skip(error);
+        }
         let segment = SegmentFile {
             file: file.clone(),
             salt: header.salt,
         };
         replay.index.lock().add_file(*id, segment);
         if is_last {
-            cut = erase_tail(&*file, &path, &bytes, end)?;
+            cut = find_tail(&path, &bytes, end, header.salt);
             // If the process was killed before a sync, the recovered data may exist only in the page cache.
             file.sync().map_err(OpenError::io("sync", &path))?;
             // A file cut short at its unused end is still a valid segment, only a smaller one.
@@ -126,27 +176,27 @@ pub(crate) fn open(settings: LogSettings) -> Result<(Log, Option<TailCut>), Open
         state,
         index,
         sequence,
+        mut gap,
+        unknown,
         ..
     } = replay;
-    let first_known = index.lock().first();
-    // If the oldest segment continues an earlier one, all entries before it must have been purged.
-    if continues && first_known > next_index(state.purged) {
-        return Err(damaged(
-            &dir.join(segment_name(ids[0].saturating_sub(1))),
-            0,
-            &format!(
-                "log entries {} to {}, which have not been purged; the first segment found starts after them",
-                next_index(state.purged),
-                first_known - 1
-            ),
-        ));
+    if let Some(gap) = gap.take_if(|_| unknown.last) {
+        return Err(gap);
     }
+    let gap = gap.filter(|_| index.lock().first() > next_index(state.purged));
     let active = active.ok_or_else(|| damaged(&dir, 0, "at least one segment"))?;
     // A crash between a purge and the removal of the files it freed leaves them here; the next purge removes
     // them.
     let mut log = Log::new(settings, active, sequence, state, index);
     log.spare = left;
-    Ok((log, cut))
+    Ok((
+        log,
+        Defects {
+            cut,
+            gap,
+            lacks_vote: unknown.vote,
+        },
+    ))
 }
 
 fn segment_ids(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, OpenError> {
@@ -176,16 +226,33 @@ struct Replay<'a> {
     index: SharedIndex,
     /// Sequence number of the next frame.
     sequence: u64,
+    /// The newest damage that was skipped.
+    gap: Option<OpenError>,
+    unknown: Unknown,
+}
+
+/// The parts of the state that skipped frames may have changed. A segment's header restores all of them.
+#[derive(Clone, Copy, Default)]
+struct Unknown {
+    any: bool,
+    last: bool,
+    vote: bool,
+}
+
+impl Unknown {
+    const ALL: Unknown = Unknown {
+        any: true,
+        last: true,
+        vote: true,
+    };
 }
 
 impl Replay<'_> {
-    fn header(
-        &mut self,
-        path: &Path,
-        id: u64,
-        bytes: &[u8],
-        first: bool,
-    ) -> Result<SegmentHeader, OpenError> {
+    fn skip(&mut self, damage: OpenError) {
+        (self.gap, self.unknown) = (Some(damage), Unknown::ALL);
+    }
+
+    fn header(&mut self, path: &Path, id: u64, bytes: &[u8]) -> Result<SegmentHeader, OpenError> {
         let header = match SegmentHeader::decode(bytes) {
             Ok(header) => header,
             Err(HeaderError::Foreign) if bytes.iter().take(SEGMENT_HEADER_BYTES).any(|byte| *byte != 0) => {
@@ -223,10 +290,13 @@ impl Replay<'_> {
                 &format!("segment {id:016x}, found segment {:016x}", header.id),
             ));
         }
-        if first {
+        let unknown = std::mem::take(&mut self.unknown);
+        if unknown.any {
+            if unknown.last || self.state.last != header.base.last {
+                self.index.lock().restart_at(next_index(header.base.last));
+            }
             self.state = header.base;
             self.sequence = header.first_sequence;
-            self.index.lock().restart_at(next_index(header.base.last));
         } else if header.first_sequence != self.sequence || header.base != self.state {
             return Err(damaged(path, 0, "a header that continues the segment before it"));
         }
@@ -234,13 +304,7 @@ impl Replay<'_> {
     }
 
     /// Replays the frames of a segment. Returns the offset after the last valid frame.
-    fn frames(
-        &mut self,
-        path: &Path,
-        header: &SegmentHeader,
-        bytes: &[u8],
-        is_last: bool,
-    ) -> Result<usize, OpenError> {
+    fn frames(&mut self, path: &Path, header: &SegmentHeader, bytes: &[u8]) -> Result<usize, OpenError> {
         let mut offset = SEGMENT_HEADER_BYTES;
         loop {
             let rest = bytes.get(offset..).unwrap_or(&[]);
@@ -254,16 +318,10 @@ impl Replay<'_> {
                     let expected = format!("frame {}, found frame {}", self.sequence, frame.sequence);
                     return Err(damaged(path, offset as u64, &expected));
                 }
-                None if is_last => {
-                    self.require_no_later_frame(path, header, bytes, offset)?;
-                    return Ok(offset);
-                }
-                None => {
-                    // The rest of the file must contain no valid frame, and the next segment's header must
-                    // continue at this sequence number.
-                    self.require_no_later_frame(path, header, bytes, offset)?;
-                    return self.require_continuation(path, header, offset);
-                }
+                None => match self.skip_to_later_frame(path, header, bytes, offset) {
+                    Some(later) => offset = later,
+                    None => return Ok(offset),
+                },
             }
         }
     }
@@ -308,6 +366,18 @@ impl Replay<'_> {
     }
 
     fn record(&mut self, record: &Record, location: Location) -> io::Result<()> {
+        let restart = match record {
+            Record::Entry(entry) => Some((None, entry.log_id.index)),
+            Record::TruncateAfter(after) => Some((*after, next_index(*after))),
+            _ => None,
+        };
+        if let Some((last, next)) = restart
+            && std::mem::take(&mut self.unknown.last)
+        {
+            self.state.last = last;
+            self.index.lock().restart_at(next);
+        }
+        self.unknown.vote &= !matches!(record, Record::Vote(_));
         apply_to_state(&mut self.state, record)?;
         apply_to_index(&mut self.index.lock(), record, location);
         Ok(())
@@ -316,13 +386,13 @@ impl Replay<'_> {
     /// The frame at `offset` is not valid. A frame is written only after the one before it was synced, so at
     /// most the last frame can be unfinished: a valid one behind it means that an acknowledged frame was
     /// damaged.
-    fn require_no_later_frame(
-        &self,
+    fn skip_to_later_frame(
+        &mut self,
         path: &Path,
         header: &SegmentHeader,
         bytes: &[u8],
         offset: usize,
-    ) -> Result<(), OpenError> {
+    ) -> Option<usize> {
         let mut later = offset + SECTOR_BYTES;
         while later + FRAME_HEADER_BYTES <= bytes.len() {
             if let Some(frame) = Frame::decode(&bytes[later..], header.salt) {
@@ -330,11 +400,13 @@ impl Replay<'_> {
                     "frame {}, found none, but frame {} follows at {later}",
                     self.sequence, frame.sequence
                 );
-                return Err(damaged(path, offset as u64, &expected));
+                self.skip(damaged(path, offset as u64, &expected));
+                self.sequence = self.sequence.max(frame.sequence);
+                return Some(later);
             }
             later += SECTOR_BYTES;
         }
-        Ok(())
+        None
     }
 
     /// The segment is not the last, so its last frame must be the one before the next segment's first.
@@ -343,7 +415,7 @@ impl Replay<'_> {
         path: &Path,
         header: &SegmentHeader,
         offset: usize,
-    ) -> Result<usize, OpenError> {
+    ) -> Result<(), OpenError> {
         let next_path = self.settings.dir.join(segment_name(header.id + 1));
         let read = || -> io::Result<Vec<u8>> {
             let file = self.settings.disk.open(&next_path)?;
@@ -361,33 +433,22 @@ impl Replay<'_> {
                 Err(damaged(path, offset as u64, &expected))
             }
             // Anything else that is wrong with the next segment is reported when it is read itself.
-            _ => Ok(offset),
+            _ => Ok(()),
         }
     }
 }
 
-/// Zeroes the remains of an incomplete write after the last valid frame, so that they are never mistaken for
-/// data.
-fn erase_tail(
-    file: &dyn DiskFile,
-    path: &Path,
-    bytes: &[u8],
-    end: usize,
-) -> Result<Option<TailCut>, OpenError> {
+fn find_tail(path: &Path, bytes: &[u8], end: usize, salt: u64) -> Option<TailCut> {
     let mut tail = bytes.get(end..).unwrap_or(&[]);
     // Most of a segment is unused, and comparing blocks is far faster than testing each byte.
     while let Some(rest) = tail.strip_suffix(&[0; 4096]) {
         tail = rest;
     }
-    let Some(last) = tail.iter().rposition(|byte| *byte != 0) else {
-        return Ok(None);
-    };
-    file.write_all_at(&vec![0; last + 1], end as u64)
-        .and_then(|()| file.sync())
-        .map_err(OpenError::io("erase the incomplete tail of", path))?;
-    Ok(Some(TailCut {
+    let last = tail.iter().rposition(|byte| *byte != 0)?;
+    Some(TailCut {
         file: path.to_owned(),
         offset: end as u64,
         bytes: last as u64 + 1,
-    }))
+        is_torn: Frame::is_torn(&bytes[end..], salt),
+    })
 }

@@ -80,6 +80,24 @@ fn a_torn_tail_is_cut_off_once() {
 }
 
 #[test]
+fn only_a_blank_sector_makes_the_last_frame_torn() {
+    let is_torn = |spoil: &dyn Fn(&mut [u8])| {
+        let disk = log_of(2);
+        commit(&disk, &mut open(&disk).unwrap().0, &[entry(2, &[7; 1_200])]).unwrap();
+        change(&disk, 1, |content| spoil(&mut content[frame_offset(2)..]));
+        open(&disk).unwrap().1.unwrap().is_torn
+    };
+    for sector in 0..3 {
+        assert!(is_torn(
+            &|frame| frame[sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0)
+        ));
+    }
+    for byte in (0..70).chain([600, 1_250]) {
+        assert!(!is_torn(&|frame| frame[byte] ^= 0x10), "byte {byte}");
+    }
+}
+
+#[test]
 fn garbage_and_zeros_behind_the_last_frame_are_no_damage() {
     let disk = log_of(5);
     assert_eq!(open(&disk).unwrap().1, None, "a tail of zeros is normal");

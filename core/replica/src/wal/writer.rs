@@ -5,7 +5,7 @@ use std::io;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
 use cfgstore_os::is_out_of_space;
@@ -35,6 +35,8 @@ struct Request {
 struct QueueState {
     requests: Vec<Request>,
     closed: bool,
+    /// When the writer took the requests that it is working on.
+    busy_since: Option<Instant>,
     /// Set after a failed write; nothing is written any more.
     failed: Option<String>,
 }
@@ -63,6 +65,7 @@ struct Shared {
     counters: Arc<Counters>,
     index: SharedIndex,
     janitor: Janitor,
+    wants_probe: AtomicBool,
     worker: OnceLock<Worker>,
 }
 
@@ -86,6 +89,7 @@ impl Writer {
             counters,
             index: log.index.clone(),
             janitor,
+            wants_probe: AtomicBool::new(false),
             worker: OnceLock::new(),
         });
         let worker = Worker::start("cfgstore-wal", run(shared.clone(), log, fatal))?;
@@ -114,6 +118,19 @@ impl Writer {
         drop(queue);
         if wake {
             self.0.wake.notify_one();
+        }
+    }
+
+    /// Returns how long the current write has been waiting for the disk.
+    pub(crate) fn busy_for(&self) -> Duration {
+        let since = self.0.queue.lock().ignore_poison().busy_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Syncs the log even if nothing is written, so that [`Writer::busy_for`] reveals a hung disk.
+    pub(crate) fn probe(&self) {
+        if !self.0.wants_probe.swap(true, Relaxed) {
+            self.submit(Vec::new(), None);
         }
     }
 
@@ -176,6 +193,7 @@ async fn next_requests(shared: &Shared) -> Option<Vec<Request>> {
     loop {
         {
             let mut queue = shared.queue.lock().ignore_poison();
+            queue.busy_since = (!queue.requests.is_empty()).then(Instant::now);
             if !queue.requests.is_empty() {
                 return Some(std::mem::take(&mut queue.requests));
             }
@@ -225,8 +243,9 @@ async fn write_until_closed(shared: &Shared, mut log: Log) -> io::Result<()> {
 }
 
 async fn commit(shared: &Shared, log: &mut Log, records: &[Record]) -> io::Result<()> {
+    let is_probed = shared.wants_probe.swap(false, Relaxed);
     if records.is_empty() {
-        return Ok(());
+        return if is_probed { log.active.file.sync() } else { Ok(()) };
     }
     let mut has_waited = false;
     let unused = loop {

@@ -166,9 +166,30 @@ async fn without_checkpoint_and_snapshots_a_purged_log_is_refused() {
 }
 
 #[tokio::test]
+async fn log_damage_that_the_saved_state_covers_costs_no_data() {
+    for is_purged in [false, true] {
+        let (dir, expected) = with_two_segments(is_purged).await;
+        // The places are the segment's header, its first frame, and the whole file.
+        for offset in [Some(40), Some(524), None] {
+            let data = dir.path().join(format!("{offset:?}"));
+            copy(&dir.path().join("data"), &data);
+            let oldest = &files(&data.join("wal"), ".wal")[0];
+            match offset {
+                Some(offset) => flip(oldest, offset),
+                None => fs::remove_file(oldest).unwrap(),
+            }
+            assert!(open(&data).await.unwrap() == expected, "{offset:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_log_is_refused_with_its_location_and_recovery_advice() {
-    let (dir, _) = purged().await;
+    let (dir, _) = with_two_segments(false).await;
     let data = dir.path().join("data");
+    for saved_state in ["checkpoint", "snapshot"] {
+        fs::remove_dir_all(data.join(saved_state)).unwrap();
+    }
     let segments = files(&data.join("wal"), ".wal");
     assert!(segments.len() > 1);
     flip(&segments[0], 524);

@@ -300,7 +300,7 @@ impl Source for RemoteSource {
     }
 
     fn is_current(&self) -> bool {
-        matches!(&self.phase, Phase::Following(watch) if watch.is_open())
+        matches!(&self.phase, Phase::Following(watch) if watch.has_caught_up())
             && self.backlog.is_empty()
             && !self.is_paused
     }
@@ -326,8 +326,13 @@ impl Source for RemoteSource {
             if let Err(reason) = self.publish_backlog(mirrors) {
                 self.schedule_reload(reason, mirrors);
             }
-        } else if watch.is_open() {
+        } else if watch.has_caught_up() {
             self.report_following(mirrors);
+        } else if watch.is_open() {
+            self.report_failure(
+                "the latest changes have not arrived; if this lasts, check the network's MTU".to_owned(),
+                mirrors,
+            );
         } else if let Some(error) = watch.last_error() {
             self.report_failure(error.to_owned(), mirrors);
         }

@@ -96,8 +96,7 @@ impl Source for MemberSource {
     }
 
     fn is_current(&self) -> bool {
-        // A member without a leader may have missed writes.
-        self.catching_up.is_none() && self.member.has_leader()
+        self.catching_up.is_none() && self.member.is_current()
     }
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {

@@ -26,9 +26,12 @@ pub(super) enum Probe {
 async fn run(check: Check, ctx: &Context) -> Result<(), String> {
     match check {
         Check::DataCorruption if alarms(ctx).contains(&CORRUPT) => Err(format!("alarm activated: {CORRUPT}")),
-        Check::LinearizableRead => match ctx.linearizable().await {
-            Ok(()) => Ok(()),
-            Err(status) => Err(status.message().to_owned()),
+        Check::LinearizableRead => match ctx.member.check_progress() {
+            Some(stall) => Err(format!("the member is stalled: {stall}")),
+            None => ctx
+                .linearizable()
+                .await
+                .map_err(|status| status.message().to_owned()),
         },
         Check::NonLearner if ctx.member.status().is_learner => Err("not supported for learner".to_owned()),
         // A running member can always read its local state.
@@ -87,9 +90,11 @@ impl Probe {
 }
 
 async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> Response<Body> {
+    let stall = ctx.member.check_progress();
     let fault = match alarms(ctx).into_iter().find(|alarm| !excluded.contains(alarm)) {
         Some(alarm) => Some(format!("ALARM {alarm}")),
         None if serializable => None,
+        None if stall.is_some() => stall.map(|stall| format!("STALLED: {stall}")),
         None if !ctx.member.has_leader() => Some("RAFT NO LEADER".to_owned()),
         None => match ctx.linearizable().await {
             Ok(()) => None,

@@ -142,7 +142,8 @@ impl Backend for Gate {
                 return Err(errors::not_for_learners());
             }
             let wants_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");
-            if wants_leader && !ctx.member.has_leader() {
+            // A leader whose entries do not arrive is of no use to the caller.
+            if wants_leader && !ctx.member.is_current() {
                 return Err(errors::no_leader());
             }
             // The rare steps are boxed, which keeps this future small.

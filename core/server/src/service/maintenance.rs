@@ -92,6 +92,16 @@ impl Maintenance {
         if status.leader_id.is_none() {
             errors.push("etcdserver: no leader".to_owned());
         }
+        let stall = self.0.member.check_progress().map(|stall| stall.to_string());
+        let stall = status
+            .no_space
+            .then(|| "its disk is full".to_owned())
+            .or(stall)
+            .map(|cause| Warning {
+                code: Some(cfgstore_proto::ErrorCode::MemberStalled),
+                message: format!("member {:x} is stalled: {cause}", status.member_id),
+            });
+        errors.extend(stall.iter().map(|stall| stall.message.clone()));
         let state = self.0.member.state();
         errors.extend(alarm_members(state.alarms()).iter().map(alarm_text));
         let quota = self.0.config.quota_backend_bytes;
@@ -119,7 +129,7 @@ impl Maintenance {
         let access = state.auth().access(&request.call.caller);
         let is_root = access.is_ok_and(|access| access.check_root().is_ok());
         warnings.extend(self.0.certificates.warnings(is_root));
-        for warning in warnings {
+        for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());
         }
         Ok(response)

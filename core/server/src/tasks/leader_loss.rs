@@ -1,4 +1,4 @@
-//! Detects that this member has had no leader for too long, so that streams that require a leader can end.
+//! Detects that this member has lacked a leader or its entries for too long, so that streams that require a leader can end.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub(crate) async fn watch(ctx: Arc<Context>) {
     let mut without = 0;
     loop {
         ticks.tick().await;
-        without = if ctx.member.has_leader() { 0 } else { without + 1 };
+        without = if ctx.member.is_current() { 0 } else { without + 1 };
         let lost = without >= MAX_ELECTION_TIMEOUTS;
         ctx.leader_loss
             .0

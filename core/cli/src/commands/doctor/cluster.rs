@@ -212,12 +212,17 @@ fn version_in(metrics: &str) -> Option<&str> {
     line.split_once("cfgstore_version=\"")?.1.split('"').next()
 }
 
-/// A server's warnings are about its certificates, or about addresses without protection.
+/// A server's warnings are about its progress, its certificates, or addresses without protection.
 fn report_warnings(server: &str, status: &Status, report: &mut Report) {
     for warning in &status.warnings {
         let (level, check, remedy) = match warning.code {
             Some(ErrorCode::CertificateExpired) => (Level::Problem, Check::Certificates, RENEW),
             Some(ErrorCode::CertificateExpiring) => (Level::Warning, Check::Certificates, RENEW),
+            Some(ErrorCode::MemberStalled) => (
+                Level::Problem,
+                Check::Cluster,
+                "check that member's disk, and the MTU and bandwidth of its links to the others",
+            ),
             Some(ErrorCode::AuthDisabled) => (Level::Problem, Check::Cluster, INIT_AUTH),
             _ => (
                 Level::Warning,

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use cfgstore_client::{Client, MemberStatus};
+use cfgstore_client::{Client, ErrorCode, MemberStatus};
 use serde_json::json;
 
 use crate::arguments::{Connection, EndpointCommand};
@@ -91,9 +91,15 @@ async fn health(endpoint: &Endpoint, output: &mut Output) -> Result<(), Failure>
     }
 }
 
-/// Succeeds if a linearizable read works and no alarm is active.
+/// Succeeds if a linearizable read works, no alarm is active and the member makes progress.
 async fn check(client: &Client) -> Result<(), String> {
-    let read = client.revision().await;
+    let (read, status) = tokio::join!(client.revision(), client.status());
+    // An alarm says more, and a user may lack the permission for the status.
+    let status = status.ok().filter(|status| status.alarms.is_empty());
+    let mut warnings = status.into_iter().flat_map(|status| status.warnings);
+    if let Some(stall) = warnings.find(|warning| warning.code == Some(ErrorCode::MemberStalled)) {
+        return Err(stall.message);
+    }
     read.map_err(|error| format!("failed to commit proposal: {}", error.message))?;
     let alarms = client
         .alarms()

@@ -4,7 +4,6 @@ use cfgstore_store::Caller;
 use cfgstore_store::tree::TreeCommand;
 
 use super::support::{Cluster, put, read, wait_for, write};
-use crate::position::items;
 
 #[tokio::test]
 async fn a_forced_member_continues_alone_and_refuses_former_members() {
@@ -21,7 +20,10 @@ async fn a_forced_member_continues_alone_and_refuses_former_members() {
         .propose(Caller::internal(), enable.into())
         .await;
     enabled.unwrap().result.unwrap();
-    let before = items(&cluster.member(survivor).state());
+    let (before, old_id) = (
+        cluster.member(survivor).state(),
+        cluster.member(survivor).cluster_id(),
+    );
     cluster.agree().await;
     for member in 0..3 {
         cluster.end(member).await;
@@ -29,11 +31,22 @@ async fn a_forced_member_continues_alone_and_refuses_former_members() {
 
     let mut config = cluster.config(survivor);
     config.force_new_cluster = true;
-    cluster.open_with(survivor, config).await;
+    cluster.open_with(survivor, config.clone()).await;
     assert_eq!(cluster.member(survivor).members().len(), 1);
     assert_eq!(read(cluster.member(survivor), "before").unwrap(), b"v");
-    assert_eq!(items(&cluster.member(survivor).state()), before);
+    let (state, new_id) = (
+        cluster.member(survivor).state(),
+        cluster.member(survivor).cluster_id(),
+    );
+    assert!(state.tree().is_some() && new_id != old_id);
+    assert_eq!(state.ancestors()[0].cluster_id, old_id);
+    assert_eq!(state.compact_revision(), before.revision() + 1_000_000_000);
     write(cluster.member(survivor), "after", "v").await;
+    cluster.end(survivor).await;
+
+    // A flag that was left in the settings does not replace the store again.
+    cluster.open_with(survivor, config).await;
+    assert_eq!(cluster.member(survivor).cluster_id(), new_id);
     cluster.end(survivor).await;
 
     // Later starts do not use the flag.

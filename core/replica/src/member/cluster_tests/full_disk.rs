@@ -13,7 +13,7 @@ async fn fill(cluster: &Cluster, disks: &[SimDisk], member: usize, leader: usize
     wait_for("the full disk to be noticed", || async {
         let leader = cluster.member(leader);
         match leader.propose(Caller::default(), put("k", &value)).await {
-            Ok(_) | Err(ProposeError::NoSpace) => {}
+            Ok(_) | Err(ProposeError::NoSpace | ProposeError::FollowerFull) => {}
             Err(error) => panic!("{error}"),
         }
         cluster.member(member).status().no_space.then_some(())
@@ -71,6 +71,11 @@ async fn a_follower_with_a_full_disk_forwards_deletes() {
     while !cluster.member(full).0.space.is_short(delete.grows()) {
         write(cluster.member(leader), "k", &"v".repeat(5_000)).await;
     }
+    let refused = cluster
+        .member(full)
+        .propose(Caller::default(), put("new", "v"))
+        .await;
+    assert_eq!(refused.unwrap_err(), ProposeError::FollowerFull);
     // The follower may have no space for the entry, and then never sees the result.
     let forwarded = cluster.member(full).propose(Caller::default(), delete);
     let deleted = wait_for("the key to be deleted", || async {

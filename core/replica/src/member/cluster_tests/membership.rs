@@ -602,11 +602,10 @@ async fn a_member_whose_log_lost_its_end_is_refused() {
         std::fs::copy(file.path(), older.join(file.file_name())).unwrap();
     }
     cluster.open_with(member, first(&cluster, member, 3)).await;
-    write_to_leader(&cluster, "k", "v").await;
-    cluster.agree().await;
-    // A follower can apply a committed entry before its own log has it, and notes only durable frames.
-    wait_for("a durable frame", || async {
-        (cluster.member(member).status().log_syncs > 0).then_some(())
+    // A single lost frame would be repaired.
+    wait_for("two durable frames", || async {
+        write_to_leader(&cluster, "k", "v").await;
+        (cluster.member(member).status().log_syncs > 1).then_some(())
     })
     .await;
     cluster.end(member).await;

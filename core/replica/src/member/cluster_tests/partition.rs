@@ -40,6 +40,8 @@ async fn an_isolated_member_does_not_raise_the_term() {
     let leader = cluster.leader().await;
     let term = cluster.member(leader).term();
     let follower = (leader + 1) % 3;
+    // A new follower has no membership while the leader replaces its first entry, and would not campaign.
+    write(cluster.member(follower), "k", "v").await;
     // A follower uses the Raft connection only to request votes.
     let unanswered = || {
         let peers = cluster.member(follower).stats().peers();

@@ -6,6 +6,7 @@ mod prefixes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use cfgstore_replica::Stall;
 use cfgstore_store::{AlarmKind, ChangeFilter, KeyRange, State};
 
 use crate::context::Context;
@@ -26,6 +27,14 @@ impl Collector for Context {
             status.no_space || state.has_alarm(AlarmKind::NoSpace) || state.has_alarm(AlarmKind::DiskFull);
         samples.add(&catalog::ALARM, &["nospace"], no_space);
         samples.add(&catalog::ALARM, &["corrupt"], state.has_alarm(AlarmKind::Corrupt));
+        let stall = self.member.check_progress();
+        for (name, kind) in [
+            ("disk", Stall::Disk),
+            ("lag", Stall::Lag),
+            ("replication", Stall::Replication),
+        ] {
+            samples.add(&catalog::STALLED, &[name], stall == Some(kind));
+        }
         samples.add(
             &catalog::DISK,
             &["checkpoint"],

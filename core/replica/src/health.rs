@@ -1,0 +1,174 @@
+//! Decides whether this member makes progress. Heartbeats cannot show that, because they are small and need no disk.
+//!
+//! Everything that depends on a member's health asks this module: the age of mirrors, the refusals that send clients
+//! to another member, the leader's resignation, and the status.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::watch;
+
+use crate::MemberConfig;
+use crate::leadership::Leadership;
+use crate::membership::lead::Coordinator;
+use crate::space::LogSpace;
+
+/// The number of samples within the limit. Counting them keeps a pause of the process from looking like a stall.
+const SAMPLES: usize = 10;
+
+/// Work that has been waiting for five election timeouts, and at least 5 s.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stall {
+    /// A write to the log has not returned.
+    #[error("its disk does not complete writes")]
+    Disk,
+    /// The member has not applied what the leader has committed.
+    #[error("it lags behind the leader")]
+    Lag,
+    /// The member leads, but no majority has stored its entries.
+    #[error("it leads, but cannot replicate to a majority")]
+    Replication,
+}
+
+/// Log indexes at one moment.
+#[derive(Clone, Copy)]
+struct Sample {
+    /// The leader's commit index, which heartbeats carry.
+    committed: u64,
+    /// The end of the log if this member leads, otherwise 0.
+    proposed: u64,
+}
+
+pub(crate) struct Health {
+    leadership: Leadership,
+    space: LogSpace,
+    applied: watch::Receiver<u64>,
+    limit: Duration,
+    /// Oldest first. It is empty while there is no leader.
+    samples: Mutex<VecDeque<Sample>>,
+    /// Whether the last sample showed a stall. It keeps locks off the path of a write.
+    was_stalled: AtomicBool,
+    wants_probe: AtomicBool,
+}
+
+impl Health {
+    pub(crate) fn new(
+        config: &MemberConfig,
+        leadership: Leadership,
+        space: LogSpace,
+        applied: watch::Receiver<u64>,
+    ) -> Arc<Health> {
+        Arc::new(Health {
+            leadership,
+            space,
+            applied,
+            limit: Duration::from_millis(5 * config.election_timeout_min_ms.max(1_000)),
+            samples: Mutex::default(),
+            was_stalled: AtomicBool::new(false),
+            wants_probe: AtomicBool::new(false),
+        })
+    }
+
+    fn sample(&self) -> Sample {
+        let receiver = self.leadership.raft().metrics();
+        let metrics = receiver.borrow_watched();
+        let leads = metrics.current_leader == Some(metrics.id);
+        Sample {
+            committed: metrics.cluster_committed.map_or(0, |log_id| log_id.index),
+            proposed: metrics.last_log_index.filter(|_| leads).unwrap_or(0),
+        }
+    }
+
+    /// Returns the sample that is as old as the limit.
+    fn overdue(&self) -> Option<Sample> {
+        let samples = self.samples.lock().ignore_poison();
+        samples.front().copied().filter(|_| samples.len() > SAMPLES)
+    }
+
+    fn has_applied(&self, sample: Sample) -> bool {
+        *self.applied.borrow() >= sample.committed
+    }
+
+    /// See [`Member::is_current`](crate::Member::is_current). A member that has just found a leader gets no grace
+    /// period, because it may have been away for hours.
+    pub(crate) fn is_current(&self) -> bool {
+        let oldest = self.samples.lock().ignore_poison().front().copied();
+        match self.leadership.present() {
+            None => false,
+            Some(id) if id == self.leadership.own_id() => !self.has(Stall::Lag),
+            Some(_) => self.has_applied(oldest.unwrap_or_else(|| self.sample())),
+        }
+    }
+
+    fn has(&self, stall: Stall) -> bool {
+        match stall {
+            // A full disk has its own alarm.
+            Stall::Disk => self.space.log.writer().busy_for() >= self.limit && !self.space.is_full(),
+            Stall::Lag => self.overdue().is_some_and(|then| !self.has_applied(then)),
+            Stall::Replication => self.overdue().is_some_and(|then| {
+                let now = self.sample();
+                now.committed < then.proposed.min(now.proposed)
+            }),
+        }
+    }
+
+    /// Returns whether the member has this stall. It is cheap enough for every request.
+    pub(crate) fn is_stalled_by(&self, stall: Stall) -> bool {
+        self.was_stalled.load(Relaxed) && self.has(stall)
+    }
+
+    fn stall(&self) -> Option<Stall> {
+        let causes_first = [Stall::Disk, Stall::Lag, Stall::Replication];
+        causes_first.into_iter().find(|stall| self.has(*stall))
+    }
+
+    /// See [`Member::check_progress`](crate::Member::check_progress).
+    pub(crate) fn check(&self) -> Option<Stall> {
+        self.wants_probe.store(true, Relaxed);
+        self.stall()
+    }
+
+    fn record_sample(&self) {
+        let sample = self.leadership.present().map(|_| self.sample());
+        let mut samples = self.samples.lock().ignore_poison();
+        if sample.is_none() {
+            samples.clear();
+        } else if samples.len() > SAMPLES {
+            samples.pop_front();
+        }
+        samples.extend(sample);
+    }
+
+    /// Takes the samples, and ends this member's leadership if the others would do better. Runs as a task.
+    pub(crate) async fn run(self: Arc<Self>, lead: Coordinator) {
+        let (mut before, mut repeats) = (None, 0);
+        loop {
+            tokio::time::sleep(self.limit / SAMPLES as u32).await;
+            if self.wants_probe.swap(false, Relaxed) {
+                self.space.log.writer().probe();
+            }
+            self.record_sample();
+            let stall = self.stall();
+            self.was_stalled.store(stall.is_some(), Relaxed);
+            if std::mem::replace(&mut before, stall) != stall {
+                repeats = 0;
+                match stall {
+                    Some(stall) => tracing::warn!("this member is stalled: {stall}"),
+                    None => tracing::info!("this member is no longer stalled"),
+                }
+            }
+            repeats += 1;
+            match stall {
+                _ if repeats < SAMPLES / 2 => {}
+                // If the others do not commit either, their disks are no faster.
+                Some(Stall::Disk) if !self.has(Stall::Replication) => lead.hand_over().await,
+                Some(Stall::Replication) => lead.step_down_if_links_fail(2 * self.limit).await,
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads the end of the log before Raft runs, for the rare starts that depend on its contents.
+
+use cfgstore_store::Store;
+use openraft::EntryPayload;
+
+use crate::error::OpenError;
+use crate::position::Position;
+use crate::raft::codec;
+use crate::raft::log_store::decode_entry;
+use crate::raft::types::{Entry, StoredMembership, batches};
+use crate::wal::index::next_index;
+use crate::wal::log::Log;
+
+fn for_each_entry(log: &Log, after: &Position, mut visit: impl FnMut(Entry)) -> Result<(), OpenError> {
+    let failed = || OpenError::io("read the log in", &log.settings.dir);
+    let (mut next, end) = (next_index(after.log_id), next_index(log.state.last));
+    while next < end {
+        for raw in log.index.read_some(next, end, u64::MAX).map_err(failed())? {
+            visit(decode_entry(raw).map_err(failed())?);
+            next += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the newest membership, if it has a voter other than this member.
+pub(super) fn shared_membership(
+    log: &Log,
+    position: &Position,
+) -> Result<Option<StoredMembership>, OpenError> {
+    let mut newest = StoredMembership::clone(&position.membership);
+    for_each_entry(log, position, |entry| {
+        if let EntryPayload::Membership(membership) = entry.payload {
+            newest = StoredMembership::new(Some(entry.log_id), membership);
+        }
+    })?;
+    let is_shared = newest.voter_ids().any(|id| id != log.settings.owner.member_id);
+    Ok(is_shared.then_some(newest))
+}
+
+/// Applies all entries after `position`, whether or not they are committed.
+pub(super) fn apply_rest(log: &Log, position: &Position, store: &mut Store) -> Result<(), OpenError> {
+    for_each_entry(log, position, |entry| {
+        for batch in batches(&entry) {
+            let time_unix_ms = batch.0.time_unix_ms;
+            if batch.0.summary.commands == 0 {
+                store.pass_time(time_unix_ms);
+            }
+            codec::for_each_command(batch, |caller, command| {
+                drop(store.apply(time_unix_ms, caller, command))
+            });
+        }
+    })
+}

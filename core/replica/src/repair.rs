@@ -1,0 +1,133 @@
+//! Keeps a member that may have lost an acknowledged log record from voting as if it never had it.
+//!
+//! The member moves to a term far beyond any vote that it may have forgotten, so it follows only a leader that is
+//! elected afterwards. Until it is repaired, it supports a candidate, itself included, only if that candidate's log
+//!
+//! - has an entry of such a leader, who had all committed entries; or
+//! - is at least as new as those of all other voters, one of which has each committed entry.
+//!
+//! The second rule lets a cluster recover in which no majority is undamaged. The member is repaired once its own log
+//! meets either rule. Until then, the empty file `repair-TERM` preserves the restriction across restarts.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use cfgstore_common::IgnorePoison;
+use openraft::raft::VoteRequest;
+
+use crate::disk::{Disk, write_file_atomically};
+use crate::peer::link::Peers;
+use crate::raft::log_store::LogStore;
+use crate::raft::types::{CommittedLeaderId, LogId, Raft, Vote};
+use crate::wal::format::{self, Record};
+use crate::wal::log::Log;
+use crate::{failover, platform};
+
+const PREFIX: &str = "repair-";
+/// Pre-votes keep terms from growing without an election, so a member misses far fewer than this.
+const SKIPPED_TERMS: u64 = 10_000;
+
+/// Returns a term beyond any in which the member may have voted.
+pub(crate) fn safe_term(log: &Log) -> u64 {
+    let voted = log.state.vote.map(|vote| vote.term);
+    voted.max(log.state.last.map(|last| last.term)).unwrap_or(0) + SKIPPED_TERMS
+}
+
+/// Durably moves the member to `term`, unless it has reached it.
+pub(crate) fn enter_term(log: &mut Log, term: u64) -> io::Result<()> {
+    if log.state.vote.is_some_and(|vote| vote.term >= term) {
+        return Ok(());
+    }
+    log.commit_without_writer(&[Record::Vote(format::Vote {
+        term,
+        member: log.settings.owner.member_id,
+        committed: false,
+    })])
+}
+
+/// Records the need for a repair. This must precede anything that erases the evidence.
+pub(crate) fn begin(log: &Log, data_dir: &Path) -> io::Result<()> {
+    let name = format!("{PREFIX}{}", safe_term(log));
+    write_file_atomically(&*log.settings.disk, data_dir, &name, &[])
+}
+
+/// The restriction of this member's vote. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Repair {
+    disk: Arc<dyn Disk>,
+    files: Vec<PathBuf>,
+    /// The entry that a candidate's log must reach.
+    required: Arc<Mutex<Option<LogId>>>,
+}
+
+impl Repair {
+    /// Continues the repair that has begun, if there is one.
+    pub(crate) fn resume(log: &mut Log, data_dir: &Path) -> io::Result<Repair> {
+        let disk = log.settings.disk.clone();
+        let (mut files, mut required) = (Vec::new(), None);
+        for name in disk.list(data_dir)? {
+            if let Some(Ok(term)) = name.strip_prefix(PREFIX).map(str::parse) {
+                enter_term(log, term)?;
+                required = required.max(Some(LogId::new(CommittedLeaderId { term, node_id: 0 }, 0)));
+                files.push(data_dir.join(name));
+            }
+        }
+        let required = Arc::new(Mutex::new(required));
+        Ok(Repair {
+            disk,
+            files,
+            required,
+        })
+    }
+
+    /// Returns whether this member may support a candidate whose log ends with `last`.
+    pub(crate) fn allows(&self, last: Option<LogId>) -> bool {
+        last >= *self.required.lock().ignore_poison()
+    }
+
+    /// Waits until the log is repaired, and lifts the restriction. Runs as a task.
+    pub(crate) async fn run(self, raft: Raft, peers: Peers, log: LogStore, interval: Duration) {
+        if self.files.is_empty() {
+            return;
+        }
+        tracing::warn!(
+            "this member may have lost an acknowledged write to log damage; it does not vote until a leader has \
+             repaired its log or all other members have responded"
+        );
+        loop {
+            let view = raft.with_raft_state(|state| {
+                let membership = state.membership_state.effective().membership();
+                (state.log_ids.last().copied(), membership.clone())
+            });
+            let Ok((last, membership)) = view.await else {
+                return;
+            };
+            if self.allows(last) {
+                break;
+            }
+            // A pre-vote changes nothing, and its response names the end of the log.
+            let request = VoteRequest::new(Vote::new(0, peers.own_id()), None);
+            let mut ends = Vec::new();
+            for id in membership.voter_ids().filter(|id| *id != peers.own_id()) {
+                let peer = peers.peer(id, membership.get_node(&id));
+                let response = failover::pre_vote(&peers, &peer, &request, interval).await;
+                ends.push(response.map(|response| response.last_log_id));
+            }
+            if ends.iter().all(Option::is_some) {
+                let mut required = self.required.lock().ignore_poison();
+                *required = (*required).min(ends.into_iter().flatten().flatten().max());
+            }
+            tokio::time::sleep(interval).await;
+        }
+        if log.submit_and_wait(Vec::new()).await.is_err() {
+            return;
+        }
+        *self.required.lock().ignore_poison() = None;
+        tracing::info!("the log is repaired, and this member votes again");
+        // A file that remains only makes the next start repeat the check.
+        let _ =
+            platform::blocking(move || self.files.iter().try_for_each(|file| self.disk.remove(file))).await;
+    }
+}
