@@ -69,6 +69,7 @@
    <file name="core/cli/src/commands/change/edit.rs" role="src"/>
    <file name="core/cli/src/commands/change/editor.rs" role="src"/>
    <file name="core/cli/src/commands/change/exec.rs" role="src"/>
+   <file name="core/cli/src/commands/change/host_copy.rs" role="src"/>
    <file name="core/cli/src/commands/change/merge.rs" role="src"/>
    <file name="core/cli/src/commands/change/text.rs" role="src"/>
    <file name="core/cli/src/commands/change/variables.rs" role="src"/>
@@ -110,6 +111,7 @@
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/values.rs" role="src"/>
    <file name="core/cli/src/commands/keys.rs" role="src"/>
+   <file name="core/cli/src/commands/keys/check.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
    <file name="core/cli/src/commands/migrate.rs" role="src"/>
@@ -123,10 +125,7 @@
    <file name="core/cli/src/commands/operate/endpoint.rs" role="src"/>
    <file name="core/cli/src/commands/operate/lease.rs" role="src"/>
    <file name="core/cli/src/commands/promote.rs" role="src"/>
-   <file name="core/cli/src/commands/promote/names.rs" role="src"/>
-   <file name="core/cli/src/commands/promote/plan.rs" role="src"/>
    <file name="core/cli/src/commands/promote/report.rs" role="src"/>
-   <file name="core/cli/src/commands/promote/rows.rs" role="src"/>
    <file name="core/cli/src/commands/promote/sides.rs" role="src"/>
    <file name="core/cli/src/commands/protect.rs" role="src"/>
    <file name="core/cli/src/commands/releases.rs" role="src"/>
@@ -138,6 +137,7 @@
    <file name="core/cli/src/commands/services/stored.rs" role="src"/>
    <file name="core/cli/src/commands/services/text.rs" role="src"/>
    <file name="core/cli/src/commands/snapshot.rs" role="src"/>
+   <file name="core/cli/src/commands/status.rs" role="src"/>
    <file name="core/cli/src/commands/stop.rs" role="src"/>
    <file name="core/cli/src/commands/tls.rs" role="src"/>
    <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
@@ -186,10 +186,13 @@
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
+   <file name="core/cli/src/views/mistakes.rs" role="src"/>
    <file name="core/cli/src/views/mod.rs" role="src"/>
    <file name="core/cli/src/views/paths.rs" role="src"/>
    <file name="core/cli/src/views/proposal.rs" role="src"/>
    <file name="core/cli/src/views/rules.rs" role="src"/>
+   <file name="core/cli/src/views/sealed.rs" role="src"/>
+   <file name="core/cli/src/views/secrets.rs" role="src"/>
    <file name="core/cli/src/views/show.rs" role="src"/>
    <file name="core/cli/src/views/wait.rs" role="src"/>
    <file name="core/client/Cargo.toml" role="src"/>
@@ -340,6 +343,7 @@
    <file name="core/console/build.rs" role="src"/>
    <file name="core/console/page/.gitignore" role="src"/>
    <file name="core/console/src/calls.rs" role="src"/>
+   <file name="core/console/src/compare.rs" role="src"/>
    <file name="core/console/src/flags.rs" role="src"/>
    <file name="core/console/src/guard.rs" role="src"/>
    <file name="core/console/src/lib.rs" role="src"/>
@@ -372,6 +376,7 @@
    <file name="core/console/web/src/screens/access/authentication.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/directory.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/access/names.ts" role="src"/>
    <file name="core/console/web/src/screens/access/own-rights.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/password.tsx" role="src"/>
    <file name="core/console/web/src/screens/access/role-select.tsx" role="src"/>
@@ -394,6 +399,7 @@
    <file name="core/console/web/src/screens/changes/draft-entry.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/draft.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/invalid-flags.ts" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/schedule-dialog.tsx" role="src"/>
@@ -413,9 +419,7 @@
    <file name="core/console/web/src/screens/cluster/pools.tsx" role="src"/>
    <file name="core/console/web/src/screens/compare/compare.css" role="src"/>
    <file name="core/console/web/src/screens/compare/comparison.ts" role="src"/>
-   <file name="core/console/web/src/screens/compare/differences.ts" role="src"/>
    <file name="core/console/web/src/screens/compare/index.tsx" role="src"/>
-   <file name="core/console/web/src/screens/compare/rows.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/ask.ts" role="src"/>
    <file name="core/console/web/src/screens/flags/editor.tsx" role="src"/>
    <file name="core/console/web/src/screens/flags/fields.tsx" role="src"/>
@@ -690,6 +694,7 @@
    <file name="core/etcd-snapshot/src/load.rs" role="src"/>
    <file name="core/etcd-snapshot/src/save.rs" role="src"/>
    <file name="core/flags/Cargo.toml" role="src"/>
+   <file name="core/flags/src/audience.rs" role="src"/>
    <file name="core/flags/src/bucket.rs" role="src"/>
    <file name="core/flags/src/condition.rs" role="src"/>
    <file name="core/flags/src/context.rs" role="src"/>
@@ -697,10 +702,12 @@
    <file name="core/flags/src/flag.rs" role="src"/>
    <file name="core/flags/src/form.rs" role="src"/>
    <file name="core/flags/src/lib.rs" role="src"/>
+   <file name="core/flags/src/operand.rs" role="src"/>
    <file name="core/flags/src/operators.rs" role="src"/>
    <file name="core/flags/src/outcome.rs" role="src"/>
    <file name="core/flags/src/rule.rs" role="src"/>
    <file name="core/flags/src/value.rs" role="src"/>
+   <file name="core/flags/src/warnings.rs" role="src"/>
    <file name="core/gateway/Cargo.toml" role="src"/>
    <file name="core/gateway/src/codec.rs" role="src"/>
    <file name="core/gateway/src/discard.rs" role="src"/>
@@ -717,6 +724,7 @@
    <file name="core/http/src/lib.rs" role="src"/>
    <file name="core/http/src/observe.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
+   <file name="core/local/src/breaker.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
@@ -729,6 +737,7 @@
    <file name="core/local/src/services/tracker.rs" role="src"/>
    <file name="core/local/src/source.rs" role="src"/>
    <file name="core/local/src/source/follow.rs" role="src"/>
+   <file name="core/local/src/source/outage.rs" role="src"/>
    <file name="core/local/src/store.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
@@ -800,6 +809,7 @@
    <file name="core/notify/src/validate.rs" role="src"/>
    <file name="core/notify/src/webhook.rs" role="src"/>
    <file name="core/oidc/Cargo.toml" role="src"/>
+   <file name="core/oidc/src/claims.rs" role="src"/>
    <file name="core/oidc/src/discovery.rs" role="src"/>
    <file name="core/oidc/src/error.rs" role="src"/>
    <file name="core/oidc/src/http.rs" role="src"/>
@@ -808,6 +818,7 @@
    <file name="core/oidc/src/provider.rs" role="src"/>
    <file name="core/os/Cargo.toml" role="src"/>
    <file name="core/os/src/accounts.rs" role="src"/>
+   <file name="core/os/src/durable.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
    <file name="core/os/src/lib.rs" role="src"/>
    <file name="core/os/src/poll.rs" role="src"/>
@@ -818,6 +829,8 @@
    <file name="core/paths/src/layers.rs" role="src"/>
    <file name="core/paths/src/lib.rs" role="src"/>
    <file name="core/paths/src/path.rs" role="src"/>
+   <file name="core/paths/src/prefix.rs" role="src"/>
+   <file name="core/paths/src/sealed.rs" role="src"/>
    <file name="core/paths/src/tree.rs" role="src"/>
    <file name="core/process/Cargo.toml" role="src"/>
    <file name="core/process/src/child.rs" role="src"/>
@@ -825,6 +838,13 @@
    <file name="core/process/src/manuals.rs" role="src"/>
    <file name="core/process/src/signal.rs" role="src"/>
    <file name="core/process/src/version.rs" role="src"/>
+   <file name="core/promotion/Cargo.toml" role="src"/>
+   <file name="core/promotion/src/error.rs" role="src"/>
+   <file name="core/promotion/src/lib.rs" role="src"/>
+   <file name="core/promotion/src/names.rs" role="src"/>
+   <file name="core/promotion/src/plan.rs" role="src"/>
+   <file name="core/promotion/src/rows.rs" role="src"/>
+   <file name="core/promotion/src/sides.rs" role="src"/>
    <file name="core/proto/Cargo.toml" role="src"/>
    <file name="core/proto/build.rs" role="src"/>
    <file name="core/proto/proto/auth.proto" role="src"/>
@@ -884,6 +904,7 @@
    <file name="core/replica/src/error.rs" role="src"/>
    <file name="core/replica/src/failover.rs" role="src"/>
    <file name="core/replica/src/fatal.rs" role="src"/>
+   <file name="core/replica/src/health.rs" role="src"/>
    <file name="core/replica/src/identity.rs" role="src"/>
    <file name="core/replica/src/initial_cluster.rs" role="src"/>
    <file name="core/replica/src/leadership.rs" role="src"/>
@@ -906,6 +927,7 @@
    <file name="core/replica/src/open/force_new.rs" role="src"/>
    <file name="core/replica/src/open/monitor.rs" role="src"/>
    <file name="core/replica/src/open/recover.rs" role="src"/>
+   <file name="core/replica/src/open/replay.rs" role="src"/>
    <file name="core/replica/src/open/restart.rs" role="src"/>
    <file name="core/replica/src/peer/accept.rs" role="src"/>
    <file name="core/replica/src/peer/convert.rs" role="src"/>
@@ -940,6 +962,7 @@
    <file name="core/replica/src/raft/summary.rs" role="src"/>
    <file name="core/replica/src/raft/types.rs" role="src"/>
    <file name="core/replica/src/raft_thread.rs" role="src"/>
+   <file name="core/replica/src/repair.rs" role="src"/>
    <file name="core/replica/src/restore.rs" role="src"/>
    <file name="core/replica/src/simulation/checks.rs" role="src"/>
    <file name="core/replica/src/simulation/checks/clients.rs" role="src"/>
@@ -952,6 +975,7 @@
    <file name="core/replica/src/simulation/host.rs" role="src"/>
    <file name="core/replica/src/simulation/mod.rs" role="src"/>
    <file name="core/replica/src/simulation/network.rs" role="src"/>
+   <file name="core/replica/src/simulation/partial_failures.rs" role="src"/>
    <file name="core/replica/src/simulation/readers.rs" role="src"/>
    <file name="core/replica/src/simulation/release_scenarios.rs" role="src"/>
    <file name="core/replica/src/simulation/releases.rs" role="src"/>
@@ -1121,6 +1145,7 @@
    <file name="core/server/src/features/schedules/task.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
+   <file name="core/server/src/features/sign_on/names.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -1478,6 +1503,7 @@
    <file name="php-ext/src/read/services.rs" role="src"/>
    <file name="php-ext/src/read/slots.rs" role="src"/>
    <file name="php-ext/src/read/store.rs" role="src"/>
+   <file name="php-ext/src/read/stringables.rs" role="src"/>
    <file name="php-ext/src/read/sweep.rs" role="src"/>
    <file name="php-ext/src/read/value.rs" role="src"/>
    <file name="php-ext/src/read/version.rs" role="src"/>
