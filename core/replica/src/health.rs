@@ -96,11 +96,18 @@ impl Health {
     /// See [`Member::is_current`](crate::Member::is_current). A member that has just found a leader gets no grace
     /// period, because it may have been away for hours.
     pub(crate) fn is_current(&self) -> bool {
-        let oldest = self.samples.lock().ignore_poison().front().copied();
         match self.leadership.present() {
             None => false,
             Some(id) if id == self.leadership.own_id() => !self.has(Stall::Lag),
-            Some(_) => self.has_applied(oldest.unwrap_or_else(|| self.sample())),
+            Some(_) => {
+                let now = self.sample();
+                let mut samples = self.samples.lock().ignore_poison();
+                // Under constant writes, the member would never reach a target that moves.
+                if samples.is_empty() {
+                    samples.push_back(now);
+                }
+                self.has_applied(samples[0])
+            }
         }
     }
 
@@ -164,8 +171,10 @@ impl Health {
             repeats += 1;
             match stall {
                 _ if repeats < SAMPLES / 2 => {}
-                // If the others do not commit either, their disks are no faster.
-                Some(Stall::Disk) if !self.has(Stall::Replication) => lead.hand_over().await,
+                // Only a commit without this member proves that the others' disks work.
+                Some(Stall::Disk) if !self.space.log.is_durable(self.sample().committed) => {
+                    lead.hand_over().await
+                }
                 Some(Stall::Replication) => lead.step_down_if_links_fail(2 * self.limit).await,
                 _ => {}
             }

@@ -26,7 +26,8 @@ use crate::wal::log::Log;
 use crate::{failover, platform};
 
 const PREFIX: &str = "repair-";
-/// Pre-votes keep terms from growing without an election, so a member misses far fewer than this.
+/// Pre-votes keep terms from growing without an election, so a member misses far fewer than this. The exception is a
+/// lost vote in the very election that another member's repair has caused.
 const SKIPPED_TERMS: u64 = 10_000;
 
 /// Returns a term beyond any in which the member may have voted.

@@ -153,7 +153,7 @@ impl Connections {
     /// Moves to another member if that of an idle shared connection has died, hangs or is not current. A write that
     /// found this out could not be repeated. Pings would cost idle members work, and etcd forbids them without a call.
     pub async fn test_shared(&self, deadline: Instant) {
-        let is_due = |shared: &Connection| shared.idle_for() >= TEST_AFTER && self.endpoints().len() > 1;
+        let is_due = |shared: &Connection| shared.idle_for() >= TEST_AFTER && !shared.endpoint().is_unix();
         let Some(connection) = self.ready_shared().filter(is_due) else {
             return;
         };

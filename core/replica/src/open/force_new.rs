@@ -40,15 +40,13 @@ pub(super) fn force(config: &MemberConfig, recovered: &mut Recovered) -> Result<
         position,
         ..
     } = recovered;
-    let applied = recovered.maintenance.progress.applied;
+    let applied = recovered.maintenance.progress.applied.take();
     // A snapshot from a leader may be ahead of the log.
     let last = std::cmp::max_by_key(position.log_id, log.state.last, |log_id| next_index(*log_id));
     if next_index(applied) > next_index(last) {
-        // No other member is left to supply the missing entries.
-        return Err(OpenError::LogTooShort {
-            applied_index: applied.map_or(0, |log_id| log_id.index),
-            last_index: last.map_or(0, |log_id| log_id.index),
-        });
+        tracing::warn!(
+            "the log lacks the last writes that this member applied, and no other member can supply them"
+        );
     }
     let own_id = identity.owner.member_id;
     let term = log.state.vote.map_or(0, |vote| vote.term);

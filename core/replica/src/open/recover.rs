@@ -67,11 +67,14 @@ pub(super) fn recover(
     let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log, lock)
         .map_err(|error| defects.gap.take().unwrap_or(error))?;
     let repair = check_end(config, &mut log, &defects, &position, &maintenance)?;
-    if let Some(OpenError::LogDamaged(damage)) = defects.gap {
+    let is_ahead = next_index(position.log_id) > next_index(log.state.last);
+    if defects.gap.is_some() || defects.cut.is_some() && is_ahead {
         // The state may come from the checkpoint, which must never be the only copy.
         snapshots.write(&position).map_err(OpenError::snapshot)?;
         log.commit_without_writer(position.log_id.map(Record::Purge).as_slice())
             .map_err(OpenError::io("write the log in", &config.data_dir))?;
+    }
+    if let Some(OpenError::LogDamaged(damage)) = defects.gap {
         tracing::warn!(
             "{damage}. Nothing is lost, because a snapshot covers that part of the log; check the disk"
         );
@@ -112,14 +115,19 @@ fn check_end(
     let members = position.membership.membership();
     let alone = members.nodes().count() == 1 && members.get_node(&start.owner.member_id).is_some();
     let applied = position.log_id.max(start.progress.applied);
-    if alone && !needs_repair && next_index(applied) > next_index(log.state.last) {
+    // A sole voter loses nothing with its last frame if its state or the rest of its log has all that it applied.
+    let kept = next_index(position.log_id).max(next_index(log.state.last));
+    let is_redundant =
+        !needs_repair && lost_frames == 1 && defects.cut.is_some() && next_index(applied) <= kept;
+    let may_lose_frame = needs_repair || is_redundant;
+    if alone && !may_lose_frame && next_index(applied) > next_index(log.state.last) {
         return Err(OpenError::LogTooShort {
             applied_index: applied.map_or(0, |log_id| log_id.index),
             last_index: log.state.last.map_or(0, |log_id| log_id.index),
         });
     }
     // More than one lost frame suggests an old copy of the directory, whose membership cannot be trusted.
-    if lost_frames > u64::from(needs_repair) {
+    if lost_frames > u64::from(may_lose_frame) {
         return Err(OpenError::LogEndLost {
             directory: log.settings.dir.clone(),
             found_frames: log.next_sequence - 1,
@@ -132,6 +140,9 @@ fn check_end(
     if let Some(cut) = &defects.cut {
         cut.erase(log)?;
         let what = match is_damaged {
+            true if is_redundant => {
+                "a damaged write at the end of the log, which is not needed; check the disk"
+            }
             true => "a damaged write at the end of the log, which may have been acknowledged; check the disk",
             false => "an incomplete write at the end of the log",
         };

@@ -66,7 +66,9 @@ pub(crate) fn load(
         found: Vec::new(),
         newer_checkpoint: None,
     };
-    if search.prefers_snapshot(config.checkpoint_max_bytes)
+    // The checkpoint may have what a damaged last frame held.
+    if search.start.progress.next_frame <= log.next_sequence
+        && search.prefers_snapshot(config.checkpoint_max_bytes)
         && let Some((store, position)) = search.newest_snapshot()
     {
         search.start.skipped_checkpoint = true;

@@ -138,6 +138,11 @@ impl LogStore {
         &self.writer
     }
 
+    /// Returns whether the entry at `index` is on this member's disk.
+    pub(crate) fn is_durable(&self, index: u64) -> bool {
+        index < self.lock().durable_next
+    }
+
     /// Returns whether any entry has been purged.
     pub(crate) fn is_purged(&self) -> bool {
         self.lock().state.purged.is_some()

@@ -123,8 +123,8 @@ pub(crate) fn read(settings: LogSettings) -> Result<(Log, Defects), OpenError> {
         read_file_into(&*file, &mut bytes).map_err(OpenError::io("read", &path))?;
         let is_last = position + 1 == ids.len();
         let header = match replay.header(&path, *id, &bytes) {
-            Err(error @ OpenError::LogDamaged(_)) if !is_last => {
-                replay.skip(error);
+            Err(OpenError::LogDamaged(_) | OpenError::Foreign { .. }) if !is_last => {
+                replay.skip(damaged(&path, 0, "a valid segment header that continues the log"));
                 // Nothing reads the file, but a purge must remove it.
                 replay.index.lock().add_file(*id, SegmentFile { file, salt: 0 });
                 continue;

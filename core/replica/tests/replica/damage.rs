@@ -169,8 +169,8 @@ async fn without_checkpoint_and_snapshots_a_purged_log_is_refused() {
 async fn log_damage_that_the_saved_state_covers_costs_no_data() {
     for is_purged in [false, true] {
         let (dir, expected) = with_two_segments(is_purged).await;
-        // The places are the segment's header, its first frame, and the whole file.
-        for offset in [Some(40), Some(524), None] {
+        // The places are the segment's magic, its header, its first frame, and the whole file.
+        for offset in [Some(0), Some(40), Some(524), None] {
             let data = dir.path().join(format!("{offset:?}"));
             copy(&dir.path().join("data"), &data);
             let oldest = &files(&data.join("wal"), ".wal")[0];
@@ -199,6 +199,31 @@ async fn a_damaged_log_is_refused_with_its_location_and_recovery_advice() {
     };
     assert_eq!(damage.file, segments[0]);
     assert!(error.to_string().contains("docs/wal-format.md"), "{error}");
+}
+
+#[tokio::test]
+async fn a_single_store_needs_another_copy_of_a_damaged_last_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, bare) = (dir.path().join("data"), dir.path().join("bare"));
+    let member = Member::open(small(&data)).await.unwrap();
+    member.ready().await;
+    apply(&member, put("last", "value")).await;
+    let expected = dump(&member.state());
+    member.shutdown().await.unwrap();
+    let log = files(&data.join("wal"), ".wal").pop().unwrap();
+    let last = fs::read(&log)
+        .unwrap()
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .unwrap();
+    flip(&log, last as u64);
+    copy(&data, &bare);
+    assert!(open(&data).await.unwrap() == expected);
+
+    fs::remove_dir_all(bare.join("checkpoint")).unwrap();
+    let before = contents(&bare.join("wal"));
+    assert!(matches!(refusal(&bare).await, OpenError::LogEndLost { .. }));
+    assert!(contents(&bare.join("wal")) == before);
 }
 
 #[tokio::test]

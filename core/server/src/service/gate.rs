@@ -142,8 +142,7 @@ impl Backend for Gate {
                 return Err(errors::not_for_learners());
             }
             let wants_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");
-            // A leader whose entries do not arrive is of no use to the caller.
-            if wants_leader && !ctx.member.is_current() {
+            if wants_leader && !ctx.member.is_current() && !Box::pin(catches_up(ctx)).await {
                 return Err(errors::no_leader());
             }
             // The rare steps are boxed, which keeps this future small.
@@ -195,6 +194,12 @@ impl Backend for Gate {
             ))
         })
     }
+}
+
+/// Waits briefly for a member that has just found its leader. A leader whose entries do not arrive is of no use.
+async fn catches_up(ctx: &Context) -> bool {
+    let limit = std::time::Duration::from_millis(ctx.config.election_timeout_ms);
+    ctx.member.has_leader() && matches!(timeout(limit, ctx.linearizable()).await, Ok(Ok(())))
 }
 
 /// Audits a call when its service responds, or else when it is dropped: a command may be applied although its
