@@ -344,7 +344,7 @@ impl Follower {
         // The leader continues with the log, and resends the snapshot if necessary.
         let next = self.leader.log_id(new + 1);
         let mut response = self.leader.append(&member, last, new + 1..=new + 1, next).await;
-        if !response.is_ok() {
+        if response.is_err() {
             assert_eq!(found, OLD, "{context}: {response:?}");
             let sent = self.leader.send(&member, last).await;
             sent.unwrap_or_else(|status| panic!("{context}: {status}"));
