@@ -63,6 +63,15 @@ groups:
       summary: A member has no leader and accepts no writes.
       description: Check with `cfgctl endpoint status` whether a majority of the members is running. See CfgstoreNoLeader
         in docs/monitoring.md.
+  - alert: CfgstoreStalled
+    expr: max without (kind) (cfgstore_stalled) == 1
+    for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: A member responds, but its disk or its replication makes no progress.
+      description: Run `cfgctl doctor`, and check that member's disk and the MTU of its network. See CfgstoreStalled
+        in docs/monitoring.md.
   - alert: CfgstoreQuotaLow
     expr: etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.8 and on (job, instance)
       cfgstore_build_info
