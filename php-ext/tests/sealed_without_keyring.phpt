@@ -17,6 +17,7 @@ $reads = [
     fn () => $cfg->get('sealed/db.port', 0), fn () => $cfg->has('sealed/db.port'), fn () => $cfg['sealed/db.port'] ?? 0,
     fn () => $cfg->view()->getInt('sealed/db.port', 0), fn () => $cfg->getString('sealed/db', ''),
     fn () => $over->get('db.port'), fn () => $under->get('db.password', ''), fn () => $under->get('db.tls'),
+    fn () => $cfg->put('sealed/db', $cfg->get('sealed/db') + ['user' => 'x']),
 ];
 foreach ($reads as $number => $read) {
     foreach ([failure($read), failure($read)] as $result) {

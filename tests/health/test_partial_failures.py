@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from harness import eventually, run
+from harness import eventually, free_port, run
 
 GET = 'try { echo (new Cfgstore\\Client())->get("/k"); } catch (Throwable $e) { echo $e::class; }'
 STRICT = "cfgstore.on_stale=throw", "cfgstore.stale_after=3"
@@ -72,6 +72,8 @@ def test_the_first_write_after_a_member_froze_succeeds(world):
     time.sleep(1.1)  # A connection that has just been used is not tested.
     agent.ctl("put", "/k", "2")
     assert cluster[1].ctl("get", "/k").strip() == "2"
+    run(agent.build / "cfgctl", f"--endpoints={cluster.endpoints}", "--timeout=20", "del", "/k")
+    eventually(lambda: agent.php(GET) == "")
 
 
 def test_a_host_that_cannot_receive_a_change_stays_stale_although_it_reconnects(world):
@@ -110,7 +112,7 @@ def test_a_host_that_cannot_receive_a_change_stays_stale_although_it_reconnects(
     eventually(lambda: agent.php(GET, *STRICT) == "x" * 5000)
 
 
-def test_hosts_and_locks_notice_a_forced_cluster(world):
+def test_hosts_and_locks_notice_a_forced_cluster_which_then_grows(world):
     cluster = world.cluster(3)
     survivor, agent = cluster[0], world.agent(cluster)
     token = 'echo (new Cfgstore\\Client())->lock("job")->token;'
@@ -128,3 +130,9 @@ def test_hosts_and_locks_notice_a_forced_cluster(world):
         survivor.ctl("put", "/k", value)
     agent.resume()
     eventually(lambda: agent.php(data) == survivor.php(data), pause=0.2)
+
+    own, url = survivor.flags[survivor.flags.index("--listen-peer-urls") + 1], f"http://127.0.0.1:{free_port()}"
+    survivor.ctl("member", "add", "new", f"--peer-urls={url}")
+    join = "--initial-cluster", f"{survivor.name}={own},new={url}", "--initial-cluster-state", "existing"
+    world.store("--name", "new", "--listen-peer-urls", url, *join).ctl("put", "/k", "6")
+    assert survivor.ctl("get", "/k").strip() == "6"

@@ -46,7 +46,8 @@ impl Condition {
     /// `contains` repeats its attribute for each value, so a short request could otherwise build a huge rule.
     pub(crate) fn check_size(all: &[Condition]) -> Result<(), Invalid> {
         let size = |it: &Condition| {
-            (it.attribute.len() + r#"{"in":["",{"merge":[{"var":""}]}]}"#.len()) * it.value.split(',').count()
+            (it.attribute.len() + r#"{"in":["",{"merge":[{"var":""},[]]}]}"#.len())
+                * it.value.split(',').count()
         };
         let sizes = all
             .iter()
@@ -273,7 +274,7 @@ fn contains(var: &Json, items: &[Literal]) -> Json {
         std::iter::once(json!(text)).chain(number.map(Json::Number))
     });
     // `merge` makes a list of a single string, in which `in` would find "admin" inside "nonadmin".
-    json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, { "merge": [var] }] }))) })
+    json!({ "or": Vec::from_iter(spellings.map(|item| json!({ "in": [item, { "merge": [var, []] }] }))) })
 }
 
 impl FromStr for Conditions {

@@ -154,6 +154,10 @@ fn substring<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
 }
 
 fn merge<'a>(all: &[Value<'a>]) -> Option<Value<'a>> {
+    // This is how `contains` reads its list. A PHP array with gaps is a map, and would seem to contain nothing.
+    if matches!(all, [Value::Object, Value::List(rest)] if rest.is_empty()) {
+        return None;
+    }
     let items = all.iter().flat_map(|value| match value {
         Value::List(items) => items,
         single => std::slice::from_ref(single),

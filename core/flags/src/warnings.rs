@@ -84,7 +84,9 @@ impl Flag {
 fn attribute_of(rule: &Rule) -> Option<&str> {
     match rule {
         Rule::Var(path, _) => Some(path),
-        Rule::Call(operator, inner) if ["cat", "merge"].contains(&operator.name) && inner.len() == 1 => {
+        Rule::Call(operator, inner)
+            if matches!((operator.name, inner.len()), ("cat", 1) | ("merge", 1 | 2)) =>
+        {
             attribute_of(&inner[0])
         }
         _ => None,

@@ -237,6 +237,8 @@ fn a_condition_means_what_it_says() {
         let results = [matches, differs].map(|value| evaluate(&definition, &json!({ "a": value })));
         assert_eq!(results, [Ok(true), Ok(false)], "{condition}");
     }
+    let definition = form(&[], &["a not contains x"], None).write(Form::NEW).unwrap();
+    assert!(evaluate(&switch(&definition, true).unwrap(), &json!({ "a": { "1": "x" } })).is_err());
     for wrong in [
         "",
         "a=1",
@@ -295,7 +297,7 @@ fn a_printed_audience_parses_to_the_same_rule() {
             let [name, one, other] = [(); 3].map(|()| String::from_iter((0..below(4)).map(|_| PIECES[below(32)])));
             let name = format!("{}#{index}", name.trim());
             let var = json!({ "var": name });
-            let list = json!({ "merge": [var] });
+            let list = json!({ "merge": [var, []] });
             match below(9) {
                 0 => json!({"==": [var, one]}),
                 1 => json!({"!=": [var, below(999) as f64 / 10.0]}),

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use crate::MemberConfig;
 use crate::leadership::Leadership;
 use crate::membership::lead::Coordinator;
+use crate::repair::Repair;
 use crate::space::LogSpace;
 
 /// The number of samples within the limit. Counting them keeps a pause of the process from looking like a stall.
@@ -32,6 +33,11 @@ pub enum Stall {
     /// The member leads, but no majority has stored its entries.
     #[error("it leads, but cannot replicate to a majority")]
     Replication,
+    /// The member's last write was damaged. This is reported at once.
+    #[error(
+        "its log was damaged, so it does not vote until the other members have repaired it; start them all"
+    )]
+    Repair,
 }
 
 /// Log indexes at one moment.
@@ -46,6 +52,7 @@ struct Sample {
 pub(crate) struct Health {
     leadership: Leadership,
     space: LogSpace,
+    repair: Repair,
     applied: watch::Receiver<u64>,
     limit: Duration,
     /// Oldest first. It is empty while there is no leader.
@@ -60,11 +67,13 @@ impl Health {
         config: &MemberConfig,
         leadership: Leadership,
         space: LogSpace,
+        repair: Repair,
         applied: watch::Receiver<u64>,
     ) -> Arc<Health> {
         Arc::new(Health {
             leadership,
             space,
+            repair,
             applied,
             limit: Duration::from_millis(5 * config.election_timeout_min_ms.max(1_000)),
             samples: Mutex::default(),
@@ -115,6 +124,7 @@ impl Health {
         match stall {
             // A full disk has its own alarm.
             Stall::Disk => self.space.log.writer().busy_for() >= self.limit && !self.space.is_full(),
+            Stall::Repair => !self.repair.allows(None),
             Stall::Lag => self.overdue().is_some_and(|then| !self.has_applied(then)),
             Stall::Replication => self.overdue().is_some_and(|then| {
                 let now = self.sample();
@@ -129,7 +139,7 @@ impl Health {
     }
 
     fn stall(&self) -> Option<Stall> {
-        let causes_first = [Stall::Disk, Stall::Lag, Stall::Replication];
+        let causes_first = [Stall::Disk, Stall::Lag, Stall::Replication, Stall::Repair];
         causes_first.into_iter().find(|stall| self.has(*stall))
     }
 

@@ -456,6 +456,7 @@ impl Parts {
                 &self.config,
                 services.leadership.clone(),
                 services.space.clone(),
+                self.repair.clone(),
                 self.published.applied_index(),
             ),
             space: services.space.clone(),

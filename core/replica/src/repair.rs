@@ -126,7 +126,7 @@ impl Repair {
             return;
         }
         *self.required.lock().ignore_poison() = None;
-        tracing::info!("the log is repaired, and this member votes again");
+        tracing::info!("this member has caught up with the remaining voters, and votes again");
         // A file that remains only makes the next start repeat the check.
         let _ =
             platform::blocking(move || self.files.iter().try_for_each(|file| self.disk.remove(file))).await;

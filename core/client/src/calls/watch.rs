@@ -270,6 +270,19 @@ impl Watch {
                 .is_some_and(|revision| self.next_revision > revision)
     }
 
+    /// Moves to another member if the watch uses the one at this address.
+    pub fn leave(&mut self, member: &str) {
+        let used = self
+            .connection()
+            .filter(|used| used.endpoint().to_string() == member);
+        if let Some(connection) = used.cloned() {
+            self.handle_failure(
+                &connection,
+                &Failure::of(&Status::unavailable("it does not respond")),
+            );
+        }
+    }
+
     /// Returns the latest connection error while the watch is not open.
     pub fn last_error(&self) -> Option<&str> {
         self.last_error.as_deref()

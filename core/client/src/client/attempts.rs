@@ -80,7 +80,8 @@ impl Attempts<'_> {
 
     async fn connection(&self) -> Result<Connection> {
         if self.call.writes {
-            self.client.connections().test_shared(self.deadline).await;
+            let tested = self.client.connections().test_shared(self.deadline).await;
+            tested.map_err(|error| self.after_previous(error))?;
         }
         let connection = self.client.shared_connection(self.deadline).await;
         connection.map_err(|error| self.after_previous(error))

@@ -80,6 +80,16 @@ impl Keyspace {
     /// Seals `value` if the keyring requires it. `key` includes the prefix.
     pub fn seal(&self, key: &[u8], value: Bytes) -> Result<Bytes> {
         let Some(keyring) = self.keyring_of(key) else {
+            // Without a keyring, a program gets the envelope, and may add a field to it as if it were the document.
+            let fields =
+                || serde_json::from_slice::<serde_json::Map<_, _>>(&value).map_or(0, |map| map.len());
+            if cfgstore_seal::key_id_of(&value).is_some() && fields() > 1 {
+                let message = format!(
+                    "nothing was written: {} is sealed, so adding a field needs the keyring",
+                    printable(key)
+                );
+                return Err(Error::new(ErrorKind::Sealed, message));
+            }
             return Ok(value);
         };
         if let Some(sealed) = keyring.seal(key, &value)? {

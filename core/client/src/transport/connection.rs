@@ -93,7 +93,7 @@ struct Shared {
     origin: Uri,
     client_name: Option<HeaderValue>,
     socket: Arc<SocketFd>,
-    last_response: Arc<Mutex<Instant>>,
+    last_response: Arc<Mutex<Option<Instant>>>,
     alert: AlertFlag,
 }
 
@@ -157,7 +157,7 @@ impl Connection {
             origin,
             client_name: setup.client_name.clone(),
             socket: Arc::new(second),
-            last_response: Arc::new(Mutex::new(Instant::now())),
+            last_response: Arc::default(),
             alert,
         };
         Ok(Connection {
@@ -214,9 +214,13 @@ impl Connection {
         self.requests.is_closed()
     }
 
-    /// Returns the time since the server last responded to a call.
-    pub fn idle_for(&self) -> Duration {
-        self.shared.last_response.lock().ignore_poison().elapsed()
+    /// Returns the time since the server last responded to a call, if it ever has.
+    pub fn idle_for(&self) -> Option<Duration> {
+        self.shared
+            .last_response
+            .lock()
+            .ignore_poison()
+            .map(|at| at.elapsed())
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -279,7 +283,7 @@ impl Service<Request<Body>> for Connection {
                     cause: crate::transport::refusal::root_cause(error.error()),
                 }
             })?;
-            *last_response.lock().ignore_poison() = Instant::now();
+            *last_response.lock().ignore_poison() = Some(Instant::now());
             if let Some(origin) = traced_origin {
                 // The span of an agent names the member that responded.
                 response.extensions_mut().insert(origin);

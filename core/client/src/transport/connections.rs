@@ -150,31 +150,49 @@ impl Connections {
         Ok(connection)
     }
 
-    /// Moves to another member if that of an idle shared connection has died, hangs or is not current. A write that
+    /// Moves to another member if that of a new or idle shared connection has died, hangs or is not current. A write that
     /// found this out could not be repeated. Pings would cost idle members work, and etcd forbids them without a call.
-    pub async fn test_shared(&self, deadline: Instant) {
-        let is_due = |shared: &Connection| shared.idle_for() >= TEST_AFTER && !shared.endpoint().is_unix();
-        let Some(connection) = self.ready_shared().filter(is_due) else {
-            return;
+    pub async fn test_shared(&self, deadline: Instant) -> Result<()> {
+        let members = if self.endpoints[0].is_unix() {
+            0
+        } else {
+            self.endpoints().len()
         };
-        let limit = self
-            .setup
-            .connect_timeout
-            .min(deadline.saturating_duration_since(Instant::now()) / 2);
-        let mut cluster = on!(ClusterClient, connection.clone());
-        let call = Box::pin(cluster.member_list(needing_leader(MemberListRequest::default())));
-        let is_usable = match timeout(limit, call).await {
-            Ok(Err(status)) => connection.failure(&status).kind != ErrorKind::Unavailable,
-            response => response.is_ok(),
-        };
-        if !is_usable {
+        for _ in 0..members {
+            let connection = self.shared(deadline).await?;
+            // The kernel of a frozen member still accepts connections.
+            if connection
+                .idle_for()
+                .map_or(members == 1, |idle| idle < TEST_AFTER)
+            {
+                break;
+            }
+            let limit = self
+                .setup
+                .connect_timeout
+                .min(deadline.saturating_duration_since(Instant::now()) / 4);
+            let mut cluster = on!(ClusterClient, connection.clone());
+            match timeout(
+                limit,
+                Box::pin(cluster.member_list(needing_leader(MemberListRequest::default()))),
+            )
+            .await
+            {
+                Ok(Err(status)) if connection.failure(&status).kind == ErrorKind::Unavailable => {}
+                Ok(_) => break,
+                Err(_) => self
+                    .cluster
+                    .iter()
+                    .for_each(|pin| pin.report_silent(connection.endpoint())),
+            }
             self.abandon(&connection);
         }
+        Ok(())
     }
 
     /// Like [`Connections::shared`], with a token that the server has just accepted.
     pub async fn shared_for_stream(&self, deadline: Instant) -> Result<Connection> {
-        self.test_shared(deadline).await;
+        self.test_shared(deadline).await?;
         match self.log_in_shared(deadline).await? {
             Some(connection) => Ok(connection),
             None => self.shared(deadline).await,

@@ -8,6 +8,7 @@ use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::auth_client::AuthClient;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
 use cfgstore_proto::mvccpb::KeyValue;
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -48,6 +49,8 @@ struct Pinned {
     left: Vec<u64>,
     /// Those of the pinned cluster. If a restore took the wrong backup, the next one descends from them.
     ancestors: Vec<u64>,
+    /// See [`ClusterPin::silent_members`].
+    silent: watch::Sender<String>,
 }
 
 impl ClusterPin {
@@ -77,6 +80,15 @@ impl ClusterPin {
     /// Sets the oldest key of a pinned etcd. etcd names no ancestors, so a restored one is recognised by it.
     pub fn set_oldest_key(&self, oldest: Option<KeyValue>) {
         self.pinned().oldest_key = oldest;
+    }
+
+    /// Subscribes to the addresses of members that writes have left because they did not respond.
+    pub fn silent_members(&self) -> watch::Receiver<String> {
+        self.pinned().silent.subscribe()
+    }
+
+    pub(crate) fn report_silent(&self, endpoint: &Endpoint) {
+        self.pinned().silent.send_replace(endpoint.to_string());
     }
 
     fn pinned(&self) -> MutexGuard<'_, Pinned> {

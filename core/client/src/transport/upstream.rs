@@ -93,7 +93,9 @@ impl Forwarder {
         let mut attempts = connections.endpoints().len() + 1;
         let mut rejected_tokens = 0;
         let is_own = is_own_call(path, headers);
-        connections.test_shared(self.deadline()).await;
+        if let Err(error) = connections.test_shared(self.deadline()).await {
+            return not_connected(&error);
+        }
         loop {
             let mut connection = match connections.shared(self.deadline()).await {
                 Ok(connection) if is_own => connection,

@@ -1,7 +1,7 @@
 //! Turns a member into a single-member cluster after the majority is permanently lost (etcd's
 //! `--force-new-cluster`).
 //!
-//! A membership that lists only this member is appended to the log. All earlier entries are kept, even those
+//! A snapshot whose membership lists only this member replaces the log. It includes all entries, even those
 //! not known to be committed, because the lost members may have acknowledged them. The member also gets a new
 //! incarnation. Former members that come back therefore refuse it, and it never belongs to two clusters.
 //!
@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cfgstore_store::Ancestor;
-use openraft::EntryPayload;
 
 use crate::MemberConfig;
 use crate::bootstrap::single_member;
@@ -21,8 +20,7 @@ use crate::identity::{self, Identity};
 use crate::open::recover::Recovered;
 use crate::open::replay;
 use crate::position::Position;
-use crate::raft::log_store::encode_entry;
-use crate::raft::types::{Membership, new_entry};
+use crate::raft::types::{Membership, StoredMembership, from_wal_id};
 use crate::wal::format::{LogId, Record, Vote};
 use crate::wal::index::next_index;
 
@@ -50,16 +48,16 @@ pub(super) fn force(config: &MemberConfig, recovered: &mut Recovered) -> Result<
     }
     let own_id = identity.owner.member_id;
     let term = log.state.vote.map_or(0, |vote| vote.term);
-    let mut entry = LogId {
+    let entry = LogId {
         term: term.max(last.map_or(0, |log_id| log_id.term)) + 1,
         leader: own_id,
         index: next_index(last),
     };
     *identity = Identity::new(identity.owner, entry.index)?;
     identity::write(&*log.settings.disk, &config.data_dir, *identity)?;
-    // A sole voter has missed nothing. The snapshot keeps the old membership, so a repeated call gets here again.
-    if let Some(membership) = replay::shared_membership(log, position)? {
-        replay::apply_rest(log, position, store)?;
+    replay::apply_rest(log, position, store)?;
+    // A sole voter has missed nothing.
+    if replay::has_other_voters(log, position)? {
         store.succeed(Ancestor {
             cluster_id: store.state().cluster_id(identity.owner.group_id),
             revision: store.revision(),
@@ -67,31 +65,26 @@ pub(super) fn force(config: &MemberConfig, recovered: &mut Recovered) -> Result<
             backup: own_id,
         });
         store.bump_revision(REVISION_BUMP).map_err(OpenError::raft)?;
-        *position = Position {
-            log_id: Some(entry),
-            membership: Arc::new(membership),
-            state: Arc::new(store.state()),
-        };
-        recovered.snapshots.write(position).map_err(OpenError::snapshot)?;
-        entry.index += 1;
     }
 
     let membership = Membership::new(vec![BTreeSet::from([own_id])], single_member(config, *identity))
         .map_err(OpenError::raft)?;
-    let mut records = Vec::new();
-    let is_behind = next_index(position.log_id) > next_index(log.state.last);
-    records.extend(position.log_id.filter(|_| is_behind).map(Record::Purge));
-    records.push(Record::Vote(Vote {
+    *position = Position {
+        log_id: Some(entry),
+        membership: Arc::new(StoredMembership::new(Some(from_wal_id(entry)), membership)),
+        state: Arc::new(store.state()),
+    };
+    // A new member must never see an earlier membership, or it would refuse this member's new incarnation.
+    recovered.snapshots.write(position).map_err(OpenError::snapshot)?;
+    let vote = Vote {
         term: entry.term,
         member: own_id,
         committed: true,
-    }));
-    let entry = new_entry(entry, EntryPayload::Membership(membership));
-    records.push(Record::Entry(encode_entry(&entry)));
-    log.commit_without_writer(&records)
+    };
+    log.commit_without_writer(&[Record::Vote(vote), Record::Purge(entry)])
         .map_err(OpenError::io("write the log in", &config.data_dir))?;
     tracing::warn!(
-        index = entry.log_id.index,
+        index = entry.index,
         "this member is now the only member of its cluster. Remove the data directories of the other \
          members before they rejoin, and start this member without --force-new-cluster from now on"
     );

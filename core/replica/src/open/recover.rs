@@ -107,8 +107,7 @@ fn check_end(
     let failed = || OpenError::io("repair the log in", &config.data_dir);
     let lost_frames = start.progress.next_frame.saturating_sub(log.next_sequence);
     let is_damaged = lost_frames > 0 || defects.cut.as_ref().is_some_and(|cut| !cut.is_torn);
-    let needs_repair =
-        (is_damaged || defects.lacks_vote) && replay::shared_membership(log, position)?.is_some();
+    let needs_repair = (is_damaged || defects.lacks_vote) && replay::has_other_voters(log, position)?;
     // The state can be ahead of the log after a leader's snapshot was installed. In a single-member cluster
     // it means that the end of the log is lost. The member id is checked because a joining member may have a
     // snapshot that lists only the leader.
@@ -120,7 +119,12 @@ fn check_end(
     let is_redundant =
         !needs_repair && lost_frames == 1 && defects.cut.is_some() && next_index(applied) <= kept;
     let may_lose_frame = needs_repair || is_redundant;
-    if alone && !may_lose_frame && next_index(applied) > next_index(log.state.last) {
+    // An interrupted `--force-new-cluster` also leaves its snapshot ahead of the log.
+    if alone
+        && !may_lose_frame
+        && !config.force_new_cluster
+        && next_index(applied) > next_index(log.state.last)
+    {
         return Err(OpenError::LogTooShort {
             applied_index: applied.map_or(0, |log_id| log_id.index),
             last_index: log.state.last.map_or(0, |log_id| log_id.index),

@@ -7,7 +7,7 @@ use crate::error::OpenError;
 use crate::position::Position;
 use crate::raft::codec;
 use crate::raft::log_store::decode_entry;
-use crate::raft::types::{Entry, StoredMembership, batches};
+use crate::raft::types::{Entry, batches};
 use crate::wal::index::next_index;
 use crate::wal::log::Log;
 
@@ -23,19 +23,15 @@ fn for_each_entry(log: &Log, after: &Position, mut visit: impl FnMut(Entry)) -> 
     Ok(())
 }
 
-/// Returns the newest membership, if it has a voter other than this member.
-pub(super) fn shared_membership(
-    log: &Log,
-    position: &Position,
-) -> Result<Option<StoredMembership>, OpenError> {
-    let mut newest = StoredMembership::clone(&position.membership);
+/// Returns whether the newest membership has a voter other than this member.
+pub(super) fn has_other_voters(log: &Log, position: &Position) -> Result<bool, OpenError> {
+    let mut newest = position.membership.membership().clone();
     for_each_entry(log, position, |entry| {
         if let EntryPayload::Membership(membership) = entry.payload {
-            newest = StoredMembership::new(Some(entry.log_id), membership);
+            newest = membership;
         }
     })?;
-    let is_shared = newest.voter_ids().any(|id| id != log.settings.owner.member_id);
-    Ok(is_shared.then_some(newest))
+    Ok(newest.voter_ids().any(|id| id != log.settings.owner.member_id))
 }
 
 /// Applies all entries after `position`, whether or not they are committed.

@@ -131,7 +131,10 @@ fn a_member_with_a_damaged_last_write_elects_nobody_who_lacks_it() {
             world.kill(damaged);
             world.start(damaged);
             wait(world, 10_000);
-            assert_eq!(world.leader(), None);
+            assert_eq!(
+                (world.leader(), health(world, damaged).1),
+                (None, Some(Stall::Repair))
+            );
         }
         world.start(leader);
         wait(world, 10_000);

@@ -141,6 +141,7 @@ pub(super) async fn start(
         tokio::spawn(members.follow(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
+            silent_members: shared.cluster.silent_members(),
             fallback_at: Some(Instant::now() + STORED_COPY_DELAY),
             backlog: Backlog::default(),
             backoff: MIN_BACKOFF,
@@ -190,6 +191,7 @@ fn known_cluster(writer: &MirrorWriter, last_copy: &Path) -> Option<u64> {
 
 struct RemoteSource {
     phase: Phase,
+    silent_members: watch::Receiver<String>,
     backlog: Backlog,
     /// Delay before the next reload.
     backoff: Duration,
@@ -263,6 +265,8 @@ impl Phase {
 
 enum Event {
     Standing(Standing),
+    /// Writes have left this member. The watch must follow, or the host would not read them.
+    Silent(String),
     LoadIsSlow,
     Loaded {
         copy: Loaded,
@@ -287,6 +291,7 @@ impl Source for RemoteSource {
         Some(tokio::select! {
             biased;
             Ok(()) = self.standing.changed() => Event::Standing(self.standing.borrow_and_update().clone()),
+            Ok(()) = self.silent_members.changed() => Event::Silent(self.silent_members.borrow().clone()),
             event = self.phase.next_event(), if !self.is_paused => event,
             Some(()) = OptionFuture::from(self.fallback_at.map(sleep_until)) => Event::LoadIsSlow,
         })
@@ -349,6 +354,12 @@ impl RemoteSource {
         match event {
             Event::Standing(standing) => {
                 self.handle_standing(standing, mirrors);
+                Ok(())
+            }
+            Event::Silent(member) => {
+                if let Phase::Following(watch) = &mut self.phase {
+                    watch.leave(&member);
+                }
                 Ok(())
             }
             Event::LoadIsSlow => {

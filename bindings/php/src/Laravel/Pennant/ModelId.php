@@ -25,6 +25,7 @@ final class ModelId
         if ($model->getKey() === null) {
             return null;
         }
+        /** @var array<array-key, string> $map */
         $map = Relation::morphMap();
         $class = self::mappedClass($model);
         $name = self::name($class);
@@ -49,7 +50,7 @@ final class ModelId
         /** @var string|null $user */
         $user = config('auth.providers.users.model');
         if (is_string($user) && self::name($user) === $name && is_subclass_of($user, Model::class)) {
-            return self::mappedClass(new $user()) === $class;
+            return self::mappedClass((new \ReflectionClass($user))->newInstance()) === $class;
         }
         $isRival = static fn (string $other): bool => $other !== $class && self::name($other) === $name;
         return array_filter($map, $isRival) === [];

@@ -31,6 +31,7 @@ impl Collector for Context {
         for (name, kind) in [
             ("disk", Stall::Disk),
             ("lag", Stall::Lag),
+            ("repair", Stall::Repair),
             ("replication", Stall::Replication),
         ] {
             samples.add(&catalog::STALLED, &[name], stall == Some(kind));

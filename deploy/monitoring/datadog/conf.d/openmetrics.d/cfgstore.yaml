@@ -67,6 +67,7 @@ instances:
       - auth_enabled: auth.enabled
       - secure: secure
       - alarm: alarm
+      - stalled: stalled
       - last_change_timestamp_seconds: last_change.timestamp
       - peer_behind_entries: peer.behind_entries
       - schema_refusals: schema.refusals
