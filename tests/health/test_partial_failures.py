@@ -72,8 +72,8 @@ def test_the_first_write_after_a_member_froze_succeeds(world):
     time.sleep(1.1)  # A connection that has just been used is not tested.
     agent.ctl("put", "/k", "2")
     assert cluster[1].ctl("get", "/k").strip() == "2"
-    run(agent.build / "cfgctl", f"--endpoints={cluster.endpoints}", "--timeout=20", "del", "/k")
-    eventually(lambda: agent.php(GET) == "")
+    run(agent.build / "cfgctl", f"--endpoints={cluster.endpoints}", "--timeout=20", "put", "/k", "3")
+    eventually(lambda: agent.php(GET) == "3")
 
 
 def test_a_host_that_cannot_receive_a_change_stays_stale_although_it_reconnects(world):

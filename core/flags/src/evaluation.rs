@@ -71,11 +71,15 @@ impl<'a, 'c: 'a, C: Context<'c>> Evaluation<'a, C> {
         Operator { name, apply, .. }: &Operator,
         arguments: &[Value<'a>],
     ) -> Result<Value<'a>, Fault> {
-        let fault = || {
-            Fault::new(
+        let fault = || match *name {
+            "merge" => Fault::new(
+                Code::InvalidContext,
+                "the rule needs a list, but got a map; in PHP, call array_values()",
+            ),
+            _ => Fault::new(
                 Code::General,
                 format!("\"{name}\" got a zero or an infinity that it cannot use"),
-            )
+            ),
         };
         let result = apply(arguments).ok_or_else(fault)?;
         self.note(|| match &Vec::from_iter(arguments.iter().map(Value::shown))[..] {
