@@ -54,4 +54,5 @@ def test_with_the_build(world):
 def test_with_the_packages(world):
     hosts = Hosts(world, [])
     hosts.run("apt install -y dist/*.deb; retry cfgctl status; cd")
-    follow(hosts)
+    # Debian loads opcache, which overlooks an edit for 2 s. No reader is that quick.
+    follow(hosts, lambda text: text.replace(" >server.log", " -d opcache.enable=0 >server.log"))
