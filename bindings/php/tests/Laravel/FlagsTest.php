@@ -66,8 +66,8 @@ final class FlagsTest extends ShopTestCase
     {
         $this->assertSame([
             '7 buyer:7 7 sales_team:7',
-            '7 buyer:7 staff.user:7 sales_team:7',
-            '7 buyer:7 Staff.User.user:7 sales_team:7',
+            '7 7 staff.user:7 sales_team:7',
+            '7 7 Staff.User.user:7 sales_team:7',
             'a.user:7 buyer:7 b.user:7 sales_team:7',
             '7 buyer:7 b.user:7 sales_team:7',
         ], $this->shop->run(<<<'PHP'

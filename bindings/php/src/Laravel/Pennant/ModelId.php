@@ -56,15 +56,14 @@ final class ModelId
         return array_filter($map, $isRival) === [];
     }
 
-    /** A subclass with the name and the alias of its parent is the same model. */
+    /** A subclass that reports the alias of its parent is the same model. */
     private static function mappedClass(Model $model): string
     {
         try {
-            $mapped = Relation::getMorphedModel($model->getMorphClass()) ?? $model::class;
+            return Relation::getMorphedModel($model->getMorphClass()) ?? $model::class;
         } catch (ClassMorphViolationException) {
             return $model::class;
         }
-        return self::name($mapped) === self::name($model::class) ? $mapped : $model::class;
     }
 
     private static function name(string $class): string
