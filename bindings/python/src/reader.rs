@@ -193,7 +193,8 @@ impl Reader {
             if let Some(error) = &kv.unopened {
                 return Err(raised(py, error));
             }
-            if !is_promotion_list(&kv.key, &kv.value) {
+            // A listing of the whole store may be a backup, so it stays complete.
+            if prefix.0.is_empty() && kv.key.starts_with(b"/") || !is_promotion_list(&kv.key, &kv.value) {
                 all.set_item(value::key(py, &kv.key)?, value::decode(py, &kv.value)?)?;
             }
         }

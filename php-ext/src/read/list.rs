@@ -16,7 +16,12 @@ use crate::failure::Result;
 impl Reader {
     /// Returns an array of the keys and their values.
     pub fn all(&self, prefix: &[u8]) -> Result<Zval> {
-        self.with_values(prefix, |values| convert(&Map(&values)))
+        self.with_values(prefix, |mut values| {
+            // A listing of the whole store may be a backup, so it stays complete.
+            values
+                .retain(|(key, value)| prefix.is_empty() && key.starts_with(b"/") || is_setting(key, value));
+            convert(&Map(&values))
+        })
     }
 
     /// Returns the values in an array that is nested by the slashes after `prefix`.
@@ -24,6 +29,7 @@ impl Reader {
         self.with_values(prefix, |values| {
             let values = values
                 .into_iter()
+                .filter(|(key, value)| is_setting(key, value))
                 .map(|(key, value)| (&key[prefix.len()..], value));
             let tree = Tree::of(values).map_err(cfgstore_client::Error::from)?;
             protect(|| nested(&tree, None))
@@ -82,10 +88,13 @@ impl Reader {
                     .map(|value| (key, Shared::copy_of(value))),
             );
         }
-        values.retain(|(key, value)| is_open_ended(key) || !is_promotion_list(value));
         self.scope.store.stats.count_read(!values.is_empty());
         body(values)
     }
+}
+
+fn is_setting(key: &[u8], value: &Zval) -> bool {
+    is_open_ended(key) || !is_promotion_list(value)
 }
 
 /// Tests the decoded value, which already reflects the keyring, the layers and any release.

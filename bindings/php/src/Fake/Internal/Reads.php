@@ -63,7 +63,9 @@ trait Reads
         $keys = $this->layers->keys($records, $prefix);
         sort($keys, SORT_STRING);
         $all = array_combine($keys, array_map(fn (string $key): mixed => $this->layers->value($records, $key), $keys));
-        return array_filter($all, self::isSetting(...), ARRAY_FILTER_USE_BOTH);
+        $isListed = static fn (mixed $value, int|string $key): bool
+            => $prefix === '' && str_starts_with((string) $key, '/') || self::isSetting($value, $key);
+        return array_filter($all, $isListed, ARRAY_FILTER_USE_BOTH);
     }
 
     /** Returns false for a list of what `cfgctl promote` leaves alone. */
@@ -76,8 +78,9 @@ trait Reads
 
     public function tree(string $prefix = ''): array
     {
+        $settings = array_filter($this->all($prefix), self::isSetting(...), ARRAY_FILTER_USE_BOTH);
         $tree = [];
-        foreach ($this->all($prefix) as $key => $value) {
+        foreach ($settings as $key => $value) {
             $parts = preg_split('~/~', substr((string) $key, strlen($prefix)), flags: PREG_SPLIT_NO_EMPTY);
             if (count($parts) > 64) {
                 throw new TooLargeException("key \"$key\" has more than 64 parts; read it with all()");
