@@ -182,9 +182,14 @@ pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
     )
 }
 
-/// Returns whether somebody has typed this command. A script may inherit a terminal that nobody watches.
+/// Returns whether a question would reach a terminal.
 pub fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal() && crate::sys::leads_foreground_job()
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
+/// Returns whether somebody has typed this command. A script may inherit a terminal that nobody watches.
+pub fn is_typed_at_shell() -> bool {
+    is_interactive() && crate::sys::leads_foreground_job()
 }
 
 /// Asks whether to write despite a warning, and fails unless the user agrees.

@@ -12,7 +12,7 @@ use super::{assignment, existing, masked, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
-use crate::input::{Input, confirm, is_interactive};
+use crate::input::{Input, confirm, is_typed_at_shell};
 use crate::output::Output;
 use crate::stderr;
 use crate::views::{proposal, sealed};
@@ -81,7 +81,7 @@ pub async fn run(
     }
     if !is_new && let Some(warning) = audience_warning(&before, &definition) {
         warn([masked(warning)]);
-        if !edit.yes && !edit.intent.proposes && is_interactive() {
+        if !edit.yes && !edit.intent.proposes && is_typed_at_shell() {
             confirm()?;
         }
     }

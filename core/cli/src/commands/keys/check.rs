@@ -4,7 +4,7 @@
 use cfgstore_client::paths::edit;
 use cfgstore_client::{Client, Error, ErrorKind, Range};
 
-use crate::input::{confirm, is_interactive};
+use crate::input::{confirm, is_typed_at_shell};
 use crate::views::mistakes::{self, Write};
 use crate::views::paths::Reader;
 
@@ -20,7 +20,7 @@ pub struct Check<'a> {
 impl Check<'_> {
     /// Runs `write`, which returns its revision, unless the user declines.
     pub async fn around(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
-        if !(self.may_ask && is_interactive()) {
+        if !(self.may_ask && is_typed_at_shell()) {
             let revision = write.await?;
             mistakes::print(&self.warnings(revision - 1).await.unwrap_or_default());
             return Ok(revision);
