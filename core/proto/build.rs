@@ -7,7 +7,7 @@ use prost::Message;
 use prost_build::{Config, Service, ServiceGenerator};
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 18] = [
+const FILES: [&str; 19] = [
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -19,6 +19,7 @@ const FILES: [&str; 18] = [
     "cfgstore/v1/change_sets.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
+    "cfgstore/v1/join.proto",
     "cfgstore/v1/keys.proto",
     "cfgstore/v1/releases.proto",
     "cfgstore/v1/schemas.proto",

@@ -9,6 +9,7 @@ mod doctor;
 mod documents;
 mod flags;
 mod history;
+mod join;
 mod keyring;
 mod keys;
 mod notify;
@@ -34,11 +35,12 @@ pub use backup::{Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand};
-pub use cluster::{ClusterCommand, ClusterInit};
+pub use cluster::{ClusterCommand, ClusterCreate, ClusterInit};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use flags::{FlagCommand, FlagEdit};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
+pub use join::{CreateToken, Join, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
@@ -214,9 +216,17 @@ pub enum Command {
     ///
     /// The command asks every member, and exits with 3 if hosts may be missing. It requires the root role.
     Hosts,
-    /// Set up a new cluster
+    /// Create and manage a cluster
     #[command(subcommand)]
     Cluster(ClusterCommand),
+    /// Add this host to a cluster, as a member or an application host
+    ///
+    /// The token decides which. A member's address defaults to this host's address towards the cluster. Programs need
+    /// no other settings and no restart. After an error or a crash, repeat the command.
+    Join(Join),
+    /// Manage the tokens for `join` and `login`
+    #[command(subcommand)]
+    Token(TokenCommand),
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),

@@ -236,3 +236,10 @@ pub fn document(name: &str) -> Option<(&str, Format)> {
 pub fn single_document(name: &str) -> Option<(&str, Format)> {
     document(if name.starts_with(".env.") { ".env" } else { name })
 }
+
+/// Reads a token that is given like a value.
+pub fn token(argument: &str) -> Result<cfgstore_join::Token, Failure> {
+    Ok(cfgstore_join::Token::parse(
+        &Input::of_argument(argument.as_ref())?.bytes,
+    )?)
+}

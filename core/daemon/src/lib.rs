@@ -1,15 +1,17 @@
-//! The parts of `cfgstored` that a member inside an application lacks: flags, hooks and further protocols.
+//! The parts of `cfgstored` that a member inside an application lacks: flags, the host's role, hooks and further protocols.
 //!
 //! They are a library because each commit recompiles `main.rs`. Their log lines have targets below `cfgstore_server`,
 //! so that one filter of `--log-level` covers the whole server.
 
 mod flags;
 mod hooks;
+mod host;
 mod listeners;
 mod sys;
 mod trace_ids;
 
 pub use flags::{Flags, Logging};
 pub use hooks::{Hook, Hooks};
+pub use host::serve;
 pub use sys::raise_open_files_limit;
 pub use trace_ids::WithTraceIds;

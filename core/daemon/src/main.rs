@@ -2,17 +2,12 @@
 
 mod allocator;
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::fmt::Debug;
-use std::io::{IsTerminal, Write};
-use std::path::Path;
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use cfgstore_client::RequireEndpoints;
-use cfgstore_daemon::{Flags, Hook, Hooks, Logging, WithTraceIds};
-use cfgstore_process::{Termination, TerminationSignals};
-use cfgstore_server::{Agent, AgentConfig, Config, Listener, Server};
+use cfgstore_daemon::{Flags, Logging, WithTraceIds};
 use clap::CommandFactory;
 use tracing::field::Field;
 use tracing::{Event, Subscriber};
@@ -61,108 +56,14 @@ fn run(flags: Flags) -> Result<(), Box<dyn Error>> {
         );
     }
     cfgstore_daemon::raise_open_files_limit();
-    let (agent, hooks) = (flags.agent_config()?, flags.hooks()?);
     let runtime = allocator::start_releasing().and_then(|()| cfgstore_server::runtime());
     let runtime = runtime.map_err(|error| {
         format!("no thread can be started: {error}; see ulimit -u, or TasksMax= of the unit")
     })?;
-    let listeners = flags.listeners()?;
-    match agent {
-        Some(config) => runtime.block_on(serve_host(config, listeners, hooks))?,
-        None => runtime.block_on(serve(flags.into_config()?, listeners, hooks))?,
-    }
+    runtime.block_on(cfgstore_daemon::serve(flags))?;
     // All required work is complete, so do not wait for background threads.
     runtime.shutdown_background();
     Ok(())
-}
-
-async fn serve(
-    config: Config,
-    listeners: Vec<Box<dyn Listener>>,
-    hooks: Vec<Hook>,
-) -> Result<(), Box<dyn Error>> {
-    let mut signals = TerminationSignals::new()?;
-    let server = tokio::select! {
-        server = Server::start_with(config, listeners) => server?,
-        Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
-    };
-    let _hooks = Hooks::start(hooks, server.socket(), server.data_dir(), server.registry())?;
-    let serving = async {
-        server.ready().await;
-        if std::env::var_os(cfgstore_client::autostart::PRIVATE_BY_DEFAULT).is_some() {
-            tracing::warn!("{}; {}", RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
-        }
-        announce(
-            server.data_dir(),
-            server.socket(),
-            &[
-                ("console", server.listening().of("console")),
-                ("consul", server.listening().of("consul")),
-                ("dns", server.listening().of("dns")),
-                ("zookeeper", server.listening().of("zookeeper")),
-                ("urls", server.urls()),
-            ],
-        );
-        std::future::pending::<Infallible>().await
-    };
-    tokio::select! {
-        never = serving => match never {},
-        Termination { name, .. } = signals.next() => tracing::info!(signal = name, "shutting down"),
-        reason = server.displaced() => {
-            server.shutdown().await;
-            return Err(reason.into());
-        }
-        // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the
-        // process.
-        () = server.removed() => tracing::warn!(
-            "shutting down: this member was removed from its cluster. Its data directory can no longer be used: \
-             remove it before a new member is started there"
-        ),
-    }
-    tokio::select! {
-        () = server.shutdown() => Ok(()),
-        Termination { name, .. } = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
-    }
-}
-
-/// Runs an agent until a signal arrives.
-async fn serve_host(
-    config: AgentConfig,
-    listeners: Vec<Box<dyn Listener>>,
-    hooks: Vec<Hook>,
-) -> Result<(), Box<dyn Error>> {
-    let mut signals = TerminationSignals::new()?;
-    let agent = tokio::select! {
-        agent = Agent::start_with(config, listeners) => agent?,
-        Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
-    };
-    let _hooks = Hooks::start(hooks, agent.socket(), agent.data_dir(), agent.registry())?;
-    let serving = async {
-        announce(
-            agent.data_dir(),
-            agent.socket(),
-            &[
-                ("consul", agent.listening().of("consul")),
-                ("dns", agent.listening().of("dns")),
-                ("endpoints", agent.endpoints()),
-            ],
-        );
-        signals.next().await.name
-    };
-    let name = tokio::select! {
-        // An agent that has already been refused must not report that it is ready.
-        biased;
-        reason = agent.gave_up() => {
-            agent.shutdown().await;
-            return Err(reason.into());
-        }
-        name = serving => name,
-    };
-    tracing::info!(signal = name, "shutting down");
-    tokio::select! {
-        () = agent.shutdown() => Ok(()),
-        Termination { name, .. } = signals.next() => Err(format!("shutdown aborted by a second signal, {name}").into()),
-    }
 }
 
 fn start_logging(logging: &Logging) -> Result<(), Box<dyn Error>> {
@@ -216,27 +117,4 @@ impl<S: Subscriber> Layer<S> for SkipRepeatedOutages {
         }
         !repeated
     }
-}
-
-/// Prints the line on stdout that signals readiness to the parent process.
-fn announce(data_dir: &Path, socket: &Path, addresses: &[(&str, &[String])]) {
-    let urls = addresses
-        .iter()
-        .flat_map(|(_, urls)| urls.iter().cloned())
-        .collect::<Vec<_>>();
-    // Existing scripts wait for this etcd message.
-    tracing::info!(socket = %socket.display(), addresses = urls.join(","), "ready to serve client requests");
-    let mut line = format!(
-        "cfgstored {} serving: data_dir={} socket={}",
-        env!("CARGO_PKG_VERSION"),
-        data_dir.display(),
-        socket.display()
-    );
-    for (what, urls) in addresses.iter().filter(|(_, urls)| !urls.is_empty()) {
-        line.push_str(&format!(" {what}={}", urls.join(",")));
-    }
-    line.push('\n');
-    // Use a single write, and ignore a closed pipe.
-    let mut stdout = std::io::stdout().lock();
-    let _ = stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush());
 }

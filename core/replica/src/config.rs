@@ -43,6 +43,8 @@ pub struct MemberConfig {
     pub refuse_cluster: bool,
     /// Maximum number of learners.
     pub max_learners: usize,
+    /// Whether the leader promotes and demotes members by itself, so that the number of voters stays odd.
+    pub chooses_voters: bool,
     /// Refuse changes of the membership that would put the majority at risk (etcd's
     /// `--strict-reconfig-check`).
     pub strict_reconfig_check: bool,
@@ -117,6 +119,7 @@ impl MemberConfig {
             force_new_cluster: false,
             refuse_cluster: false,
             max_learners: 1,
+            chooses_voters: false,
             strict_reconfig_check: true,
             segment_size_bytes: 16 << 20,
             max_request_bytes: 2 << 20,

@@ -24,6 +24,8 @@ pub(crate) struct Certificates {
     pub console: Option<ServerTls>,
     /// Has the files with which an agent connects to the members.
     pub agent: Option<Connector>,
+    /// Whether the process renews its own certificate, whose coming expiry is then normal.
+    pub is_self_renewing: bool,
 }
 
 /// The first certificate to expire among those of one purpose.
@@ -47,7 +49,10 @@ impl Certificates {
     pub fn warnings(&self, with_users: bool) -> Vec<Warning> {
         let (entries, now) = (self.entries(), SystemTime::now());
         let shown = entries.iter().filter(|entry| with_users || entry.label != USER);
+        let is_renewed =
+            |entry: &Entry| self.is_self_renewing && ["client", "peer", "agent"].contains(&entry.label);
         shown
+            .filter(|entry| !is_renewed(entry) || entry.expiry.not_after < now)
             .filter_map(|entry| {
                 let message = entry.expiry.warning(entry.name, now)?;
                 let code = Some(match entry.expiry.not_after < now {

@@ -107,7 +107,7 @@ impl Context {
         let hub = Hub::new(member.state().revision(), config.max_watches);
         let (short_work, long_work) = (Workers::for_short_work(), Workers::for_long_work());
         let role = match config.bootstrap {
-            Bootstrap::Alone => "embedded",
+            Bootstrap::Alone if config.node.is_none() => "embedded",
             _ => "member",
         };
         Context {
@@ -149,6 +149,11 @@ impl Context {
     /// Returns whether this member serves only the host's socket, because it has `--secure` and authentication is off.
     pub fn is_closed(&self) -> bool {
         self.config.secure && !self.member.state().auth().is_enabled()
+    }
+
+    /// Returns whether this member refuses most calls, as etcd's learners do. One that has joined serves its host's PHP.
+    pub(crate) fn is_passive_learner(&self) -> bool {
+        self.config.node.is_none() && self.member.is_learner()
     }
 
     /// Returns a response header for `revision`.

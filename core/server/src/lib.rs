@@ -12,16 +12,19 @@
 
 // Definitions that know nothing of a server.
 mod framing;
+mod placed;
 mod runtime;
 mod start_error;
 mod stop;
 mod sys;
 mod violations;
 
+mod data_dir;
 mod errors;
 
 mod convert;
 mod otlp;
+mod supervisor;
 mod workers;
 
 // What members and agents report.
@@ -37,7 +40,7 @@ mod auth;
 // All settings.
 mod config;
 
-// The mirror, the data directory and lock streams.
+// The mirror and lock streams.
 mod host;
 
 // Sockets, connections and their limits.
@@ -87,11 +90,12 @@ pub use config::{
     MirrorUse, ServicesConfig, TlsConfig, ZooKeeperConfig,
 };
 pub use context::Context;
+pub use data_dir::check_content;
 pub use embedded::thread::ServerThread;
 pub use errors::CLOSED;
+pub use features::join::status_of;
 pub use features::sign_on::{Person, Session, SignOn};
 pub use grpc::Channel;
-pub use host::data_dir::check_content;
 pub use host::report::host_name;
 pub use listeners::{Host, Listener, Socket, Stream, Urls};
 pub use metrics::{Collector, MetricsConfig, Registry, Samples, catalog};
@@ -101,4 +105,5 @@ pub use otlp::{Collector as OtlpCollector, OtlpConfig, Protocol as OtlpProtocol}
 pub use runtime::{runtime, ticks};
 pub use server::Server;
 pub use start_error::StartError;
+pub use supervisor::{BackupState, LocalCall, Supervisor};
 pub use workers::Workers;

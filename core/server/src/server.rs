@@ -10,16 +10,16 @@ use futures_util::future::BoxFuture;
 use crate::certificates::Certificates;
 use crate::config::Config;
 use crate::context::Context;
+use crate::data_dir::{self, DataDirLock};
 use crate::discovery::HostServices;
 use crate::features::{self, Features};
-use crate::host::data_dir::{self, DataDirLock};
 use crate::host::mirror::{Mirror, MirrorThread};
-use crate::host::placed::Placed;
 use crate::host::rules::Rules;
 use crate::host::{guard, member_source};
 use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
+use crate::placed::Placed;
 use crate::role::Role;
 use crate::service::Gate;
 use crate::start_error::StartError;
@@ -48,7 +48,7 @@ struct Running {
     serving: Serving,
     pushing: Pushing,
     tasks: Tasks,
-    _lock: DataDirLock,
+    _lock: Arc<DataDirLock>,
 }
 
 impl Drop for Server {
@@ -89,7 +89,13 @@ impl Server {
     async fn open(mut config: Config, listeners: Vec<Box<dyn Listener>>) -> Result<Server, StartError> {
         config.validate()?;
         data_dir::check_no_member_below(&config.data_dir)?;
-        let lock = data_dir::open(&config.paths())?;
+        if config.node.is_none() && cfgstore_join::Folder::of_host(&config.data_dir).has_node() {
+            return Err(StartError::config(
+                "--data-dir",
+                "belongs to a host of a cluster, which only cfgstored can run",
+            ));
+        }
+        let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
         let listeners = Listeners::bind(&mut config, &rules, listeners).await?;
         for warning in config.transport_warnings() {
@@ -103,6 +109,7 @@ impl Server {
             peer: member_config.peer_tls.clone(),
             console: config.console_tls.clone(),
             agent: None,
+            is_self_renewing: config.node.is_some(),
         }
         .monitored();
         let hashes = CompactionHashes::default();
@@ -120,7 +127,8 @@ impl Server {
             }
         });
         let member = Member::open(member_config).await?;
-        if let Some(warning) = config.users_warning(member.state().auth().is_enabled()) {
+        let is_open_soon = member.state().auth().is_enabled() || config.node.is_some();
+        if let Some(warning) = config.users_warning(is_open_soon) {
             tracing::warn!("{}", warning.message);
         }
         let ctx = Arc::new(Context::new(member.clone(), config, hashes, certificates));
@@ -190,6 +198,11 @@ impl Server {
         tasks.spawn(compactor::run(ctx.clone(), ctx.config.auto_compaction));
         tasks.spawn(ctx.compaction_hashes.clone().run(ctx.long_work.clone()));
         Ok((thread, serving, tasks, urls))
+    }
+
+    /// The member and its settings, until the shutdown.
+    pub fn context(&self) -> Option<&Arc<Context>> {
+        self.running.as_ref().map(|running| &running.ctx)
     }
 
     /// The data directory.

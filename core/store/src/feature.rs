@@ -20,6 +20,7 @@
 //!    return of a deleted approver's name during an alarm. A notification rule that names an event of releases.
 //! 6. The start of the first release with a step that follows users.
 //! 7. The first set time, and a notification rule that names `scheduled`, `unscheduled` or `missed`.
+//! 8. `cfgctl cluster create`.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -32,7 +33,7 @@
 //! From level 4 on, only the server writes below `/_cfgstore/canary/`, `/_cfgstore/change/`, `/_cfgstore/protect/` and
 //! `/_cfgstore/release/`. A put, deletion, rollback or apply within one of them fails with `FailedPrecondition`, also
 //! for root, and a wider range skips them. Raising the level deletes the keys that clients wrote there in one
-//! revision, which the history shows with a comment.
+//! revision, which the history shows with a comment. Level 8 does the same for `/_cfgstore/join/`.
 //!
 //! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
 //! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.
@@ -75,11 +76,13 @@ pub enum FeatureLevel {
     Sticky = 6,
     /// Change sets with a set time, which an older leader would let pass.
     Schedules = 7,
+    /// The namespace of join tokens and identities, and the command that resets the token secret.
+    Join = 8,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 8] = [
+    pub(crate) const ALL: [FeatureLevel; 9] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -88,6 +91,7 @@ impl FeatureLevel {
         FeatureLevel::Releases,
         FeatureLevel::Sticky,
         FeatureLevel::Schedules,
+        FeatureLevel::Join,
     ];
 
     /// The highest level that this program supports.
@@ -190,6 +194,7 @@ fn of_txn(txn: &Txn) -> FeatureLevel {
 
 fn of_auth(command: &AuthCommand) -> FeatureLevel {
     match command {
+        AuthCommand::ResetTokenSecret => FeatureLevel::Join,
         AuthCommand::Enable
         | AuthCommand::Disable
         | AuthCommand::InitTokenSecret { .. }

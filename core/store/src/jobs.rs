@@ -26,7 +26,7 @@ impl Record {
     pub fn is_transient(&self, level: FeatureLevel) -> bool {
         let applies = |row: &Namespace| match row.writers {
             Writers::Clients => level >= FeatureLevel::Tree,
-            Writers::Server => level >= FeatureLevel::ServerKeys,
+            Writers::Server => level >= crate::server_keys::level_of(row.prefix),
         };
         let key = self.key();
         self.lease() != 0 || Namespace::of(key).is_some_and(|row| applies(row) && !row.has_history(key))

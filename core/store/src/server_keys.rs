@@ -1,9 +1,9 @@
 //! The namespaces that only [`Command::ServerTxn`](crate::Command::ServerTxn) writes.
 //!
-//! They belong to the server from [`FeatureLevel::ServerKeys`] on, and every snapshot and backup has the level. A
+//! They belong to the server from a feature level on, and every snapshot and backup has the level. A
 //! deletion or rollback reaches them only if its range lies within one namespace. A wider one skips them.
 
-use cfgstore_common::namespace::{NAMESPACES, Namespace, Writers};
+use cfgstore_common::namespace::{JOIN_PREFIX, NAMESPACES, Namespace, Writers};
 
 use crate::caller::Caller;
 use crate::error::CommandError;
@@ -18,6 +18,14 @@ pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
     (!keys.contains(&prefix_range_end(namespace.prefix))).then_some(namespace.prefix)
 }
 
+/// Returns the level from which one of these namespaces belongs to the server.
+pub(crate) fn level_of(prefix: &[u8]) -> FeatureLevel {
+    match prefix {
+        JOIN_PREFIX => FeatureLevel::Join,
+        _ => FeatureLevel::ServerKeys,
+    }
+}
+
 impl State {
     /// Returns whether only the server writes a key. Otherwise, a client may have written it.
     pub fn is_server_key(&self, key: &[u8]) -> bool {
@@ -29,8 +37,8 @@ impl State {
     /// # Errors
     /// [`CommandError::ServerKeys`] if the range lies within one of the server's namespaces.
     pub fn check_client_write(&self, keys: KeyRange<'_>) -> Result<(), CommandError> {
-        if self.feature_level >= FeatureLevel::ServerKeys
-            && let Some(prefix) = prefix_of(keys)
+        if let Some(prefix) = prefix_of(keys)
+            && self.feature_level >= level_of(prefix)
         {
             return Err(CommandError::ServerKeys { prefix });
         }
@@ -39,9 +47,14 @@ impl State {
 
     /// Deletes what clients wrote to the server's namespaces, so that nobody mistakes it for the server's. This
     /// precedes the rise of the level, so the history keeps these keys as it keeps ordinary ones.
-    pub(crate) fn clear_server_keys(&mut self, time_unix_ms: i64) {
+    pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {
+        let is_new =
+            |row: &Namespace| self.feature_level < level_of(row.prefix) && level_of(row.prefix) <= level;
         let mut found = Vec::new();
-        for row in NAMESPACES.iter().filter(|row| row.writers == Writers::Server) {
+        for row in NAMESPACES
+            .iter()
+            .filter(|row| row.writers == Writers::Server && is_new(row))
+        {
             let end = prefix_range_end(row.prefix);
             found.extend(self.live.records(KeyRange::new(row.prefix, &end)).cloned());
         }

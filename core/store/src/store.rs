@@ -69,8 +69,8 @@ impl Store {
     ) -> Result<Outcome, CommandError> {
         // A command that fails also raises the level, because it is in the log that every member must decode.
         let level = FeatureLevel::raised_by(caller, command);
-        if level >= FeatureLevel::ServerKeys && self.state.feature_level < FeatureLevel::ServerKeys {
-            self.state.clear_server_keys(time_unix_ms);
+        if level >= FeatureLevel::ServerKeys && self.state.feature_level < level {
+            self.state.clear_server_keys(level, time_unix_ms);
         }
         self.state.feature_level = self.state.feature_level.max(level);
         if level >= FeatureLevel::Releases {

@@ -1,4 +1,4 @@
-//! Creates certificates with ECDSA P-256 keys.
+//! Creates certificates with ECDSA P-384 keys.
 
 use std::io;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
 const YEAR: Duration = Duration::from_secs(365 * DAY.as_secs());
 const AUTHORITY_YEARS: u32 = 10;
 /// Validity starts this much in the past, because another host's clock may be behind.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);
 /// The end of the year 9999, which is the last time that a certificate can express.
 const MAX_TIME: Duration = Duration::from_secs(253_402_300_799);
 
@@ -98,7 +98,7 @@ impl Subject {
         Ok(Issued::new(&self.parameters()?.self_signed(&key)?, &key))
     }
 
-    fn parameters(&self) -> Result<CertificateParams, IssueError> {
+    pub(crate) fn parameters(&self) -> Result<CertificateParams, IssueError> {
         let mut hosts = Vec::new();
         for host in self.hosts.iter().flatten() {
             server_name(host.strip_prefix("*.").unwrap_or(host))?;
@@ -188,7 +188,10 @@ pub struct Authority {
 impl Authority {
     /// Creates an authority with a new key.
     pub fn new(name: &str) -> Result<Authority, IssueError> {
-        let (parameters, key) = (Authority::parameters(name)?, KeyPair::generate()?);
+        let (parameters, key) = (
+            Authority::parameters(name, AUTHORITY_YEARS)?,
+            KeyPair::generate()?,
+        );
         Ok(Authority {
             own: Issued::new(&parameters.self_signed(&key)?, &key),
             issuer: Issuer::new(parameters, key),
@@ -210,7 +213,8 @@ impl Authority {
         files::identity(&cert_file, &key_file)?;
         let chain = files::certificates(&cert_file)?;
         let certificate = Certificate::parse(&chain[0]).map_err(|_| foreign())?;
-        let parameters = Authority::parameters(&certificate.common_name().unwrap_or_default())?;
+        let parameters =
+            Authority::parameters(&certificate.common_name().unwrap_or_default(), AUTHORITY_YEARS)?;
         let key = KeyPair::from_pem(&own.key_pem).map_err(|_| foreign())?;
         // The issuer's name is rebuilt from the common name, which is correct only for our own authorities.
         let rebuilt = parameters.self_signed(&key)?;
@@ -228,10 +232,8 @@ impl Authority {
         KeyFiles::named(directory, "ca")
     }
 
-    fn parameters(name: &str) -> Result<CertificateParams, IssueError> {
-        let mut parameters = Subject::client(name)
-            .valid_for_years(AUTHORITY_YEARS)
-            .parameters()?;
+    pub(crate) fn parameters(name: &str, years: u32) -> Result<CertificateParams, IssueError> {
+        let mut parameters = Subject::client(name).valid_for_years(years).parameters()?;
         // OpenSSL would take a certificate with the same name as its authority for a self-signed one.
         parameters
             .distinguished_name

@@ -91,6 +91,10 @@ impl<'a> Certificate<'a> {
         self.fields().subject().to_string()
     }
 
+    pub fn not_before(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + self.fields().validity().not_before.to_unix_duration()
+    }
+
     pub fn not_after(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + self.fields().validity().not_after.to_unix_duration()
     }

@@ -119,6 +119,7 @@ impl Connector {
                 provider: shared.provider.clone(),
                 trust: trust.last_valid()?,
                 revoked: None,
+                registered: None,
                 allowed: AllowedNames::Any,
             }),
             None => Arc::new(AnyServer),

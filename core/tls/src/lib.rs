@@ -2,7 +2,7 @@
 //!
 //! - [`Connector`] is for clients. It starts no thread and can be used after `fork`.
 //! - [`ServerTls`] is for members. It runs handshakes on a thread of its own.
-//! - [`Authority`] issues certificates for development and tests.
+//! - [`Authority`] issues certificates as files, and [`PrivateKey`] for hosts that join.
 //!
 //! Each handshake uses the current content of the certificate, key, CA and revocation files. Sessions are
 //! never resumed, because a resumed session would skip the checks against these files.
@@ -11,11 +11,13 @@ mod address;
 mod authority;
 mod certificate;
 mod client;
+mod cluster;
 mod error;
 mod expiry;
 mod files;
 mod protocol;
 mod refusals;
+mod registered;
 mod reload;
 mod revocation;
 mod server;
@@ -27,8 +29,9 @@ mod thread;
 mod trust;
 mod verifier;
 
-pub use authority::{Authority, IssueError, Issued, Subject};
+pub use authority::{Authority, CLOCK_TOLERANCE, IssueError, Issued, Subject};
 pub use client::{ClientSettings, Connector};
+pub use cluster::{PrivateKey, PublicKey, Unverified, fingerprint};
 pub use error::{HandshakeError, SettingsError};
 pub use expiry::{Expiries, Expiry};
 pub use files::KeyFiles;

@@ -4,7 +4,7 @@ use std::fmt::Arguments;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use cfgstore_common::IgnorePoison;
@@ -17,6 +17,7 @@ use crate::expiry::{Expiries, Expiry, Presented};
 use crate::files::{Identity, KeyFiles};
 use crate::protocol::Protocol;
 use crate::refusals::RefusalLog;
+use crate::registered::RegisteredKeys;
 use crate::reload::Reloading;
 use crate::revocation::Revocations;
 use crate::rustls::client::danger::ServerCertVerifier;
@@ -89,6 +90,7 @@ struct Shared {
     client_identity: Option<Reloading<Identity>>,
     trust: Reloading<Trust>,
     revocations: Option<Arc<Revocations>>,
+    registered: OnceLock<Arc<RegisteredKeys>>,
     refusals: Mutex<RefusalLog>,
     presented: Mutex<Presented>,
 }
@@ -111,6 +113,7 @@ impl ServerTls {
                 .transpose()?,
             trust: Trust::open(settings.ca_file.as_deref())?,
             revocations: settings.crl_file.as_deref().map(Revocations::open).transpose()?,
+            registered: OnceLock::new(),
             refusals: Mutex::default(),
             presented: Mutex::default(),
             thread: Arc::new(HandshakeThread::start()?),
@@ -122,6 +125,16 @@ impl ServerTls {
         Ok(ServerTls { shared })
     }
 
+    /// Accepts a certificate only while its common name and the fingerprint of its key are registered, and also accepts
+    /// clients without one. Call it once, before the first handshake.
+    pub fn accept_only(&self, is_registered: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
+        let keys = self
+            .shared
+            .registered
+            .get_or_init(|| RegisteredKeys::new(Box::new(is_registered)));
+        self.shared.thread.spawn(keys.clone().enforce());
+    }
+
     /// Returns when the certificates that the next handshake would use expire, and those of recent clients.
     pub fn expiries(&self) -> Expiries {
         let shared = &self.shared;
@@ -130,7 +143,8 @@ impl ServerTls {
             identity: Expiry::of_identity(shared.identity.as_ref()),
             client_identity: Expiry::of_identity(shared.client_identity.as_ref()),
             authority: Expiry::of_trust(&shared.trust),
-            presented,
+            // Registered clients renew their certificates by themselves.
+            presented: presented.filter(|_| shared.registered.get().is_none()),
         }
     }
 
@@ -262,13 +276,19 @@ impl Shared {
                 .as_deref()
                 .map(Revocations::current)
                 .transpose()?,
+            registered: self.registered.get().cloned(),
             allowed: self.settings.allowed.clone(),
         }))
     }
 
     fn stream<S>(&self, tls: TlsStream<BufReader<S>>, common_name: Option<String>) -> io::Result<Stream<S>> {
-        let valid = match (&self.revocations, tls.get_ref().1.peer_certificates()) {
-            (Some(revocations), Some(chain)) => Some(revocations.watch(chain).map_err(invalid)?),
+        let valid = match (
+            self.registered.get(),
+            &self.revocations,
+            tls.get_ref().1.peer_certificates(),
+        ) {
+            (Some(keys), _, Some([der, ..])) => Some(keys.watch(der).map_err(invalid)?),
+            (_, Some(revocations), Some(chain)) => Some(revocations.watch(chain).map_err(invalid)?),
             _ => None,
         };
         Ok(Stream {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::certificate::{Certificate, Side};
 use crate::client::server_name;
+use crate::registered::RegisteredKeys;
 use crate::revocation::{RevocationList, serial_numbers};
 use crate::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use crate::rustls::client::verify_server_name;
@@ -52,6 +53,7 @@ pub(crate) struct Verifier {
     pub provider: Arc<CryptoProvider>,
     pub trust: Arc<Trust>,
     pub revoked: Option<Arc<RevocationList>>,
+    pub registered: Option<Arc<RegisteredKeys>>,
     pub allowed: AllowedNames,
 }
 
@@ -68,6 +70,9 @@ impl Verifier {
             && revoked.contains_any(&serial_numbers(intermediates.iter().chain([der]))?)
         {
             return Err(CertificateError::Revoked.into());
+        }
+        if let Some(registered) = &self.registered {
+            registered.check(der)?;
         }
         if !self.allowed.allow(der)? {
             return Err(NAME_NOT_ALLOWED.into());
@@ -120,6 +125,10 @@ impl ServerCertVerifier for Verifier {
 /// Signatures are checked against the bare public key, because the library cannot parse a version 1
 /// certificate. Servers never have one: it cannot contain their names.
 impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.registered.is_none()
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.trust.hints
     }

@@ -6,7 +6,20 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Write the certificates and the settings of a new cluster, which starts closed
+    /// Turn this host's store into a cluster, and print the commands that add other hosts
+    ///
+    /// The store keeps its data, and gets TLS and authentication. Local programs keep their access to the keys. Only
+    /// root and the server's user can administer the cluster, until `token create user` adds others.
+    #[command(mut_arg("address", |address| address.required(true)))]
+    Create(ClusterCreate),
+    /// Remove a member or an application host for good
+    Remove {
+        /// Its name in `cluster status`
+        name: String,
+    },
+    /// Replace the cluster's certificate authority (CA), without an outage
+    RotateCa,
+    /// Write the certificates and settings for a cluster that you set up by hand
     ///
     /// Writes the files of `tls init` for the members and the user root, NAME.env with the settings of each
     /// member, and cfgctl.sh with those of cfgctl. Start the members, and then run `cfgctl auth init` on the
@@ -23,6 +36,15 @@ pub enum ClusterCommand {
     /// service still work. So does /metrics, which has no value, and no key except the prefixes of
     /// `--metrics-prefixes`.
     Init(ClusterInit),
+}
+
+#[derive(Debug, Args)]
+pub struct ClusterCreate {
+    #[command(flatten)]
+    pub placement: super::join::Placement,
+    /// How long certificates last. They renew themselves after half of that time
+    #[arg(long, default_value = "90d", value_parser = crate::time::max_age, value_name = "TIME")]
+    pub certificate_ttl: u64,
 }
 
 #[derive(Debug, Args)]

@@ -8,6 +8,7 @@ mod documents;
 mod flags;
 mod history;
 mod hosts;
+mod join;
 mod keyring;
 mod keys;
 mod migrate;
@@ -23,6 +24,7 @@ mod snapshot;
 mod status;
 mod stop;
 mod tls;
+mod token;
 mod ui;
 mod users;
 mod zookeeper;
@@ -42,7 +44,9 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Tls(_) | Command::Snapshot(SnapshotCommand::Restore(_) | SnapshotCommand::Status { .. }) => {
             arguments.connection
         }
-        Command::Cluster(_) | Command::Browse(BrowseCommand::Completion { .. }) => arguments.connection,
+        Command::Cluster(ClusterCommand::Init(_)) | Command::Browse(BrowseCommand::Completion { .. }) => {
+            arguments.connection
+        }
         // It reports a broken settings file instead of failing on it.
         Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
@@ -69,6 +73,13 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Operate(command) => operate::run(connection, command, output).await,
         Command::Tls(TlsCommand::Init(init)) => tls::init(&init, output),
         Command::Cluster(ClusterCommand::Init(init)) => tls::cluster::init(&init, output),
+        Command::Cluster(ClusterCommand::Create(create)) => join::create(connection, create, output).await,
+        Command::Cluster(ClusterCommand::Remove { name }) => {
+            join::remove(&connect(connection)?, name, output).await
+        }
+        Command::Cluster(ClusterCommand::RotateCa) => join::rotate_ca(&connect(connection)?, output).await,
+        Command::Join(arguments) => join::join(connection, arguments, output).await,
+        Command::Token(command) => token::run(&connect(connection)?, command, output).await,
         Command::Status => status::run(&connect_running(connection)?, output).await,
         Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,

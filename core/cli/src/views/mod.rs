@@ -8,6 +8,7 @@ pub mod difference;
 pub mod hints;
 pub mod hosts;
 pub mod leased;
+pub mod local;
 pub mod mistakes;
 pub mod rules;
 pub mod show;

@@ -11,6 +11,7 @@ pub(crate) mod apply;
 pub mod browse;
 pub(crate) mod by_path;
 pub(crate) mod cluster;
+pub(crate) mod join;
 pub(crate) mod json_call;
 pub(crate) mod maintenance;
 pub(crate) mod metrics;

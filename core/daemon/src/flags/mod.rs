@@ -24,7 +24,7 @@ mod zookeeper;
 
 use std::path::{Path, PathBuf};
 
-use cfgstore_client::{Address, Options, host};
+use cfgstore_client::{Address, Options, TlsOptions, host};
 use cfgstore_common::duration;
 use cfgstore_server::{AgentConfig, AutoCompaction, Config, ListenAddress, Listener, MirrorUse, StartError};
 use clap::Parser;
@@ -270,6 +270,46 @@ impl Flags {
         Ok(listeners)
     }
 
+    /// Returns the data directory, unless `--endpoints` chooses another default.
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        self.data_dir.clone().unwrap_or_else(host::default_data_dir)
+    }
+
+    pub(crate) fn has_endpoints(&self) -> bool {
+        self.endpoints.is_some()
+    }
+
+    pub(crate) fn consul_addresses(&self) -> Result<Vec<ListenAddress>, StartError> {
+        addresses(consul::FLAG, &self.services.listen_consul_urls)
+    }
+
+    /// Fails for flags that set what joining decides.
+    pub(crate) fn check_for_joining(&self) -> Result<(), StartError> {
+        let conflicts = [
+            ("--endpoints", self.has_endpoints()),
+            (
+                "--initial-cluster or --listen-peer-urls",
+                peers::Cluster::read(self)?.is_some(),
+            ),
+            (
+                "--listen-client-urls",
+                !listed(&self.listen_client_urls).is_empty(),
+            ),
+            (
+                "--cert-file or --trusted-ca-file",
+                self.tls.for_clients()?.is_set(),
+            ),
+            ("--peer-cert-file", self.tls.for_peers()?.is_set()),
+        ];
+        match conflicts.into_iter().find(|(_, is_set)| *is_set) {
+            Some((flag, _)) => Err(StartError::config(
+                flag,
+                "is for a cluster that is set up by hand; to use join tokens, start cfgstored without it",
+            )),
+            None => self.agent.check_unused(),
+        }
+    }
+
     /// Returns the agent settings, or `None` without `--endpoints`. Fails if a flag is invalid.
     pub fn agent_config(&self) -> Result<Option<AgentConfig>, StartError> {
         let Some(endpoints) = &self.endpoints else {
@@ -314,8 +354,18 @@ impl Flags {
             }
         };
         let mut config = AgentConfig::new(data_dir, members);
+        config.upstream = socket.unwrap_or(config.upstream);
+        self.complete_agent(config, tls).map(Some)
+    }
+
+    /// Applies the flags that do not choose an agent's members.
+    pub(crate) fn complete_agent(
+        &self,
+        mut config: AgentConfig,
+        tls: TlsOptions,
+    ) -> Result<AgentConfig, StartError> {
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
-        let mut ports = addresses(consul::FLAG, &self.services.listen_consul_urls)?;
+        let mut ports = self.consul_addresses()?;
         if !ports.is_empty() {
             config.max_connections = CONNECTIONS_WITH_CONSUL;
         }
@@ -324,7 +374,6 @@ impl Flags {
         config.host_whitelist = listed(&self.host_whitelist);
         config.metrics = self.metrics.read()?;
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
-        config.upstream = socket.unwrap_or(config.upstream);
         config.local_access = self.local_access.clone();
         config.labels = listed(&self.label);
         config.tls = tls;
@@ -335,12 +384,18 @@ impl Flags {
         config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
         config.seed = self.seed.clone().or_else(|| given().map(PathBuf::from));
-        Ok(Some(config))
+        Ok(config)
     }
 
     /// Returns the member settings. Fails if a flag is invalid.
     pub fn into_config(self) -> Result<Config, StartError> {
-        let cluster = peers::Cluster::read(&self)?;
+        let config = self.member_config()?;
+        config.validate().map(|()| config)
+    }
+
+    /// Like [`Flags::into_config`], for a caller that adds to the settings before it validates them.
+    pub(crate) fn member_config(&self) -> Result<Config, StartError> {
+        let cluster = peers::Cluster::read(self)?;
         let refuse = |setting| move |reason| StartError::Config { setting, reason };
         if self.seed.is_some() {
             return Err(refuse("--seed")(
@@ -349,8 +404,8 @@ impl Flags {
         }
         self.agent.check_unused()?;
         let default_dir = self.data_dir.is_none();
-        let mut config = Config::new(self.data_dir.unwrap_or_else(host::default_data_dir));
-        config.name = self.name;
+        let mut config = Config::new(self.data_dir());
+        config.name = self.name.clone();
         config.secure = self.secure;
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
         config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
@@ -386,12 +441,12 @@ impl Flags {
             && std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some();
         config.strict_reconfig_check = self.strict_reconfig_check;
         config.max_learners = self.max_learners;
-        config.advertise_client_urls = self.advertise_client_urls;
+        config.advertise_client_urls = self.advertise_client_urls.clone();
         config.advertise_client_urls.retain(|url| !url.is_empty());
-        config.socket = self.socket;
-        config.local_access = self.local_access;
+        config.socket = self.socket.clone();
+        config.local_access = self.local_access.clone();
         config.labels = listed(&self.label);
-        config.mirror_dir = self.mirror_dir;
+        config.mirror_dir = self.mirror_dir.clone();
         config.max_request_bytes = self.max_request_bytes;
         config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
         config.services = self.services.read(&Options::default())?;
@@ -422,7 +477,6 @@ impl Flags {
         config.grpc_keepalive_timeout =
             duration::parse(&self.grpc_keepalive_timeout).map_err(refuse("--grpc-keepalive-timeout"))?;
         self.notifications.set(&mut config)?;
-        config.validate()?;
         Ok(config)
     }
 }

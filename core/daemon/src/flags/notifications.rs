@@ -59,9 +59,9 @@ impl NotificationFlags {
     }
 
     /// Applies the notification flags to a member's settings.
-    pub fn set(self, config: &mut Config) -> Result<(), StartError> {
-        config.notify_secrets_dir = self.notify_secrets_dir;
-        config.notify_allowed_targets = self.notify_allowed_targets.unwrap_or_default();
+    pub fn set(&self, config: &mut Config) -> Result<(), StartError> {
+        config.notify_secrets_dir = self.notify_secrets_dir.clone();
+        config.notify_allowed_targets = self.notify_allowed_targets.clone().unwrap_or_default();
         config.notify_give_up_after =
             duration::parse(&self.notify_give_up_after).map_err(refuse("--notify-give-up-after"))?;
         Ok(())

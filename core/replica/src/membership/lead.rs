@@ -14,7 +14,7 @@ use openraft::{ChangeMembers, Instant as _};
 use tokio::sync::Mutex;
 
 use super::Change;
-use super::plan::{ClusterHealth, Plan, plan, promotion};
+use super::plan::{ClusterHealth, Plan, odd_voters, plan, promotion};
 use crate::MemberConfig;
 use crate::cluster::MembershipError;
 use crate::leadership::Leadership;
@@ -48,6 +48,7 @@ pub(crate) struct Coordinator {
     space: LogSpace,
     max_learners: usize,
     strict: bool,
+    chooses_voters: bool,
     /// A member that has not responded for this long is considered down.
     contact_timeout: Duration,
     /// How long a new leader waits for a member's first response before considering it down.
@@ -85,6 +86,7 @@ impl Coordinator {
             space,
             max_learners: config.max_learners,
             strict: config.strict_reconfig_check,
+            chooses_voters: config.chooses_voters,
             contact_timeout: Duration::from_millis(2 * config.election_timeout_max_ms),
             first_response_timeout: Duration::from_millis(config.election_timeout_min_ms),
             timeout: Duration::from_millis(config.propose_timeout_ms),
@@ -170,7 +172,18 @@ impl Coordinator {
             self.flatten(&metrics).await?;
             return Err(StepError::Retryable(MembershipError::Busy));
         }
-        let now = self.health(&metrics);
+        let mut now = self.health(&metrics);
+        if self.chooses_voters {
+            // A learner cannot cost the majority.
+            now.strict &= !matches!(change, Change::Add { learner: true, .. });
+            if *change == (Change::Remove { id: metrics.id })
+                && stored.membership().voter_ids().count() == 1
+                && let Some((heir, node)) = self.caught_up(&metrics).next()
+            {
+                self.change(&metrics, promotion(heir, node), false).await?;
+                return Err(StepError::Retryable(MembershipError::Busy));
+            }
+        }
         match plan(stored.membership(), change, &now).map_err(StepError::Permanent)? {
             Plan::Nothing => Ok(stored.log_id().as_ref().map_or(0, |log_id| log_id.index)),
             Plan::Change(changes) => {
@@ -181,7 +194,7 @@ impl Coordinator {
                     // The new leader executes the removal, so that the cluster always has a leader.
                     return Err(StepError::Permanent(MembershipError::NotLeader));
                 }
-                let index = self.change(&metrics, changes).await?;
+                let index = self.change(&metrics, changes, false).await?;
                 match change {
                     Change::Promote { .. } => {
                         self.counters.learner_promotions.fetch_add(1, Relaxed);
@@ -220,6 +233,7 @@ impl Coordinator {
         &self,
         seen: &RaftMetrics<TypeConfig>,
         changes: ChangeMembers<u64, MemberNode>,
+        keeps_as_learners: bool,
     ) -> Result<u64, StepError> {
         let preconditions = [
             Precondition::LastMembershipLogId {
@@ -231,7 +245,7 @@ impl Coordinator {
         ];
         let changed = self
             .raft
-            .change_membership_if(changes, false, preconditions)
+            .change_membership_if(changes, keeps_as_learners, preconditions)
             .await;
         match changed {
             Ok(response) => Ok(response.log_id.index),
@@ -241,8 +255,12 @@ impl Coordinator {
 
     /// Replaces a joint membership with its final membership.
     async fn flatten(&self, seen: &RaftMetrics<TypeConfig>) -> Result<u64, StepError> {
-        self.change(seen, ChangeMembers::AddVoterIds(BTreeSet::new()))
-            .await
+        self.change(
+            seen,
+            ChangeMembers::AddVoterIds(BTreeSet::new()),
+            self.chooses_voters,
+        )
+        .await
     }
 
     /// Transfers leadership. A target that lacks entries ignores the request, which leaves the cluster
@@ -409,8 +427,21 @@ impl Coordinator {
     async fn finish(&self, metrics: &RaftMetrics<TypeConfig>) {
         let stored = &metrics.membership_config;
         let is_joint = stored.membership().get_joint_config().len() > 1;
-        let caught_up = || self.caught_up(metrics);
-        if !is_joint && caught_up().is_none() {
+        let (ready, reachable) = (self.caught_up(metrics), || self.health(metrics).reachable);
+        let next = match self.caught_up(metrics).find(|(_, node)| node.promote_when_ready) {
+            Some((id, node)) => Some(promotion(id, node)),
+            None if self.chooses_voters => {
+                let voters = stored.membership().voter_ids().collect();
+                odd_voters(
+                    metrics.id,
+                    &voters,
+                    ready.map(|(id, _)| id).collect(),
+                    &reachable(),
+                )
+            }
+            None => None,
+        };
+        if !is_joint && next.is_none() {
             return;
         }
         // A change in progress may complete the joint membership itself.
@@ -419,15 +450,10 @@ impl Coordinator {
         };
         let finished = if is_joint {
             self.flatten(metrics).await
-        } else if let Some((id, node)) = caught_up() {
-            let promoted = self.change(metrics, promotion(id, node)).await;
-            if promoted.is_ok() {
-                tracing::info!(
-                    member = format!("{id:016x}"),
-                    "a new member has caught up and is now a voter"
-                );
-            }
-            promoted
+        } else if let Some(next) = next {
+            let changed = self.change(metrics, next, true).await;
+            let voters = self.metrics().membership_config.membership().voter_ids().count();
+            changed.inspect(|_| tracing::info!(voters, "the number of voters has changed"))
         } else {
             return;
         };
@@ -436,22 +462,25 @@ impl Coordinator {
         }
     }
 
-    /// Finds a member that was added as a voter and has started, responds and has nearly caught up.
-    fn caught_up<'a>(&self, metrics: &'a RaftMetrics<TypeConfig>) -> Option<(u64, &'a MemberNode)> {
-        let last = metrics.last_log_index.unwrap_or(0);
-        let (replication, heartbeats) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
-        let is_ready = |id: &u64| {
-            let matched = replication.get(id).and_then(Option::as_ref);
-            let last_response = heartbeats.get(id).and_then(Option::as_ref);
-            matched.is_some_and(|matched| matched.index + READY_LAG >= last)
-                && last_response.is_some_and(|at| at.elapsed() < self.contact_timeout)
-        };
-        metrics
-            .membership_config
-            .membership()
-            .nodes()
-            .find(|(id, node)| node.promote_when_ready && node.incarnation != 0 && is_ready(id))
-            .map(|(id, node)| (*id, node))
+    /// Returns the members without a vote that have started, respond and have nearly caught up.
+    fn caught_up<'a>(
+        &'a self,
+        metrics: &'a RaftMetrics<TypeConfig>,
+    ) -> impl Iterator<Item = (u64, &'a MemberNode)> {
+        let (last, membership) = (
+            metrics.last_log_index.unwrap_or(0),
+            metrics.membership_config.membership(),
+        );
+        let last_response = |id: u64| metrics.heartbeat.as_ref()?.get(&id)?.as_ref();
+        let learners = membership
+            .non_write_voter_ids()
+            .filter_map(|id| Some((id, membership.get_node(&id)?)));
+        learners.filter(move |(id, node)| {
+            node.incarnation != 0
+                && matched(metrics, *id).is_some_and(|index| index + READY_LAG >= last)
+                && last_response(*id).is_some_and(|at| at.elapsed() < self.contact_timeout)
+                && (!self.chooses_voters || self.counters.peer(*id).active.load(Relaxed))
+        })
     }
 }
 

@@ -60,6 +60,24 @@ pub(super) fn promotion(id: u64, node: &MemberNode) -> ChangeMembers<u64, Member
     ])
 }
 
+/// Returns the change that makes the number of voters odd and as large as the `ready` learners allow. An even number
+/// tolerates no more failures than one voter fewer, and has one more machine that can fail.
+pub(super) fn odd_voters(
+    leader: u64,
+    voters: &BTreeSet<u64>,
+    mut ready: BTreeSet<u64>,
+    reachable: &BTreeSet<u64>,
+) -> Option<ChangeMembers<u64, MemberNode>> {
+    if (voters.len() + ready.len()).is_multiple_of(2) && ready.pop_last().is_none() {
+        let surplus = voters
+            .iter()
+            .filter(|id| **id != leader)
+            .min_by_key(|id| reachable.contains(id))?;
+        return Some(ChangeMembers::RemoveVoters(BTreeSet::from([*surplus])));
+    }
+    (!ready.is_empty()).then_some(ChangeMembers::AddVoterIds(ready))
+}
+
 fn majority(members: usize) -> usize {
     members / 2 + 1
 }

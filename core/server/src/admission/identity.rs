@@ -99,20 +99,25 @@ fn decide(ctx: &Context, auth: &Auth, rpc: &'static Rpc, headers: &HeaderMap, pe
         return Call::new(rpc, caller, None);
     }
     let identified = identify(ctx, auth, headers, peer, &mut caller);
+    let sign_in_ends = identified.as_ref().ok().copied().flatten();
     let admitted =
-        identified.and_then(|()| check_needs(ctx, auth, rpc.needs, &caller).map_err(errors::of_auth));
-    Call::new(rpc, caller, admitted.err())
+        identified.and_then(|_| check_needs(ctx, auth, rpc.needs, &caller).map_err(errors::of_auth));
+    let call = Call::new(rpc, caller, admitted.err());
+    if let Some(end) = sign_in_ends {
+        call.sign_in_ends.get_or_init(|| end);
+    }
+    call
 }
 
 /// Fills in the identity of `caller`. As in etcd, a token takes precedence over a certificate, and is ignored
-/// while authentication is disabled.
+/// while authentication is disabled. Returns the end of an SSO session.
 fn identify(
     ctx: &Context,
     auth: &Auth,
     headers: &HeaderMap,
     peer: &Peer,
     caller: &mut Caller,
-) -> Result<(), Status> {
+) -> Result<Option<u64>, Status> {
     caller.roles = roles(headers)?;
     caller.local_user = headers
         .get(LOCAL_USER)
@@ -128,9 +133,12 @@ fn identify(
                 caller.local_user = Some(rule.name.clone());
             }
             Some(LocalAccess::Refused) => return Err(Status::permission_denied(NO_RULE)),
+            Some(LocalAccess::Group) if peer.is_unix => {
+                caller.user = ctx.config.node.as_ref().map(cfgstore_join::Node::host_user)
+            }
             Some(LocalAccess::Group) | None => {}
         }
-        return Ok(());
+        return Ok(None);
     };
     let claims = ctx.auth.tokens.claims(auth.token_secret(), token, now_unix_ms());
     let claims = claims.ok_or_else(errors::invalid_token)?;
@@ -147,9 +155,9 @@ fn identify(
             caller.local_user = claims.person;
             // Otherwise each first login of a colleague would outdate a JWT.
             caller.auth_revision = caller.auth_revision.max(auth.revision());
-            Ok(())
+            Ok(Some(claims.expires_unix_ms))
         }
-        _ => Ok(()),
+        _ => Ok(None),
     }
 }
 

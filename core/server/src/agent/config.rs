@@ -61,6 +61,10 @@ pub struct AgentConfig {
     pub services: ServicesConfig,
     /// Set if clients start the agent on demand. See [`Agent::gave_up`](super::Agent::gave_up).
     pub give_up_after: Option<Duration>,
+    /// Set on a host that has joined with a token.
+    pub node: Option<cfgstore_join::Node>,
+    /// See [`Config::supervisor`].
+    pub supervisor: Option<crate::supervisor::Supervisor>,
 }
 
 impl AgentConfig {
@@ -87,6 +91,8 @@ impl AgentConfig {
             metrics: MetricsConfig::default(),
             services: ServicesConfig::default(),
             give_up_after: None,
+            node: None,
+            supervisor: None,
         }
     }
 
@@ -141,6 +147,7 @@ impl AgentConfig {
             metrics: self.metrics.clone(),
             services: self.services.clone(),
             max_connections: self.max_connections,
+            supervisor: self.supervisor.clone(),
             ..Config::new(&self.data_dir)
         }
     }

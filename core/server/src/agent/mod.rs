@@ -56,9 +56,9 @@ use tokio::task::JoinHandle;
 pub use config::AgentConfig;
 
 use crate::certificates::Certificates;
+use crate::data_dir::DataDirLock;
 use crate::discovery::HostServices;
 use crate::grpc;
-use crate::host::data_dir::{self, DataDirLock};
 use crate::host::guard;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
@@ -101,7 +101,7 @@ struct Running {
     serving: Serving,
     pushing: Pushing,
     grace: std::time::Duration,
-    _lock: DataDirLock,
+    _lock: Arc<DataDirLock>,
 }
 
 impl std::fmt::Debug for Running {
@@ -128,7 +128,7 @@ impl Agent {
 
     async fn open(config: AgentConfig, listeners: Vec<Box<dyn Listener>>) -> Result<Agent, StartError> {
         config.validate()?;
-        let lock = data_dir::open(&config.paths())?;
+        let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         config.check_data_dir()?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
         let mut listening = config.listening();
@@ -138,6 +138,7 @@ impl Agent {
             peer: None,
             console: None,
             agent: config.load_tls()?,
+            is_self_renewing: config.node.is_some(),
         }
         .monitored();
         let shared = Shared::default();
@@ -235,6 +236,20 @@ impl Agent {
             proxy,
             certificates,
         })
+    }
+
+    /// Returns the id of the store that the agent follows, or 0.
+    pub fn cluster_id(&self) -> u64 {
+        self.running
+            .as_ref()
+            .map_or(0, |running| running.monitor.shared.cluster.id())
+    }
+
+    /// Returns whether the mirror follows the members.
+    pub fn is_following(&self) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|it| *it.monitor.shared.sync_state.borrow() == SyncState::Following)
     }
 
     /// The data directory.

@@ -119,8 +119,11 @@ pub(super) async fn start(
     let client = config.client(&shared.cluster)?;
     let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
+    let former_store = config.node.as_ref().map(|node| node.former_store);
     let new_source = move |mirrors: &mut Mirrors| {
-        if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
+        if let Some(id) =
+            known_cluster(&mirrors.main, stored.last_copy.path()).filter(|id| Some(*id) != former_store)
+        {
             shared.cluster.learn(id);
         }
         let saved = rights::load(&rights_path);

@@ -23,6 +23,8 @@ pub(crate) struct Call {
     pub refusal: Option<Status>,
     /// What an administrative call refers to.
     pub object: OnceLock<String>,
+    /// When the SSO session of the caller ends, in Unix milliseconds.
+    pub sign_in_ends: OnceLock<u64>,
     /// What any other call refers to, in case it is refused.
     keys: OnceLock<String>,
 }
@@ -35,6 +37,7 @@ impl Call {
             refusal,
             object: OnceLock::new(),
             keys: OnceLock::new(),
+            sign_in_ends: OnceLock::new(),
         })
     }
 

@@ -127,6 +127,10 @@ pub struct Config {
 
     /// Require TLS and verified members, and serve only the host's socket while authentication is off.
     pub secure: bool,
+    /// Set for a member from `cfgctl cluster create` or `cfgctl join`, whose TLS settings must name its files.
+    pub node: Option<cfgstore_join::Node>,
+    /// Set by a program that can change the role of its host.
+    pub supervisor: Option<crate::supervisor::Supervisor>,
     /// Tokens and password hashing.
     pub auth: AuthSettings,
 
@@ -230,6 +234,8 @@ impl Config {
             strict_reconfig_check: true,
             max_learners: 1,
             secure: false,
+            node: None,
+            supervisor: None,
             auth: AuthSettings::default(),
             max_request_bytes: 3 << 19,
             max_pending_request_bytes: 256 << 20,
@@ -384,6 +390,7 @@ impl Config {
         member.refuse_cluster = self.refuse_cluster;
         member.strict_reconfig_check = self.strict_reconfig_check;
         member.max_learners = self.max_learners;
+        member.chooses_voters = self.node.is_some();
         // The configured limit applies to the request. The command in the log is larger: each operation has
         // some overhead, and an `apply` contains each key twice. The member must not reject a request that
         // the server has accepted.

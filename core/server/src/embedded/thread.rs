@@ -8,9 +8,9 @@ use cfgstore_client::host::HostPaths;
 use tokio::sync::oneshot;
 
 use crate::config::Config;
-use crate::host::placed::Placed;
 use crate::listeners::Urls;
 use crate::metrics::Registry;
+use crate::placed::Placed;
 use crate::server::Server;
 use crate::start_error::StartError;
 

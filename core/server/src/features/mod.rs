@@ -7,6 +7,7 @@ pub(crate) mod change_sets;
 mod fields;
 mod history;
 pub(crate) mod hosts;
+pub(crate) mod join;
 mod keys;
 mod monitoring;
 mod notifications;
@@ -27,6 +28,7 @@ pub(crate) struct Features {
     pub change_sets: Arc<change_sets::ChangeSets>,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
+    pub join: Arc<join::Join>,
     pub keys: keys::KeysService,
     pub notifications: Arc<notifications::Notifier>,
     pub protection: protection::ProtectionService,
@@ -45,6 +47,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         change_sets,
         history: history::start(ctx, mirror),
         hosts,
+        join: join::start(ctx, tasks),
         keys: keys::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),

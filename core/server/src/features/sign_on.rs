@@ -106,7 +106,7 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
         return Err(errors::auth_not_enabled());
     }
     admission::prepare_tokens(ctx).await?;
-    let auth = update_user(ctx, caller, &user, &person.roles).await?;
+    let auth = update_user(ctx, (caller, CALL), &user, &person.roles).await?;
     if auth.user(&user).is_none_or(|user| user.roles.is_empty()) {
         return Err(Status::permission_denied(match person.roles.is_empty() {
             true => person.without_roles,
@@ -125,9 +125,9 @@ async fn admit(ctx: &Context, caller: &mut Caller, person: Person) -> Result<Ses
 }
 
 /// Returns a version of the users in which `user` has those of the `roles` that exist, and no others.
-async fn update_user(
+pub(super) async fn update_user(
     ctx: &Context,
-    caller: &Caller,
+    (caller, call): (&Caller, &str),
     user: &str,
     roles: &BTreeSet<String>,
 ) -> Result<Arc<Auth>, Status> {
@@ -138,7 +138,7 @@ async fn update_user(
             for role in roles.iter().filter(|role| !exists(&auth, role)) {
                 tracing::warn!(
                     role,
-                    "--oidc-role names a role that does not exist; add it with `cfgctl role add`"
+                    "a token or --oidc-role names a role that does not exist; add it with `cfgctl role add`"
                 );
             }
             return Ok(auth);
@@ -147,7 +147,7 @@ async fn update_user(
             change_sets::void_approvals(ctx, &Caller::internal(), &command).await?;
             let object = change_text(&command);
             match ctx.propose(Caller::internal(), Command::Auth(command)).await {
-                Ok(_) => ctx.audit.record(Event::Admin, caller, CALL, &object, None),
+                Ok(_) => ctx.audit.record(Event::Admin, caller, call, &object, None),
                 // Another login or an administrator was faster, which the next plan takes into account.
                 Err(error) if error.code() == Code::FailedPrecondition => break,
                 Err(error) => return Err(error),

@@ -20,7 +20,7 @@ use cfgstore_client::host::HostPaths;
 use cfgstore_replica::Member;
 use tokio::time::MissedTickBehavior;
 
-use super::placed::{CHECK_INTERVAL, Placed, Repair};
+use crate::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::stop::Stop;
 use crate::sys;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
 
+use cfgstore_join::Node;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
 use cfgstore_replica::Member;
 use cfgstore_store::{Auth, Caller, Range, Record, State};
@@ -40,9 +41,9 @@ pub(crate) async fn start(
         rules,
         &config.labels,
     );
-    let roles = rules.roles();
+    let (roles, node) = (rules.roles(), config.node.clone());
     MirrorThread::start(layout, on_demand, |mirrors| {
-        MemberSource::new(member, roles, mirrors)
+        MemberSource::new(member, roles, node, mirrors)
     })
     .await
 }
@@ -52,7 +53,8 @@ struct MemberSource {
     applied: watch::Receiver<i64>,
     /// The roles that the rules name.
     roles: Vec<String>,
-    /// The users and roles that the mirrors reflect, and whether the store was open to everybody.
+    node: Option<Node>,
+    /// The users and roles that the mirrors reflect, and whether the server's group could read.
     auth: Option<(Arc<Auth>, bool)>,
     /// Set after a restart while the mirror is newer than the member's state. No older revision is published
     /// until this future completes.
@@ -111,11 +113,12 @@ impl Source for MemberSource {
 }
 
 impl MemberSource {
-    fn new(member: Member, roles: Vec<String>, mirrors: &mut Mirrors) -> MemberSource {
+    fn new(member: Member, roles: Vec<String>, node: Option<Node>, mirrors: &mut Mirrors) -> MemberSource {
         let mut source = MemberSource {
             applied: member.applied(),
             catching_up: catching_up(&member, &mirrors.main),
             roles,
+            node,
             auth: None,
             member,
         };
@@ -138,7 +141,8 @@ impl MemberSource {
 
     fn update_rights(&mut self, state: &State, mirrors: &mut Mirrors) {
         let auth = state.auth();
-        let is_open = !auth.is_enabled() && !self.member.is_outdated(auth);
+        let is_open = group_may_read(auth, self.node.as_ref())
+            && (self.node.is_some() || !self.member.is_outdated(auth));
         let is_reflected = |known: &(Arc<Auth>, bool)| Arc::ptr_eq(&known.0, auth) && known.1 == is_open;
         // The rights of a member that is catching up are older than the data in its mirrors.
         if self.catching_up.is_some() || self.auth.as_ref().is_some_and(is_reflected) {
@@ -155,6 +159,17 @@ impl MemberSource {
         mirrors.set_rights(&rights, is_open);
         self.auth = Some((auth.clone(), is_open));
     }
+}
+
+/// Returns whether the server's group may read the main mirror, which has all keys. On a host that has joined, the group
+/// acts as the host's user.
+pub(crate) fn group_may_read(auth: &Auth, node: Option<&Node>) -> bool {
+    let caller = Caller {
+        user: node.map(Node::host_user),
+        ..Caller::default()
+    };
+    auth.access(&caller)
+        .is_ok_and(|access| access.may_read(cfgstore_store::KeyRange::From(b"\0")))
 }
 
 /// Returns the keys that a role may read, or `None` if it does not exist.

@@ -12,9 +12,9 @@ use cfgstore_mirror::{
 };
 use tokio::sync::watch;
 
-use super::placed::Placed;
 use super::pools::Pools;
 use super::releases::Releases;
+use crate::placed::Placed;
 
 /// Bounds of the exponential backoff after a failed publish.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);

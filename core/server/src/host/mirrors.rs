@@ -30,9 +30,9 @@ use tokio::sync::{Notify, watch};
 
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
-use super::placed::Placed;
 use super::report::{data_dir_name, host_name};
 use super::rules::{Rule, Rules};
+use crate::placed::Placed;
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Facilities that both a member and an agent provide to the processes of their host.
 //!
-//! - [`data_dir`] creates and locks the data directory, and [`guard`] stops the server when it is taken away.
+//! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
 //! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
@@ -13,7 +13,6 @@
 //! A write over the local socket returns once the host's mirror shows it (bounded wait, and no wait while the
 //! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
 
-pub(crate) mod data_dir;
 pub(crate) mod guard;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
@@ -22,7 +21,6 @@ pub(crate) mod metrics;
 pub(crate) mod mirror;
 pub(crate) mod mirror_writer;
 pub(crate) mod mirrors;
-pub(crate) mod placed;
 pub(crate) mod pools;
 pub(crate) mod releases;
 pub(crate) mod report;

@@ -99,7 +99,7 @@ pub(crate) enum LocalAccess {
     /// It has the roles of a rule.
     Rule(Arc<Rule>),
     /// The socket's mode admitted it to a host without rules. It has the permissions of an agent, and is
-    /// anonymous to a member.
+    /// anonymous to a member unless that has joined with a token.
     Group,
     /// The host has rules, but not for this process.
     Refused,

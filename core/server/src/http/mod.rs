@@ -6,6 +6,7 @@
 mod access;
 pub(crate) mod gateway;
 mod health;
+mod local;
 mod metrics;
 mod vars;
 
@@ -128,6 +129,18 @@ impl Inner {
         let Some(gateway) = &self.gateway else {
             return not_found();
         };
+        if let Some(supervisor) = self
+            .role
+            .config()
+            .supervisor
+            .as_ref()
+            .filter(|_| path.starts_with(local::PREFIX))
+        {
+            return match Box::pin(local::call(supervisor, head, body)).await {
+                Ok(answer) => json(StatusCode::OK, answer),
+                Err(status) => cfgstore_gateway::refusal(&status),
+            };
+        }
         if path.starts_with("/v3/") {
             // A browser presents its certificate for any page, so the certificate must not identify its user.
             let is_native = access::is_native(head);

@@ -13,12 +13,12 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream, unix};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::ListenAddress;
-use crate::host::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::host::rules::Rules;
 use crate::net::connection::Connection;
 use crate::net::local_stream::LocalStream;
 use crate::net::slots::ConnectionSlots;
 use crate::net::socket_file::SocketFile;
+use crate::placed::{CHECK_INTERVAL, Placed, Repair};
 use crate::start_error::StartError;
 
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.

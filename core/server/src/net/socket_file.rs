@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::host::placed::Placed;
+use crate::placed::Placed;
 use crate::start_error::MAX_SOCKET_PATH_BYTES;
 
 /// The file of a bound socket. Dropping this removes the file, unless its path names another one by then.

@@ -16,6 +16,7 @@ use crate::errors;
 use crate::errors::mismatch;
 use crate::grpc::{Reply, Request, Streaming};
 use crate::host::hold::{self, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
+use crate::host::member_source::group_may_read;
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
 use crate::service::lock_queue;
@@ -32,7 +33,11 @@ pub(super) struct AgentService {
 impl AgentService {
     pub async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
         let access = match request.peer.local.clone().unwrap_or(LocalAccess::Group) {
-            LocalAccess::Group if self.ctx.member.state().auth().is_enabled() => LocalAccess::Refused,
+            LocalAccess::Group
+                if !group_may_read(self.ctx.member.state().auth(), self.ctx.config.node.as_ref()) =>
+            {
+                LocalAccess::Refused
+            }
             access => access,
         };
         let data_dir = &self.ctx.config.data_dir;

@@ -15,7 +15,7 @@ use crate::features::{change_sets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 
-pub(super) struct Auth(pub Arc<Context>);
+pub(super) struct Auth(pub Arc<Context>, pub Arc<crate::features::join::Join>);
 
 impl Auth {
     /// Applies `command` and returns the header of the response.
@@ -25,6 +25,9 @@ impl Auth {
         command: AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
         request.describe(|_| object(&command));
+        if matches!(command, AuthCommand::UserAdd { .. }) {
+            self.1.revoke_tokens_of_deleted_users().await?;
+        }
         change_sets::void_approvals(&self.0, &request.caller(), &command).await?;
         let done = change_sets::change_auth(&self.0, request.caller(), command).await?;
         Ok(Some(done.header))
@@ -35,7 +38,7 @@ impl Auth {
 fn object(command: &AuthCommand) -> String {
     use AuthCommand as C;
     match command {
-        C::Enable | C::Disable | C::InitTokenSecret { .. } => String::new(),
+        C::Enable | C::Disable | C::ResetTokenSecret | C::InitTokenSecret { .. } => String::new(),
         C::UserAdd { name, .. } | C::UserDelete { name } | C::UserChangePassword { name, .. } => {
             format!("user {name}")
         }
@@ -203,6 +206,9 @@ impl Auth {
         // The store would drop the password, as etcd does.
         if has_no_password && !is_empty {
             request.describe(|_| object(&command));
+            if matches!(command, AuthCommand::UserAdd { .. }) {
+                self.1.revoke_tokens_of_deleted_users().await?;
+            }
             return Err(Status::invalid_argument(
                 "this user was created without a password and cannot get one; add another user with a password, and \
                  grant it the same roles",

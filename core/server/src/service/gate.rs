@@ -138,7 +138,7 @@ impl Backend for Gate {
             if may_close && ctx.is_closed() {
                 Box::pin(closed::check_with_leader(ctx)).await?;
             }
-            if !rpc.on_learners && ctx.member.is_learner() {
+            if !rpc.on_learners && ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
             }
             let wants_leader = headers.get(&HAS_LEADER).is_some_and(|value| value == "true");

@@ -168,7 +168,7 @@ impl Kv {
             return Err(errors::empty_key());
         }
         if !request.serializable {
-            if self.ctx.member.is_learner() {
+            if self.ctx.is_passive_learner() {
                 return Err(errors::not_for_learners());
             }
             self.ctx.linearizable().await?;

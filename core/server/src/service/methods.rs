@@ -50,7 +50,7 @@ impl Services {
                 mirror: mirror.clone(),
                 local,
             },
-            auth: auth::Auth(ctx.clone()),
+            auth: auth::Auth(ctx.clone(), features.join.clone()),
             cluster: cluster::Cluster(ctx.clone()),
             elections: election::Elections(ctx.clone()),
             features: features.clone(),
@@ -193,6 +193,11 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/Unschedule" => method!(features.schedules.unschedule, single => single),
         "/cfgstore.v1.ChangeSets/Discard" => method!(features.change_sets.discard, single => single),
         "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),
+        "/cfgstore.v1.Enrollment/Discover" => method!(features.join.discover, single => single),
+        "/cfgstore.v1.Enrollment/Join" => method!(features.join.join, single => single),
+        "/cfgstore.v1.Enrollment/Renew" => method!(features.join.renew, single => single),
+        "/cfgstore.v1.Enrollment/AuthorityKey" => method!(features.join.authority_key, single => single),
+        "/cfgstore.v1.Enrollment/OwnToken" => method!(features.join.own_token, single => single),
         "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),
         "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
         "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),
@@ -204,6 +209,8 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Hosts/Check" => method!(features.hosts.check, single => single),
         "/cfgstore.v1.Keys/List" => method!(features.keys.list, single => single),
         "/cfgstore.v1.Keys/Search" => method!(features.keys.search, single => single),
+        "/cfgstore.v1.Nodes/Remove" => method!(features.join.remove, single => single),
+        "/cfgstore.v1.Nodes/RotateCa" => method!(features.join.rotate_ca, single => single),
         "/cfgstore.v1.Notifications/Set" => method!(features.notifications.set, single => single),
         "/cfgstore.v1.Notifications/Remove" => method!(features.notifications.remove, single => single),
         "/cfgstore.v1.Notifications/List" => method!(features.notifications.list, single => single),
@@ -225,6 +232,9 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Schemas/Unbind" => method!(features.schemas.unbind, single => single),
         "/cfgstore.v1.Schemas/List" => method!(features.schemas.list, single => single),
         "/cfgstore.v1.Schemas/Check" => method!(features.schemas.check, single => single),
+        "/cfgstore.v1.Tokens/Create" => method!(features.join.create_token, single => single),
+        "/cfgstore.v1.Tokens/List" => method!(features.join.list_tokens, single => single),
+        "/cfgstore.v1.Tokens/Revoke" => method!(features.join.revoke_token, single => single),
         "/cfgstore.v1.ZooKeeper/Import" => method!(import.import, single => single),
         "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),
         // The host's socket has served these before they reach the gate.
@@ -239,6 +249,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
 pub(super) fn max_message_bytes(rpc: &Rpc, config: &Config) -> usize {
     match rpc.path.starts_with("/cfgstore.v1.Hosts/") {
         true => hosts::MAX_MESSAGE_BYTES,
+        false if rpc.path.starts_with("/cfgstore.v1.Enrollment/") => cfgstore_join::Token::MAX_BYTES,
         false => config.max_wire_bytes(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_common::namespace::CANARY_PREFIX;
+use cfgstore_common::namespace::{CANARY_PREFIX, JOIN_PREFIX};
 
 use super::{Access, AuthError};
 use crate::caller::Caller;
@@ -121,7 +121,7 @@ impl<'a> Checker<'a> {
     }
 
     fn read(&self, keys: KeyRange<'_>) -> Result<(), AuthError> {
-        if self.by_server && server_keys::prefix_of(keys).is_some() {
+        if self.by_server && server_keys::prefix_of(keys).is_some_and(|prefix| prefix != JOIN_PREFIX) {
             return Ok(());
         }
         self.access.check_read(keys)
@@ -134,7 +134,7 @@ impl<'a> Checker<'a> {
             return self.access.check_write(KeyRange::Single(key));
         }
         if self.by_server
-            && let Some(prefix) = server_keys::prefix_of(keys)
+            && let Some(prefix) = server_keys::prefix_of(keys).filter(|prefix| *prefix != JOIN_PREFIX)
         {
             // Like the other rules, protection is for root to set.
             return if prefix == PROTECT_PREFIX {

@@ -23,6 +23,8 @@ pub enum AuthCommand {
         /// Random bytes.
         secret: Secret,
     },
+    /// Discards the token secret, so that everybody must log in again.
+    ResetTokenSecret,
     /// Adds a user without roles.
     UserAdd {
         /// The user.
@@ -132,6 +134,7 @@ impl Auth {
                 require(self.enabled, AuthError::NotEnabled)?;
                 self.token_secret = Some(secret.clone());
             }
+            AuthCommand::ResetTokenSecret => self.token_secret = None,
             AuthCommand::UserAdd { name, password_hash } => self.add_user(name, password_hash.clone())?,
             AuthCommand::UserDelete { name } => {
                 self.protect_root(name == ROOT)?;

@@ -19,6 +19,7 @@ const ROLE_ADD: u8 = 9;
 const ROLE_DELETE: u8 = 10;
 const ROLE_GRANT_PERMISSION: u8 = 11;
 const ROLE_REVOKE_PERMISSION: u8 = 12;
+const RESET_TOKEN_SECRET: u8 = 13;
 
 pub(super) fn put_auth_command(command: &AuthCommand, out: &mut Vec<u8>) {
     let mut put = |operation: u8, fields: &[&[u8]]| {
@@ -28,6 +29,7 @@ pub(super) fn put_auth_command(command: &AuthCommand, out: &mut Vec<u8>) {
     match command {
         AuthCommand::Enable => put(ENABLE, &[]),
         AuthCommand::Disable => put(DISABLE, &[]),
+        AuthCommand::ResetTokenSecret => put(RESET_TOKEN_SECRET, &[]),
         AuthCommand::InitTokenSecret { secret } => put(INIT_TOKEN_SECRET, &[secret.expose()]),
         AuthCommand::UserAdd { name, password_hash } => {
             put(USER_ADD, &[name.as_bytes()]);
@@ -91,6 +93,7 @@ impl Input<'_> {
         Ok(match self.u8()? {
             ENABLE => AuthCommand::Enable,
             DISABLE => AuthCommand::Disable,
+            RESET_TOKEN_SECRET => AuthCommand::ResetTokenSecret,
             INIT_TOKEN_SECRET => AuthCommand::InitTokenSecret {
                 secret: self.secret()?,
             },

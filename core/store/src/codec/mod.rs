@@ -71,6 +71,7 @@
 //! | 9 add, 10 delete a role        | `string` role                           |
 //! | 11 grant a permission          | `string` role, permission               |
 //! | 12 revoke a permission         | `string` role, `bytes` 2 key, range_end |
+//! | 13 reset the token secret      | none; needs `FeatureLevel::Join`        |
 //!
 //! Dead letter: `u64` id, `i64` 3 from revision, to revision and time in milliseconds since 1970, `string`
 //! reason.

@@ -37,6 +37,7 @@ impl Model {
         match command {
             AuthCommand::Enable => self.enabled = true,
             AuthCommand::Disable => self.enabled = false,
+            AuthCommand::ResetTokenSecret => {}
             AuthCommand::InitTokenSecret { .. } => is_valid = self.enabled,
             AuthCommand::UserAdd { name, .. } => {
                 is_valid = self.users.insert(name, BTreeSet::new()).is_none()

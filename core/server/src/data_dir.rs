@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::trust;
 
-use super::placed::Placed;
+use crate::placed::Placed;
 use crate::start_error::StartError;
 
 /// An existing directory keeps its mode, with which an administrator can admit the server's group.

@@ -1,0 +1,99 @@
+//! Arguments of `cfgctl join` and `cfgctl token`.
+
+use cfgstore_client::Secret;
+use cfgstore_join::Address;
+use clap::{Args, Subcommand};
+
+use crate::time::max_age;
+
+/// The name and address of this host in its cluster.
+#[derive(Debug, Args)]
+pub struct Placement {
+    /// Name of this host in the cluster [default: its host name]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// IP address or DNS name at which other hosts reach this member
+    #[arg(long, value_name = "HOST")]
+    pub address: Option<String>,
+    /// A member's port for application hosts and people [default: 2379]
+    #[arg(long)]
+    pub port: Option<u16>,
+    /// A member's port for other members [default: 2380]
+    #[arg(long, value_name = "PORT")]
+    pub peer_port: Option<u16>,
+}
+
+impl Placement {
+    /// Returns `None` if no option describes a member. Without --address, the host is empty.
+    pub fn member_address(&self) -> Option<Address> {
+        let usual = Address::default();
+        (self.address.is_some() || self.port.or(self.peer_port).is_some()).then(|| Address {
+            host: self
+                .address
+                .as_deref()
+                .unwrap_or_default()
+                .trim_matches(['[', ']'])
+                .to_owned(),
+            client_port: self.port.unwrap_or(usual.client_port),
+            peer_port: self.peer_port.unwrap_or(usual.peer_port),
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct Join {
+    /// The token, @FILE, or - for standard input
+    #[arg(env = "CFGSTORE_JOIN_TOKEN", hide_env_values = true, value_parser = super::security::secret)]
+    pub token: Secret,
+    #[command(flatten)]
+    pub placement: Placement,
+    /// Join even if this host has keys of its own, or another cluster. They move to set-aside/ in the data directory
+    #[arg(long)]
+    pub set_aside: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum TokenCommand {
+    /// Print a token for `cfgctl join` or `cfgctl login`
+    #[command(after_help = "Examples:
+  cfgctl token create member
+  cfgctl token create host --prefix /shop/ --reusable --ttl 365d
+  cfgctl token create user admin --role root")]
+    Create(CreateToken),
+    /// List the tokens, without their secrets
+    List,
+    /// Revoke a token, and end its logins. Hosts and members that have joined with it stay
+    Revoke {
+        /// The id from `token list`, or the whole token
+        #[arg(value_parser = super::security::secret)]
+        id: Secret,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct CreateToken {
+    /// A member holds the data, a host runs applications, and a user is a person or a CI job
+    #[arg(value_parser = ["member", "host", "user"], default_value = "host")]
+    pub kind: String,
+    /// The user, which is created if it does not exist
+    #[arg(required_if_eq("kind", "user"))]
+    pub name: Option<String>,
+    /// Allow reading and writing the keys with this prefix; can be repeated [default for a host: all keys]
+    #[arg(long = "prefix", value_name = "PREFIX")]
+    pub prefixes: Vec<String>,
+    /// Grant this role; can be repeated
+    #[arg(long = "role", value_name = "ROLE")]
+    pub roles: Vec<String>,
+    /// How long the token can be used
+    #[arg(long, default_value = "1h", value_parser = max_age, value_name = "TIME")]
+    pub ttl: u64,
+    /// How often it can be used
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), value_name = "COUNT")]
+    pub uses: u32,
+    /// Allow any number of uses, for containers, autoscaling and CI. Its logins end with --ttl, but its hosts stay
+    #[arg(long, conflicts_with = "uses", requires = "ttl")]
+    pub reusable: bool,
+    /// Forget a host that joined through $CFGSTORE_JOIN_TOKEN once it has been gone this long; at least 1m
+    #[arg(long, default_value = "1d", value_parser = max_age, value_name = "TIME")]
+    pub forget_after: u64,
+}

@@ -1,0 +1,127 @@
+//! `cfgctl join`, and the commands of `cfgctl cluster` that change a cluster.
+
+use std::time::Duration;
+
+use cfgstore_client::Client;
+use cfgstore_join::local::{self, Role};
+use cfgstore_join::{Kind, pb};
+use serde_json::json;
+
+use crate::arguments::{ClusterCreate, Connection, Join};
+use crate::failure::Failure;
+use crate::input;
+use crate::output::Output;
+use crate::progress::Progress;
+use crate::views::local::LocalServer;
+
+const ROTATION_POLLS: usize = 15;
+
+pub async fn create(
+    connection: &Connection,
+    create: ClusterCreate,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let request = local::Create {
+        address: create.placement.member_address().unwrap_or_default(),
+        name: create.placement.name,
+        certificate_secs: create.certificate_ttl,
+    };
+    let server = LocalServer::connect(connection).await?;
+    let role = server.switch("create", &request).await?;
+    let token = async |kind: Kind, uses| {
+        let request = pb::CreateTokenRequest {
+            kind: kind.name().to_owned(),
+            uses,
+            ..Default::default()
+        };
+        server.0.create_token(&request).await.map(|created| created.token)
+    };
+    let (member, host) = (token(Kind::Member, 2).await?, token(Kind::Host, 1).await?);
+    warn_of_rights(&role, output);
+    let name = role.node.unwrap_or_default().name;
+    let text = format!(
+        "This host is the cluster's member {name}, at {}.\n\n\
+         To add two more members, run this on each:\n  sudo cfgctl join {member}\n\n\
+         To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
+         These tokens are secret, and expire in an hour. `cfgctl token create` prints more.",
+        request.address.endpoint()
+    );
+    output.print(
+        text,
+        json!({ "name": name, "member_token": member, "host_token": host }),
+    )
+}
+
+pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
+    let request = local::Join {
+        token: input::token(join.token.expose())?.expose(),
+        address: join.placement.member_address(),
+        name: join.placement.name,
+        set_aside: join.set_aside,
+    };
+    let progress = Progress::spinner(output, "Joining the cluster");
+    let server = LocalServer::connect(connection).await?;
+    let role = server.switch("join", &request).await?;
+    drop(progress);
+    warn_of_rights(&role, output);
+    let node = role.node.unwrap_or_default();
+    let mut text = match &node.address {
+        Some(address) => format!(
+            "This host is the cluster's member {}, at {}.",
+            node.name,
+            address.endpoint()
+        ),
+        None => format!("This host is the cluster's application host {}.", node.name),
+    };
+    if node.kind == Kind::Member && server.0.members().await.is_ok_and(|list| list.members.len() == 2) {
+        text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
+    }
+    output.print(text, json!({ "name": node.name, "kind": node.kind }))
+}
+
+fn warn_of_rights(role: &Role, output: &mut Output) {
+    if role.is_autostarted && role.node.as_ref().is_some_and(|node| node.kind == Kind::Member) {
+        output.warn(
+            "warning: this member was started by a program, not as a service. PHP that runs as the same user can \
+             administer the whole cluster, and after a reboot the member is down until a program uses it",
+        );
+    }
+}
+
+pub async fn remove(client: &Client, name: String, output: &mut Output) -> Result<(), Failure> {
+    let removed = client
+        .remove_node(&pb::RemoveNodeRequest { name: name.clone() })
+        .await?;
+    let mut text = format!("Removed {name}.");
+    if removed.was_member {
+        text.push_str("\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.");
+    }
+    if !removed.usable_token.is_empty() {
+        text.push_str(&format!(
+            "\nIts token still works. To end that, run `cfgctl token revoke {}`.",
+            removed.usable_token
+        ));
+    }
+    output.print(text, json!({ "removed": name, "was_member": removed.was_member }))
+}
+
+pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failure> {
+    let mut waiting_for = client
+        .rotate_ca(&pb::RotateCaRequest { only_report: false })
+        .await?
+        .waiting_for;
+    for _ in 0..ROTATION_POLLS {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        if let Ok(report) = client.rotate_ca(&pb::RotateCaRequest { only_report: true }).await {
+            waiting_for = report.waiting_for;
+        }
+        if waiting_for.is_empty() {
+            let text = "The members use the new CA. Application hosts and logins follow by themselves.";
+            return output.print(text.to_owned(), json!({ "rotated": true }));
+        }
+    }
+    Err(Failure::unconfirmed(&format!(
+        "the old CA is still trusted, because the rotation waits for {}; it finishes once each is started or removed",
+        waiting_for.join(", ")
+    )))
+}

@@ -1,0 +1,107 @@
+//! `cfgctl token`.
+
+use cfgstore_client::Client;
+use cfgstore_join::{Token, now, pb};
+use serde_json::{Value, json};
+
+use crate::arguments::{CreateToken, TokenCommand};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::prefixes::is_open_ended;
+use crate::time::utc;
+
+pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) -> Result<(), Failure> {
+    match command {
+        TokenCommand::Create(asked) => create(client, asked, output).await,
+        TokenCommand::List => {
+            let mut tokens = client.tokens(&pb::ListTokensRequest {}).await?.tokens;
+            tokens.sort_by_key(|token| token.expires);
+            if output.is_json() {
+                return Ok(output.json(&json!({ "tokens": Value::from_iter(tokens.iter().map(to_json)) }))?);
+            }
+            let head = ["ID", "FOR", "ROLES", "USES", "EXPIRES"].map(str::to_owned);
+            Ok(output.table("", [head].into_iter().chain(tokens.iter().map(row)))?)
+        }
+        TokenCommand::Revoke { id } => {
+            let id = Token::parse(id.expose().as_bytes())
+                .map_or_else(|_| id.expose().to_owned(), |token| token.id());
+            client
+                .revoke_token(&pb::RevokeTokenRequest { id: id.clone() })
+                .await?;
+            output.print(format!("Revoked the token {id}."), json!({ "revoked": id }))
+        }
+    }
+}
+
+async fn create(client: &Client, asked: CreateToken, output: &mut Output) -> Result<(), Failure> {
+    for prefix in asked.prefixes.iter().filter(|prefix| is_open_ended(prefix)) {
+        output.warn(&format!(
+            "warning: {prefix:?} does not end with /, so it covers all keys that begin with it"
+        ));
+    }
+    let usage = match (asked.kind.as_str(), asked.reusable) {
+        ("user", false) => "use it with `cfgctl login TOKEN`",
+        ("user", true) => "set it as CFGSTORE_TOKEN",
+        (_, false) => "run `sudo cfgctl join TOKEN` on the new machine",
+        (_, true) => "set it as CFGSTORE_JOIN_TOKEN",
+    };
+    let request = pb::CreateTokenRequest {
+        kind: asked.kind,
+        user: asked.name.unwrap_or_default(),
+        roles: asked.roles,
+        prefixes: asked.prefixes,
+        ttl_secs: asked.ttl,
+        uses: asked.uses,
+        reusable: asked.reusable,
+        forget_after_secs: asked.forget_after,
+    };
+    let pb::CreatedToken { token, info } = client.create_token(&request).await?;
+    let info = info.unwrap_or_default();
+    let mut json = to_json(&info);
+    json["token"] = token.clone().into();
+    output.print(token, json)?;
+    if !output.is_json() {
+        output.warn(&format!(
+            "token {} grants {} and expires at {}; {usage}",
+            info.id,
+            info.roles.join(", "),
+            expiry(&info)
+        ));
+    }
+    Ok(())
+}
+
+fn expiry(token: &pb::TokenInfo) -> String {
+    utc(token.expires.cast_signed().saturating_mul(1_000))
+}
+
+fn row(token: &pb::TokenInfo) -> [String; 5] {
+    let uses = match token.max_uses {
+        0 => token.uses.to_string(),
+        max => format!("{} of {max}", token.uses),
+    };
+    let expires = if token.expires <= now() {
+        "expired".to_owned()
+    } else {
+        expiry(token)
+    };
+    [
+        token.id.clone(),
+        format!("{} {}", token.kind, token.user),
+        token.roles.join(","),
+        uses,
+        expires,
+    ]
+}
+
+fn to_json(token: &pb::TokenInfo) -> Value {
+    json!({
+        "id": token.id,
+        "kind": token.kind,
+        "user": token.user,
+        "roles": token.roles,
+        "expires": expiry(token),
+        "uses": token.uses,
+        "max_uses": (token.max_uses > 0).then_some(token.max_uses),
+    })
+}

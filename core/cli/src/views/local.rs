@@ -1,0 +1,91 @@
+//! The calls that change the role of this host's server.
+
+use std::time::Duration;
+
+use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
+use cfgstore_join::local::Role;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep};
+
+use crate::arguments::Connection;
+use crate::clients;
+use crate::failure::Failure;
+
+/// A new member may have to receive a large store.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL: Duration = Duration::from_millis(50);
+
+/// The server of this host.
+pub struct LocalServer(pub Client);
+
+impl LocalServer {
+    /// Starts the server if necessary, even where `require_endpoints` keeps programs from that.
+    pub async fn connect(connection: &Connection) -> Result<LocalServer, Failure> {
+        let options = Options {
+            autostart: !connection.no_start,
+            ..clients::options(connection, false)?
+        };
+        if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
+            return Err(Failure::invalid(
+                "this command concerns this host's own server; remove the endpoints from the command, \
+                 $CFGSTORE_ENDPOINTS and /etc/cfgstore/client.conf"
+                    .to_owned(),
+            ));
+        }
+        // A server that is down is reported after the usual time.
+        LocalServer(Client::new(options.clone())?)
+            .call::<Role>("role", &serde_json::Map::new())
+            .await?;
+        Ok(LocalServer(Client::new(Options {
+            call_timeout: options.call_timeout.max(TIMEOUT),
+            ..options
+        })?))
+    }
+
+    /// Every such call is safe to repeat.
+    pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
+        let body = serde_json::json!(request).to_string();
+        let answer = self
+            .0
+            .call_json(format!("local/{name}").as_bytes(), body.into())
+            .await
+            .map_err(|error| {
+                if error.kind == ErrorKind::Unsupported {
+                    return Error::new(
+                        error.kind,
+                        "the running cfgstored is too old for this command; upgrade and restart it",
+                    );
+                }
+                // The socket and the method would only hide the cause.
+                let cause = error
+                    .message
+                    .split_once(".sock: ")
+                    .filter(|_| error.message.starts_with("call of"));
+                let cause = cause.map_or(error.message.as_str(), |(_, cause)| cause);
+                Error::new(
+                    error.kind,
+                    cause.replace(
+                        "; it may have happened: read before you write again",
+                        "; then repeat the command",
+                    ),
+                )
+            })?;
+        serde_json::from_slice(&answer).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
+    }
+
+    /// Makes a call, and waits until the server works in its new role.
+    pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<Role, Failure> {
+        self.call::<serde_json::Value>(name, request).await?;
+        let deadline = Instant::now() + self.0.options().call_timeout;
+        while Instant::now() < deadline {
+            match self.call::<Role>("role", &serde_json::Map::new()).await {
+                Ok(role) if role.is_ready => return Ok(role),
+                _ => sleep(POLL).await,
+            }
+        }
+        Err(Failure::unreachable(
+            "the server is not ready in its new role yet; see its log (journalctl -u cfgstored), and repeat the command".to_owned(),
+        ))
+    }
+}

@@ -1,0 +1,34 @@
+//! Join tokens, and the identities of hosts and people.
+
+use cfgstore_proto::cfgstore::v1 as pb;
+use pb::enrollment_client::EnrollmentClient;
+use pb::nodes_client::NodesClient;
+use pb::tokens_client::TokensClient;
+
+use crate::client::Client;
+use crate::error::Result;
+use crate::transport::call::{Call, send};
+
+macro_rules! calls {
+    ($($name:ident($request:ident) -> $response:ident = $service:ident.$method:ident, $kind:ident $what:literal;)+) => {
+        impl Client {$(
+            #[doc = concat!("Calls [`", stringify!($service), "::", stringify!($method), "`].")]
+            pub async fn $name(&self, request: &pb::$request) -> Result<pb::$response> {
+                send!(self, Call::$kind($what, b""), $service, $method, request).await
+            }
+        )+}
+    };
+}
+
+// Joining and renewing are safe to repeat, like reads.
+calls! {
+    discover(DiscoverRequest) -> DiscoverResponse = EnrollmentClient.discover, read "reading the CA";
+    enroll(JoinRequest) -> Enrolled = EnrollmentClient.join, read "joining";
+    renew_certificate(RenewRequest) -> Enrolled = EnrollmentClient.renew, read "renewing the certificate";
+    authority_key(AuthorityKeyRequest) -> AuthorityKeyResponse = EnrollmentClient.authority_key, read "reading the CA's key";
+    create_token(CreateTokenRequest) -> CreatedToken = TokensClient.create, write "creating a token";
+    tokens(ListTokensRequest) -> ListTokensResponse = TokensClient.list, read "listing the tokens";
+    revoke_token(RevokeTokenRequest) -> RevokeTokenResponse = TokensClient.revoke, write "revoking the token";
+    remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";
+    rotate_ca(RotateCaRequest) -> RotateCaResponse = NodesClient.rotate_ca, write "rotating the CA";
+}

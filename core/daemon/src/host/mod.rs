@@ -1,0 +1,169 @@
+//! Runs the server in the role that its data directory records: a single host, a member or an agent.
+//!
+//! The [`commands`] of `cfgctl` prepare another role beside the running server. The process then stops that server,
+//! makes the [`switch`], and starts the next one with the same socket and mirror.
+
+mod automatic;
+mod commands;
+mod running;
+mod settings;
+mod switch;
+
+use std::error::Error;
+use std::path::PathBuf;
+
+use cfgstore_client::host::HostPaths;
+use cfgstore_join::{Folder, Kind, Node};
+use cfgstore_process::{Termination, TerminationSignals};
+use cfgstore_server::{LocalCall, Supervisor};
+use tokio::sync::mpsc;
+
+use crate::{Flags, Hooks};
+use running::Running;
+
+/// The target of these log lines.
+const LOG: &str = "cfgstored";
+const MAX_WAITING_CALLS: usize = 16;
+
+type Outcome<T> = Result<T, Box<dyn Error>>;
+
+/// What stays the same through all roles.
+struct Host {
+    flags: Flags,
+    data_dir: PathBuf,
+    supervisor: Supervisor,
+}
+
+/// Why a server stops.
+enum End {
+    Exit,
+    Restart,
+}
+
+/// Serves until a signal arrives or the server must give up.
+// The box keeps the future's code in this library.
+pub fn serve(flags: Flags) -> futures_util::future::LocalBoxFuture<'static, Outcome<()>> {
+    Box::pin(run(flags))
+}
+
+async fn run(flags: Flags) -> Outcome<()> {
+    let (sender, mut calls) = mpsc::channel(MAX_WAITING_CALLS);
+    let host = Host {
+        data_dir: flags.data_dir(),
+        flags,
+        supervisor: Supervisor::new(sender),
+    };
+    let mut signals = TerminationSignals::new()?;
+    loop {
+        let hooks = host.flags.hooks()?;
+        let running = tokio::select! {
+            running = host.start() => running?,
+            Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
+        };
+        let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
+        let end = tokio::select! {
+            // An agent that has already been refused must not report that it is ready.
+            biased;
+            end = host.supervise(&running) => end,
+            never = running.announce(host.folder().has_node()) => match never {},
+            Termination { name, .. } = signals.next() => {
+                tracing::info!(target: LOG, signal = name, "shutting down");
+                Ok(End::Exit)
+            }
+            () = commands::serve(&host, &running, &mut calls) => Ok(End::Restart),
+        };
+        tokio::select! {
+            () = running.shutdown() => {}
+            () = refuse(&mut calls) => {}
+            Termination { name, .. } = signals.next() => return Err(format!("shutdown aborted by a second signal, {name}").into()),
+        }
+        match end? {
+            End::Exit => return Ok(()),
+            End::Restart => tracing::info!(target: LOG, "restarting the server for the host's new role"),
+        }
+    }
+}
+
+/// The shutdown would wait for a call that nobody answers.
+async fn refuse(calls: &mut mpsc::Receiver<LocalCall>) {
+    while calls.recv().await.is_some() {}
+}
+
+impl Host {
+    fn folder(&self) -> Folder {
+        Folder::of_host(&self.data_dir)
+    }
+
+    /// Returns `None` on a single host, and if flags choose the cluster.
+    fn node(&self) -> cfgstore_client::Result<Option<Node>> {
+        let folder = self.folder();
+        // A damaged identity must not lead to a private store.
+        let has_joined = folder.has_node() || folder.identity().key_file.exists();
+        (has_joined && !self.flags.has_endpoints())
+            .then(|| folder.node())
+            .transpose()
+    }
+
+    fn lock(&self) -> Outcome<()> {
+        Ok(self.supervisor.lock(&HostPaths::new(&self.data_dir))?)
+    }
+
+    async fn start(&self) -> Outcome<Running> {
+        if !self.flags.has_endpoints() {
+            self.finish_switch()?;
+            if self.node()?.is_none() {
+                automatic::join_at_start(self).await?;
+                self.finish_switch()?;
+            }
+        }
+        let (node, folder) = (self.node()?, self.folder());
+        let settings = self.settings(node.as_ref())?;
+        if let Some(node) = node.filter(|node| node.kind == Kind::Member) {
+            self.lock()?;
+            // The certificate may have expired. If the disk is full, the member still starts, and tries again.
+            if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
+                tracing::warn!(target: LOG, %error, "cannot renew the certificate");
+            }
+        }
+        Ok(settings.start().await?)
+    }
+
+    fn finish_switch(&self) -> Outcome<()> {
+        if switch::is_pending(&self.data_dir) {
+            self.lock()?;
+            switch::finish(&self.data_dir)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the server cannot go on as it is.
+    async fn supervise(&self, running: &Running) -> Outcome<End> {
+        let node = self.node()?;
+        let server = match running {
+            Running::Member(server) => server,
+            Running::Agent(agent) => tokio::select! {
+                reason = agent.gave_up() => return Err(reason.into()),
+                () = automatic::renew(self, agent), if node.is_some() => return Ok(End::Restart),
+            },
+        };
+        tokio::select! {
+            reason = server.displaced() => return Err(reason.into()),
+            () = server.removed() => {}
+        }
+        let Some(node) = self.node()? else {
+            // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.
+            tracing::warn!(
+                target: LOG,
+                "shutting down: this member was removed from its cluster. Its data directory can no longer be used: \
+                 remove it before a new member is started there"
+            );
+            return Ok(End::Exit);
+        };
+        // As an agent that the cluster refuses, it starts no private store, and can take `cfgctl join`.
+        tracing::warn!(target: LOG, "this member was removed from its cluster; `cfgctl join` adds it again");
+        let staged = switch::stage_empty(&self.data_dir)?;
+        self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
+        switch::commit(&staged)?;
+        Ok(End::Restart)
+    }
+}

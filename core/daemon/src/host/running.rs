@@ -1,0 +1,89 @@
+//! The server of either kind.
+
+use std::convert::Infallible;
+use std::io::Write;
+use std::path::Path;
+
+use cfgstore_client::RequireEndpoints;
+use cfgstore_client::autostart::PRIVATE_BY_DEFAULT;
+use cfgstore_server::{Agent, Context, Registry, Server};
+
+use super::LOG;
+
+pub(super) enum Running {
+    Member(Box<Server>),
+    Agent(Box<Agent>),
+}
+
+macro_rules! either {
+    ($running:expr, $($call:tt)+) => {
+        match $running {
+            Running::Member(server) => server.$($call)+,
+            Running::Agent(agent) => agent.$($call)+,
+        }
+    };
+}
+
+impl Running {
+    pub fn socket(&self) -> &Path {
+        either!(self, socket())
+    }
+
+    pub fn data_dir(&self) -> &Path {
+        either!(self, data_dir())
+    }
+
+    pub fn registry(&self) -> &Registry {
+        either!(self, registry())
+    }
+
+    pub fn listening(&self, protocol: &str) -> &[String] {
+        either!(self, listening().of(protocol))
+    }
+
+    pub async fn shutdown(self) {
+        either!(self, shutdown().await);
+    }
+
+    /// Returns `None` for an agent.
+    pub fn context(&self) -> Option<&Context> {
+        match self {
+            Running::Member(server) => server.context().map(AsRef::as_ref),
+            Running::Agent(_) => None,
+        }
+    }
+
+    /// Prints the line on stdout that signals readiness to the parent process.
+    pub async fn announce(&self, has_joined: bool) -> Infallible {
+        let mut addresses =
+            Vec::from(["console", "consul", "dns", "zookeeper"].map(|name| (name, self.listening(name))));
+        match self {
+            Running::Member(server) => {
+                // A client that has started a member must be able to read before the others run.
+                if !(has_joined && super::settings::is_autostarted()) {
+                    server.ready().await;
+                }
+                if std::env::var_os(PRIVATE_BY_DEFAULT).is_some() && !has_joined {
+                    tracing::warn!(target: LOG, "{}; {}", RequireEndpoints::WARNING, RequireEndpoints::REMEDY);
+                }
+                addresses.push(("urls", server.urls()));
+            }
+            Running::Agent(agent) => addresses.push(("endpoints", agent.endpoints())),
+        }
+        let (data_dir, socket) = (self.data_dir().display(), self.socket().display());
+        let urls = Vec::from_iter(addresses.iter().flat_map(|(_, urls)| urls.iter().cloned()));
+        // Existing scripts wait for this etcd message.
+        tracing::info!(target: LOG, %socket, addresses = urls.join(","), "ready to serve client requests");
+        let mut line = format!(
+            "cfgstored {} serving: data_dir={data_dir} socket={socket}",
+            env!("CARGO_PKG_VERSION")
+        );
+        for (what, urls) in addresses.iter().filter(|(_, urls)| !urls.is_empty()) {
+            line.push_str(&format!(" {what}={}", urls.join(",")));
+        }
+        line.push('\n');
+        // Use a single write, and ignore a closed pipe.
+        let _ = std::io::stdout().write_all(line.as_bytes());
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,104 @@
+//! Combines the flags with the host's role.
+
+use cfgstore_join::{Address, Folder, MEMBER_HOST, Node};
+use cfgstore_replica::{Bootstrap, InitialMember};
+use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, Listener, Server, StartError};
+use cfgstore_tls::AllowedNames;
+
+use super::{Host, Running};
+
+pub(super) enum Settings {
+    Member(Box<Config>, Vec<Box<dyn Listener>>),
+    Agent(Box<AgentConfig>, Vec<Box<dyn Listener>>),
+}
+
+pub(super) fn is_autostarted() -> bool {
+    std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some()
+}
+
+impl Settings {
+    pub async fn start(self) -> Result<Running, StartError> {
+        Ok(match self {
+            Settings::Member(config, more) => {
+                Running::Member(Server::start_with(*config, more).await?.into())
+            }
+            Settings::Agent(config, more) => Running::Agent(Agent::start_with(*config, more).await?.into()),
+        })
+    }
+}
+
+impl Host {
+    /// Fails if the flags do not allow the role. It changes nothing.
+    pub(super) fn settings(&self, node: Option<&Node>) -> Result<Settings, StartError> {
+        let (flags, supervisor) = (&self.flags, Some(self.supervisor.clone()));
+        if node.is_some() {
+            flags.check_for_joining()?;
+        }
+        let agent = match node {
+            Some(node) if node.address.is_none() => {
+                let members = AgentConfig::parse_members(&node.urls())?;
+                let mut config =
+                    flags.complete_agent(AgentConfig::new(&self.data_dir, members), self.folder().tls())?;
+                config.node = Some(node.clone());
+                Some(config)
+            }
+            _ => flags.agent_config()?,
+        };
+        let mut listeners = flags.listeners()?;
+        if let Some(config) = agent {
+            // A member that was removed still has its flags.
+            listeners.retain(|listener| listener.name() != "console");
+            return Ok(Settings::Agent(
+                AgentConfig { supervisor, ..config }.into(),
+                listeners,
+            ));
+        }
+        let mut config = Config {
+            supervisor,
+            ..flags.member_config()?
+        };
+        if let Some(
+            node @ Node {
+                address: Some(address),
+                ..
+            },
+        ) = node
+        {
+            make_member(&mut config, node, address, &self.folder());
+            config.require_tls(&flags.consul_addresses()?)?;
+        }
+        config.validate()?;
+        Ok(Settings::Member(config.into(), listeners))
+    }
+}
+
+fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &Folder) {
+    let [clients, peers] = address.to_bind();
+    (config.name, config.node) = (node.name.clone(), Some(node.clone()));
+    (config.secure, config.refuse_cluster, config.max_learners) = (true, false, usize::MAX);
+    config.listen = vec![ListenAddress::TcpTls(clients)];
+    config.advertise_client_urls = vec![format!("https://{}", address.endpoint())];
+    (config.listen_peers_tls, config.peer_urls) = (vec![peers], vec![address.peer_url()]);
+    let (for_clients, for_peers) = (&mut config.client_tls, &mut config.peer_tls.settings);
+    for_clients.cert_auth = true;
+    for_clients.settings.identity = Some(folder.identity());
+    for_clients.settings.ca_file = Some(folder.client_authorities());
+    (for_peers.identity, for_peers.ca_file) = (Some(folder.identity()), folder.tls().ca_file);
+    for_peers.allowed = AllowedNames::Hosts(vec![MEMBER_HOST.to_owned()]);
+    for_peers.verify_client_address = false;
+    // A member whose data is lost must not start an empty store with the cluster's certificates.
+    if !node.is_founding {
+        let member = |name: String, address: &Address| InitialMember {
+            name,
+            peer_urls: vec![address.peer_url()],
+        };
+        let others = node
+            .members
+            .iter()
+            .filter(|other| *other != address)
+            .map(|other| member(other.endpoint(), other));
+        config.bootstrap = Bootstrap::Existing {
+            members: others.chain([member(node.name.clone(), address)]).collect(),
+        };
+    }
+}

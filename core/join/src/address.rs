@@ -1,0 +1,118 @@
+//! Where a member listens.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::time::Duration;
+
+use cfgstore_client::{Error, ErrorKind, Result};
+use cfgstore_tls::rustls::pki_types::ServerName;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpStream;
+
+use crate::{invalid, pb};
+
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A member's address, as the others reach it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Address {
+    /// An IP address or a DNS name.
+    pub host: String,
+    /// The port for application hosts and people.
+    pub client_port: u16,
+    /// The port for other members.
+    pub peer_port: u16,
+}
+
+impl Default for Address {
+    fn default() -> Address {
+        Address {
+            host: String::new(),
+            client_port: 2379,
+            peer_port: 2380,
+        }
+    }
+}
+
+impl Address {
+    /// Fails unless others could connect to it.
+    pub fn check(&self) -> Result<()> {
+        let is_wildcard = self.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+        if is_wildcard || ServerName::try_from(self.host.as_str()).is_err() {
+            return Err(invalid(
+                "--address must be the IP address or DNS name at which other hosts reach this one, without a scheme or port",
+            ));
+        }
+        if self.client_port == self.peer_port || self.ports().contains(&0) {
+            return Err(invalid(
+                "--port and --peer-port must be two different ports above 0",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the client port and the peer port.
+    pub fn ports(&self) -> [u16; 2] {
+        [self.client_port, self.peer_port]
+    }
+
+    /// Returns `host:port`.
+    pub fn with_port(&self, port: u16) -> String {
+        match self.host.contains(':') {
+            true => format!("[{}]:{port}", self.host),
+            false => format!("{}:{port}", self.host),
+        }
+    }
+
+    /// Returns `host:port` for clients.
+    pub fn endpoint(&self) -> String {
+        self.with_port(self.client_port)
+    }
+
+    /// Returns the URL in the membership.
+    pub fn peer_url(&self) -> String {
+        format!("https://{}", self.with_port(self.peer_port))
+    }
+
+    /// Returns what to bind for each of the [`Address::ports`]. A name, or an address behind NAT, needs all interfaces.
+    pub fn to_bind(&self) -> [SocketAddr; 2] {
+        let ip = match self.host.parse() {
+            Ok(ip) if TcpListener::bind((ip, 0)).is_ok() => ip,
+            Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        };
+        self.ports().map(|port| SocketAddr::new(ip, port))
+    }
+}
+
+impl From<pb::MemberAddress> for Address {
+    fn from(address: pb::MemberAddress) -> Address {
+        Address {
+            host: address.host,
+            client_port: address.client_port.try_into().unwrap_or(0),
+            peer_port: address.peer_port.try_into().unwrap_or(0),
+        }
+    }
+}
+
+impl From<Address> for pb::MemberAddress {
+    fn from(address: Address) -> pb::MemberAddress {
+        pb::MemberAddress {
+            host: address.host,
+            client_port: address.client_port.into(),
+            peer_port: address.peer_port.into(),
+        }
+    }
+}
+
+/// Connects to `host:port` once.
+pub async fn dial(target: &str) -> Result<TcpStream> {
+    let reason = match tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(target)).await {
+        Ok(Ok(stream)) => return Ok(stream),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no answer".to_owned(),
+    };
+    let message = format!(
+        "cannot reach {target}: {reason}; check that the member runs, and open that port in the firewall"
+    );
+    Err(Error::new(ErrorKind::Unavailable, message))
+}

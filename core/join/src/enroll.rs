@@ -1,0 +1,263 @@
+//! The joiner's side: exchanges a token for a certificate, and renews it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use cfgstore_client::{Client, Error, ErrorKind, Options, Result, TlsOptions};
+use cfgstore_tls::PublicKey;
+use futures_util::future::{BoxFuture, join_all};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpListener;
+
+use crate::{Address, Folder, Node, Token, dial, internal, invalid, now, pb};
+
+/// The greatest difference between the clocks of a joiner and a member.
+const MAX_SKEW_SECS: u64 = 120;
+/// A clock that has drifted since must not stop renewals before it stops TLS.
+const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
+/// Enough for an election.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns a client for the member at `host:port`.
+pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
+    Client::new(Options {
+        address: cfgstore_client::Address::parse_with(&format!("https://{endpoint}"), &tls)?,
+        tls,
+        autostart: false,
+        call_timeout: CALL_TIMEOUT,
+        ..Options::default()
+    })
+}
+
+/// Presents no certificate, because that may be missing or expired.
+fn anonymous(folder: &Folder, endpoint: &str) -> Result<Client> {
+    client(
+        endpoint,
+        TlsOptions {
+            ca_file: folder.tls().ca_file,
+            ..TlsOptions::default()
+        },
+    )
+}
+
+/// Tries each member until one answers or refuses. `call` also gets this host's address towards the member.
+async fn ask_any<T, F: Future<Output = Result<T>>>(
+    endpoints: &[String],
+    call: impl Fn(String, IpAddr) -> F,
+) -> Result<T> {
+    let (mut unreachable, mut failed) = (None, None);
+    for endpoint in endpoints {
+        match dial(endpoint)
+            .await
+            .and_then(|stream| stream.local_addr().map_err(internal))
+        {
+            Err(error) => _ = unreachable.get_or_insert(error),
+            Ok(own) => match call(endpoint.clone(), own.ip()).await {
+                Err(error) if is_transient(&error) || error.kind == ErrorKind::Tls => failed = Some(error),
+                result => return result,
+            },
+        }
+    }
+    Err(failed
+        .or(unreachable)
+        .unwrap_or_else(|| internal("no member is known")))
+}
+
+/// Returns whether another member, or a later attempt, may succeed.
+pub fn is_transient(error: &Error) -> bool {
+    matches!(
+        error.kind,
+        ErrorKind::Unavailable | ErrorKind::Timeout | ErrorKind::Internal | ErrorKind::Exhausted
+    )
+}
+
+fn proof_text(time: u64) -> Vec<u8> {
+    format!("cfgstore key proof {time}").into_bytes()
+}
+
+fn prove(folder: &Folder) -> Result<pb::KeyProof> {
+    let (key, time) = (folder.key()?, now());
+    Ok(pb::KeyProof {
+        public_key: key.public().0.to_vec().into(),
+        signature: key.sign(&proof_text(time)).map_err(internal)?.into(),
+        time,
+    })
+}
+
+/// Returns the key whose private half the caller has.
+pub fn verify(proof: Option<&pb::KeyProof>) -> Result<PublicKey<'_>> {
+    let proof = proof.filter(|it| PublicKey(&it.public_key).has_signed(&proof_text(it.time), &it.signature));
+    let proof = proof.ok_or_else(|| invalid("the request lacks a valid signature of its key"))?;
+    check_clock(proof.time, MAX_PROOF_AGE_SECS)?;
+    Ok(PublicKey(&proof.public_key))
+}
+
+fn check_clock(other: u64, limit_secs: u64) -> Result<()> {
+    match now().abs_diff(other) {
+        secs if secs > limit_secs => Err(invalid(format!(
+            "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
+             `timedatectl set-ntp true`"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// A cluster whose CA matches a token.
+pub struct Cluster {
+    token: Token,
+    authority: String,
+    /// Anybody could have sent these.
+    unverified: Vec<String>,
+    /// This host's address towards the member that answered.
+    pub own_ip: IpAddr,
+}
+
+/// Fetches the CA that a token names. It sends nothing of the token.
+pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
+    Box::pin(ask_any(&token.endpoints, move |endpoint, own_ip| async move {
+        let mismatch = || {
+            let message = format!(
+                "the server at {endpoint} does not match the token, which may be for another cluster; get one from \
+                 `cfgctl token create` on a member"
+            );
+            Error::new(ErrorKind::Tls, message)
+        };
+        let stranger = client(
+            &endpoint,
+            TlsOptions {
+                skip_verify: true,
+                ..TlsOptions::default()
+            },
+        )?;
+        let found = match stranger.discover(&pb::DiscoverRequest {}).await {
+            Err(error) if !is_transient(&error) => return Err(mismatch()),
+            found => found?,
+        };
+        let authority = found.authorities.iter().find(|pem| token.names_authority(pem));
+        let authority = authority.ok_or_else(mismatch)?.clone();
+        check_clock(found.time, MAX_SKEW_SECS)?;
+        let mut token = token.clone();
+        token.endpoints.sort_by_key(|other| *other != endpoint);
+        Ok(Cluster {
+            token,
+            authority,
+            unverified: found.authorities,
+            own_ip,
+        })
+    }))
+}
+
+impl Cluster {
+    /// Returns whether the identity in `folder` seems to be from this cluster.
+    pub fn has_issued(&self, folder: &Folder) -> bool {
+        folder
+            .read("ca.crt")
+            .is_ok_and(|own| self.unverified.iter().any(|pem| own.contains(pem)))
+    }
+
+    /// Creates the identity in `folder`, or completes an interrupted attempt. `wish` has the kind, name and address.
+    pub fn join<'a>(
+        &'a self,
+        folder: &'a Folder,
+        wish: Node,
+        checks_ports: bool,
+    ) -> BoxFuture<'a, Result<Node>> {
+        Box::pin(async move {
+            folder.create_key()?;
+            folder.write("ca.crt", &self.authority)?;
+            let request = &pb::JoinRequest {
+                token: self.token.expose(),
+                proof: Some(prove(folder)?),
+                name: wish.name.clone(),
+                address: wish.address.clone().map(Into::into),
+                ephemeral: wish.is_ephemeral,
+                dry_run: false,
+            };
+            let mut endpoints = self.token.endpoints.clone();
+            if let Some(address) = &wish.address {
+                // A replacement may have the address of a member in the token.
+                endpoints.retain(|endpoint| *endpoint != address.endpoint());
+                if checks_ports {
+                    endpoints = check_ports(folder, &endpoints, request, address).await?;
+                }
+            }
+            let join =
+                |endpoint: String, _| async move { anonymous(folder, &endpoint)?.enroll(request).await };
+            folder.save_enrolled(ask_any(&endpoints, join).await?, wish)
+        })
+    }
+}
+
+/// Binds the ports of a future member.
+pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
+    let bind = |socket: SocketAddr| async move {
+        TcpListener::bind(socket).await.map_err(|error| {
+            invalid(format!("cannot listen on {socket}: {error}; free that port, or choose others with --port and --peer-port"))
+        })
+    };
+    join_all(address.to_bind().map(bind)).await.into_iter().collect()
+}
+
+/// Checks both ports in both directions with each member that runs, and returns those members.
+async fn check_ports(
+    folder: &Folder,
+    endpoints: &[String],
+    request: &pb::JoinRequest,
+    own: &Address,
+) -> Result<Vec<String>> {
+    let key = &folder.key()?.public().0.to_vec();
+    let answer = |listener: TcpListener| async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            // The member reports a missing answer.
+            let _ = stream.write_all(key).await;
+        }
+    };
+    let answering = join_all(bind(own).await?.into_iter().map(answer));
+    let request = &pb::JoinRequest {
+        dry_run: true,
+        ..request.clone()
+    };
+    let check = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.enroll(request).await };
+    let checking = async {
+        let mut reached = Vec::new();
+        for member in ask_any(endpoints, check)
+            .await?
+            .members
+            .into_iter()
+            .map(Address::from)
+        {
+            dial(&member.with_port(member.peer_port)).await?;
+            ask_any(&[member.endpoint()], check).await?;
+            reached.push(member.endpoint());
+        }
+        Ok(reached)
+    };
+    tokio::select! {
+        reached = checking => reached,
+        _ = answering => Err(internal("cannot accept the connections that check the ports")),
+    }
+}
+
+/// Updates the members and the CAs, and the certificate if it is due.
+///
+/// Fails with [`ErrorKind::NotFound`] if the cluster does not know the key, and with [`ErrorKind::Denied`] if it must
+/// not return by itself.
+pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
+    Box::pin(async move {
+        let node = folder.node()?;
+        let endpoints = Vec::from_iter(node.members.iter().map(Address::endpoint));
+        folder.save_enrolled(check(folder, &endpoints).await?, node)
+    })
+}
+
+/// Like [`renew`], but saves nothing.
+pub async fn check(folder: &Folder, endpoints: &[String]) -> Result<pb::Enrolled> {
+    let request = &pb::RenewRequest {
+        proof: Some(prove(folder)?),
+        certificate: folder.certificate(),
+    };
+    ask_any(endpoints, |endpoint, _| async move {
+        anonymous(folder, &endpoint)?.renew_certificate(request).await
+    })
+    .await
+}

@@ -1,0 +1,219 @@
+//! The files of an identity: in `cluster/` of a host's data directory, or in a person's context.
+//!
+//! | file | content |
+//! |---|---|
+//! | `node.json` | The [`Node`]. It is written last. |
+//! | `node.key` | The private key. It never changes, so a renewal replaces only one file. |
+//! | `node.crt`, `ca.crt` | The certificate, and the CAs of the members. |
+//! | `keychain.json`, `clients.crt` | On a member: the [`Keychain`], and all of its CAs. |
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
+use cfgstore_tls::{KeyFiles, PrivateKey};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, internal, pb};
+
+/// A host's role in its cluster, or a login.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    /// The role.
+    pub kind: Kind,
+    /// The name of the host, or of a login's user.
+    pub name: String,
+    /// Set for a member.
+    pub address: Option<Address>,
+    /// As of the last contact.
+    pub members: Vec<Address>,
+    /// When a login ends, or 0.
+    pub ends: u64,
+    /// Whether the cluster forgets it when it is gone.
+    pub is_ephemeral: bool,
+    /// Set from `cluster create` or a restore until this member has registered itself.
+    pub is_founding: bool,
+    /// The cluster id of the store that the host had before it joined, whose mirror it may still have.
+    pub former_store: u64,
+}
+
+impl Node {
+    /// Returns the user as which a host's programs act.
+    pub fn host_user(&self) -> String {
+        format!("{HOST_USER_PREFIX}{}", self.name)
+    }
+
+    /// Returns the members as a value for `--endpoints`.
+    pub fn urls(&self) -> String {
+        Vec::from_iter(
+            self.members
+                .iter()
+                .map(|member| format!("https://{}", member.endpoint())),
+        )
+        .join(",")
+    }
+}
+
+/// A directory that only its owner can read.
+#[derive(Clone, Debug)]
+pub struct Folder(pub PathBuf);
+
+impl Folder {
+    /// Returns the folder in a data directory, which exists only on a host that has joined.
+    pub fn of_host(data_dir: &Path) -> Folder {
+        Folder(data_dir.join("cluster"))
+    }
+
+    /// Returns whether the identity is complete.
+    pub fn has_node(&self) -> bool {
+        self.0.join("node.json").exists()
+    }
+
+    /// Reads `node.json`.
+    pub fn node(&self) -> Result<Node> {
+        self.read_json("node.json")
+    }
+
+    /// Writes `node.json`.
+    pub fn save_node(&self, node: &Node) -> Result<()> {
+        self.write(
+            "node.json",
+            &serde_json::to_string_pretty(node).map_err(internal)?,
+        )
+    }
+
+    /// Reads `keychain.json`.
+    pub fn keychain(&self) -> Result<Keychain> {
+        self.read_json("keychain.json")
+    }
+
+    /// Saves a member's keychain, and renews its certificate if that is due. This needs no other member.
+    pub fn save_keychain(&self, keychain: &Keychain, node: &Node) -> Result<()> {
+        self.write(
+            "keychain.json",
+            &serde_json::to_string_pretty(keychain).map_err(internal)?,
+        )?;
+        self.write(
+            "clients.crt",
+            &String::from_iter(keychain.authorities.certificates()),
+        )?;
+        self.write("ca.crt", &String::from_iter(keychain.authorities.trusted()))?;
+        if keychain.is_due(&self.certificate()) {
+            let issued = keychain.issue(&node.host_user(), node.address.as_ref(), self.key()?.public())?;
+            self.write("node.crt", &issued)?;
+        }
+        Ok(())
+    }
+
+    /// Creates the identity of the first member of a new or restored cluster.
+    pub fn found(&self, name: &str, address: Address, keychain: &Keychain) -> Result<()> {
+        crate::check_name(name)?;
+        address.check()?;
+        let node = Node {
+            kind: Kind::Member,
+            name: name.to_owned(),
+            members: vec![address.clone()],
+            address: Some(address),
+            is_founding: true,
+            ..Node::default()
+        };
+        self.create_key()?;
+        self.save_keychain(keychain, &node)?;
+        self.save_node(&node)
+    }
+
+    /// Copies the identity of a removed member without its keychain.
+    pub fn copy_as_agent(&self, node: Node, to: &Folder) -> Result<()> {
+        to.create_key()?;
+        ["node.key", "node.crt", "ca.crt"]
+            .into_iter()
+            .try_for_each(|name| to.write(name, &self.read(name)?))?;
+        to.save_node(&Node {
+            kind: Kind::Host,
+            address: None,
+            ..node
+        })
+    }
+
+    /// Saves a member's response, and returns `node` as that has changed it.
+    pub(crate) fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
+        let node = Node {
+            name: enrolled.name,
+            members: enrolled.members.into_iter().map(Address::from).collect(),
+            ends: enrolled.ends,
+            ..node
+        };
+        self.write("node.crt", &enrolled.certificate)?;
+        self.write("ca.crt", &enrolled.trusted)?;
+        if !enrolled.keychain.is_empty() {
+            self.save_keychain(
+                &serde_json::from_str(&enrolled.keychain).map_err(internal)?,
+                &node,
+            )?;
+        }
+        self.save_node(&node)?;
+        Ok(node)
+    }
+
+    /// Keeps the key of an interrupted attempt, by which the cluster recognises the repetition.
+    pub(crate) fn create_key(&self) -> Result<()> {
+        cfgstore_os::create_dirs(&self.0, 0o700).map_err(|error| self.failed("create", "", error))?;
+        match self.identity().key_file.exists() {
+            true => Ok(()),
+            false => self.write("node.key", &PrivateKey::generate().map_err(internal)?.pem()),
+        }
+    }
+
+    /// Reads `node.key`.
+    pub fn key(&self) -> Result<PrivateKey> {
+        PrivateKey::parse(&self.read("node.key")?)
+            .map_err(|error| self.failed("read", "node.key", io::Error::other(error)))
+    }
+
+    /// Reads `node.crt`. It is empty if it cannot be read, and is then due for renewal.
+    pub fn certificate(&self) -> String {
+        self.read("node.crt").unwrap_or_default()
+    }
+
+    /// Returns the paths of the certificate and the key.
+    pub fn identity(&self) -> KeyFiles {
+        KeyFiles::named(&self.0, "node")
+    }
+
+    /// Returns the settings for connections to the members.
+    pub fn tls(&self) -> TlsOptions {
+        TlsOptions {
+            ca_file: Some(self.0.join("ca.crt")),
+            cert_file: Some(self.identity().cert_file),
+            key_file: Some(self.identity().key_file),
+            ..TlsOptions::default()
+        }
+    }
+
+    /// Returns the CA file for a member's clients. It can list replaced CAs, because only registered keys are accepted.
+    pub fn client_authorities(&self) -> PathBuf {
+        self.0.join("clients.crt")
+    }
+
+    pub(crate) fn read(&self, name: &str) -> Result<String> {
+        std::fs::read_to_string(self.0.join(name)).map_err(|error| self.failed("read", name, error))
+    }
+
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+        serde_json::from_str(&self.read(name)?).map_err(|error| self.failed("read", name, error.into()))
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
+        if self.read(name).is_ok_and(|present| present == text) {
+            return Ok(());
+        }
+        cfgstore_os::write_files([(self.0.join(name).as_path(), text.as_bytes(), 0o600)])
+            .map_err(|(_, error)| self.failed("write", name, error))
+    }
+
+    fn failed(&self, action: &str, name: &str, error: io::Error) -> Error {
+        let message = format!("cannot {action} {}: {error}", self.0.join(name).display());
+        Error::new(ErrorKind::Internal, message)
+    }
+}

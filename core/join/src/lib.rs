@@ -1,0 +1,46 @@
+//! How a host or a person comes to belong to a cluster.
+//!
+//! It exchanges a [`Token`] for a certificate, and keeps both its key and its role in a [`Folder`]. Members also keep
+//! the [`Keychain`] there, with which they issue certificates. The server's `features/join` is the other side.
+
+mod address;
+pub mod enroll;
+mod folder;
+mod keychain;
+pub mod local;
+mod token;
+
+use cfgstore_client::{Error, ErrorKind, Result};
+
+pub use address::{Address, dial};
+pub use cfgstore_proto::cfgstore::v1 as pb;
+pub use folder::{Folder, Node};
+pub use keychain::{Authorities, Keychain, MEMBER_HOST, is_half_over};
+pub use token::{Kind, Token};
+
+/// Followed by a host's name, this is the user as which its programs act.
+pub const HOST_USER_PREFIX: &str = "host:";
+
+/// Returns the time in Unix seconds.
+pub fn now() -> u64 {
+    cfgstore_os::now_unix_ms() / 1_000
+}
+
+/// Checks the name of a host.
+pub fn check_name(name: &str) -> Result<()> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    match name.len() <= 80 && name.starts_with(char::is_alphanumeric) && name.bytes().all(is_allowed) {
+        true => Ok(()),
+        false => Err(invalid(
+            "a name has up to 80 letters, digits, dots, - and _, and starts with a letter or digit; choose one with --name",
+        )),
+    }
+}
+
+fn invalid(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
+}
+
+fn internal(error: impl std::fmt::Display) -> Error {
+    Error::new(ErrorKind::Internal, error.to_string())
+}

@@ -1,0 +1,140 @@
+//! The text of a token: `cfg1_`, and then unpadded base64url of these bytes:
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 4 | CRC-32C of the rest, little-endian |
+//! | 1 | kind: 0 member, 1 host, 2 user |
+//! | 32 | SHA-256 of the CA certificate's PEM text |
+//! | 5 | id |
+//! | 19 | secret |
+//! | rest | the members, as `host:port` with commas |
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use cfgstore_client::Result;
+use cfgstore_common::text;
+use serde::{Deserialize, Serialize};
+
+use crate::invalid;
+
+const PREFIX: &str = "cfg1_";
+const MAX_ENDPOINTS: usize = 9;
+
+/// What a token makes of its user.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    /// A server that holds the data.
+    Member,
+    /// An application host, which runs an agent.
+    #[default]
+    Host,
+    /// A person or a CI job.
+    User,
+}
+
+impl Kind {
+    /// Each kind at the index of its number.
+    pub const ALL: [Kind; 3] = [Kind::Member, Kind::Host, Kind::User];
+
+    /// Returns the name in commands and calls.
+    pub fn name(self) -> &'static str {
+        ["member", "host", "user"][self as usize]
+    }
+}
+
+/// A parsed token. It has no `Debug`, so that no log gets its secret.
+#[derive(Clone)]
+pub struct Token {
+    /// The cluster trusts its own record, and not this field.
+    pub kind: Kind,
+    /// The members' client ports, as `host:port`.
+    pub endpoints: Vec<String>,
+    authority: Vec<u8>,
+    /// The id and the secret.
+    random: [u8; 24],
+}
+
+impl Token {
+    /// The limit for a file with a token.
+    pub const MAX_BYTES: usize = 16 << 10;
+
+    /// Creates a token for the CA with this certificate.
+    pub fn new(kind: Kind, mut endpoints: Vec<String>, authority_pem: &str, random: [u8; 24]) -> Token {
+        let hash = cfgstore_tls::fingerprint(authority_pem.as_bytes());
+        let authority = (0..32)
+            .flat_map(|at| u8::from_str_radix(&hash[2 * at..][..2], 16))
+            .collect();
+        endpoints.truncate(MAX_ENDPOINTS);
+        Token {
+            kind,
+            endpoints,
+            authority,
+            random,
+        }
+    }
+
+    /// Reads a token as people paste and save it, also with quotes or wrapped over several lines.
+    pub fn parse(bytes: &[u8]) -> Result<Token> {
+        let mut text = String::from_utf8_lossy(&text::decode_or_keep(bytes)).into_owned();
+        text.retain(|c| !c.is_whitespace() && !"'\"".contains(c));
+        let Some(encoded) = text.strip_prefix(PREFIX) else {
+            return Err(invalid(
+                "this is not a token, which starts with cfg1_; get one with `cfgctl token create`",
+            ));
+        };
+        Token::decode(encoded)
+            .ok_or_else(|| invalid("the token is cut short or mistyped; copy all of it again"))
+    }
+
+    fn decode(encoded: &str) -> Option<Token> {
+        let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
+        let (sum, content) = bytes.split_first_chunk()?;
+        let (kind, rest) = content.split_first()?;
+        let (authority, rest) = rest.split_at_checked(32)?;
+        let (random, endpoints) = rest.split_first_chunk()?;
+        let endpoints = str::from_utf8(endpoints).ok()?.split(',').take(MAX_ENDPOINTS);
+        (*sum == crc32c::crc32c(content).to_le_bytes()).then_some(Token {
+            kind: *Kind::ALL.get(usize::from(*kind))?,
+            endpoints: endpoints.map(str::to_owned).collect(),
+            authority: authority.to_vec(),
+            random: *random,
+        })
+    }
+
+    /// Returns the whole token, with its secret.
+    pub fn expose(&self) -> String {
+        let endpoints = self.endpoints.join(",");
+        let content = [
+            &[self.kind as u8],
+            &self.authority[..],
+            &self.random,
+            endpoints.as_bytes(),
+        ]
+        .concat();
+        let sum = crc32c::crc32c(&content).to_le_bytes();
+        format!(
+            "{PREFIX}{}",
+            URL_SAFE_NO_PAD.encode([&sum[..], &content].concat())
+        )
+    }
+
+    /// Returns the id, which is no secret.
+    pub fn id(&self) -> String {
+        hex(&self.random[..5])
+    }
+
+    /// Returns what the cluster stores in place of the secret.
+    pub fn secret_hash(&self) -> String {
+        cfgstore_tls::fingerprint(&self.random)
+    }
+
+    /// Returns whether the text is exactly the certificate of this token's CA.
+    pub fn names_authority(&self, pem: &str) -> bool {
+        hex(&self.authority) == cfgstore_tls::fingerprint(pem.as_bytes())
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

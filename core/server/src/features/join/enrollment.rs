@@ -1,0 +1,338 @@
+//! The calls of hosts and people that have no valid certificate.
+
+use std::time::Duration;
+
+use cfgstore_join::{Address, Kind, Token, check_name, dial, enroll, now, pb};
+use cfgstore_store::Caller;
+use cfgstore_tls::{PublicKey, Unverified};
+use futures_util::future::join_all;
+use tokio::io::AsyncReadExt;
+use tonic::{Response, Status};
+
+use super::records::{self, Identity, Records, Stage, TokenRecord};
+use super::{Join, status_of};
+use crate::errors;
+use crate::features::sign_on;
+use crate::grpc::{Reply, Request};
+
+const MAX_MEMBERS: usize = 9;
+const MAX_HOSTS: usize = 5_000;
+/// A further login ends the oldest.
+const MAX_LOGINS_PER_TOKEN: usize = 500;
+const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
+fn unknown_token() -> Status {
+    Status::permission_denied(
+        "the cluster does not know the token, which was revoked or has expired; get a new one with `cfgctl token create`",
+    )
+}
+
+/// Adds the identity for a request with a verified secret, or finds that of an earlier attempt.
+fn register(
+    records: &mut Records,
+    token_id: &str,
+    key: &str,
+    request: &pb::JoinRequest,
+) -> Result<Identity, Status> {
+    let token = records.tokens.get_mut(token_id).ok_or_else(unknown_token)?;
+    let (kind, address) = (token.kind, request.address.clone().map(Address::from));
+    if (kind == Kind::Member) != address.is_some() || (kind == Kind::User) != request.name.is_empty() {
+        return Err(Status::permission_denied(format!(
+            "this is a {} token; get one of the right kind with `cfgctl token create`",
+            kind.name()
+        )));
+    }
+    let is_ephemeral = request.ephemeral && kind != Kind::Member;
+    let name = match kind {
+        Kind::User => token.user.clone(),
+        // A container that is created again often has the same host name.
+        _ if is_ephemeral => format!("{:.70}-{key:.6}", request.name),
+        _ => request.name.clone(),
+    };
+    let earlier = records.identities.get(key);
+    if let Some(earlier) = earlier {
+        if (earlier.kind, &earlier.name, &earlier.address) != (kind, &name, &address)
+            || earlier.stage == Stage::Removed
+        {
+            return Err(Status::already_exists(format!(
+                "this host began to join as {0} with other options; repeat those, or run `cfgctl cluster remove {0}` on a member",
+                earlier.name
+            )));
+        }
+        if earlier.token == token_id && now() < token.expires {
+            return Ok(earlier.clone());
+        }
+    }
+    token.check_usable()?;
+    token.uses = token.uses.saturating_add(1);
+    let identity = Identity {
+        kind,
+        name,
+        token: token_id.to_owned(),
+        stage: if kind == Kind::User {
+            Stage::Joined
+        } else {
+            Stage::Joining
+        },
+        address,
+        certificate_expires: now() + records.authorities.certificate_secs,
+        forget_after_secs: is_ephemeral.then_some(token.forget_after_secs),
+        seen: now(),
+        ..Identity::default()
+    };
+    records.identities.remove(key);
+    make_room(records, &identity)?;
+    records.identities.insert(key.to_owned(), identity.clone());
+    Ok(identity)
+}
+
+fn make_room(records: &mut Records, new: &Identity) -> Result<(), Status> {
+    if new.kind == Kind::User {
+        let logins = || {
+            records
+                .identities
+                .iter()
+                .filter(|(_, other)| other.token == new.token)
+        };
+        if let Some((oldest, _)) = logins()
+            .min_by_key(|(_, it)| it.seen)
+            .filter(|_| logins().count() >= MAX_LOGINS_PER_TOKEN)
+        {
+            records.identities.remove(&oldest.clone());
+        }
+        return Ok(());
+    }
+    check_name(&new.name).map_err(status_of)?;
+    new.address
+        .iter()
+        .try_for_each(Address::check)
+        .map_err(status_of)?;
+    for (_, other) in records.nodes() {
+        let shares_port = |(a, b): (&Address, &Address)| {
+            a.host == b.host && a.ports().iter().any(|port| b.ports().contains(port))
+        };
+        let (what, option) = match new.address.as_ref().zip(other.address.as_ref()) {
+            _ if other.name.eq_ignore_ascii_case(&new.name) => (format!("the name {}", new.name), "--name"),
+            Some(both) if shares_port(both) => (format!("the address {}", both.0.endpoint()), "--address"),
+            _ => continue,
+        };
+        return Err(Status::already_exists(format!(
+            "{what} is taken; choose another with {option}, or if that machine is gone, run `cfgctl cluster remove {}` on a member",
+            other.name
+        )));
+    }
+    let limit = if new.kind == Kind::Member {
+        MAX_MEMBERS
+    } else {
+        MAX_HOSTS
+    };
+    match records
+        .nodes()
+        .filter(|(_, other)| other.kind == new.kind)
+        .count()
+        < limit
+    {
+        true => Ok(()),
+        false => Err(Status::failed_precondition(format!(
+            "a cluster has at most {limit} {}s; remove one first",
+            new.kind.name()
+        ))),
+    }
+}
+
+impl Join {
+    pub async fn discover(&self, _: Request<pb::DiscoverRequest>) -> Reply<pb::DiscoverResponse> {
+        let authorities = self
+            .keychain()?
+            .authorities
+            .certificates()
+            .map(str::to_owned)
+            .collect();
+        Ok(Response::new(pb::DiscoverResponse {
+            authorities,
+            time: now(),
+        }))
+    }
+
+    pub async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
+        self.node()?;
+        let (asked, caller) = (request.get_ref(), request.caller());
+        let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
+        let id = token.id();
+        let attempt = self.attempts.attempt(
+            &id,
+            caller.address.as_deref().unwrap_or_default(),
+            rand::random::<u64>(),
+        );
+        let attempt = attempt
+            .await
+            .map_err(|_| Status::resource_exhausted("too many failed attempts; wait a minute"))?;
+        self.ctx.linearizable().await?;
+        let record =
+            records::token(&self.ctx.member.state(), &id).filter(|it| it.secret_hash == token.secret_hash());
+        let result = match &record {
+            Some(record) => self.admit(&caller, asked, (&id, record)).await,
+            None => Err(unknown_token()),
+        };
+        if result.is_err() || !asked.dry_run {
+            request.describe(|_| format!("token {id}, name {:.80}", asked.name.escape_default().to_string()));
+        }
+        attempt.finish(
+            !result
+                .as_ref()
+                .is_err_and(|error| error.code() == tonic::Code::PermissionDenied),
+        );
+        result.map(Response::new)
+    }
+
+    async fn admit(
+        &self,
+        caller: &Caller,
+        request: &pb::JoinRequest,
+        (id, token): (&str, &TokenRecord),
+    ) -> Result<pb::Enrolled, Status> {
+        let key = enroll::verify(request.proof.as_ref()).map_err(status_of)?;
+        let fingerprint = key.fingerprint();
+        if request.dry_run {
+            let identity = register(&mut self.records().await?.0, id, &fingerprint, request)?;
+            return self
+                .check_ports(
+                    &identity
+                        .address
+                        .ok_or_else(|| Status::invalid_argument("only a member has ports to check"))?,
+                    key,
+                )
+                .await;
+        }
+        let identity = self
+            .update(|records| register(records, id, &fingerprint, request))
+            .await?;
+        if identity.stage == Stage::Joining {
+            let roles = token.roles.iter().cloned().collect();
+            sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
+            if let Some(address) = identity
+                .address
+                .as_ref()
+                .filter(|address| self.member_at(address).is_none())
+            {
+                let added = self.ctx.member.add_member(vec![address.peer_url()], true).await;
+                added.map_err(errors::of_membership)?;
+            }
+            let finish = |it: &mut Identity| {
+                it.stage = if it.stage == Stage::Joining {
+                    Stage::Joined
+                } else {
+                    it.stage
+                }
+            };
+            self.update_identity(&fingerprint, finish).await?;
+        }
+        let mut enrolled = self.enrolled(key, "")?.1;
+        // A member that has started needs no repetition, and gets later keys only with its certificate.
+        if let Some(member) = identity
+            .address
+            .and_then(|address| self.member_at(&address))
+            .filter(|it| !it.started)
+        {
+            tracing::info!(
+                name = identity.name,
+                url = member.peer_urls.join(","),
+                "a member joins"
+            );
+            enrolled.keychain = serde_json::to_string(&*self.keychain()?).unwrap_or_default();
+        }
+        Ok(enrolled)
+    }
+
+    async fn check_ports(&self, address: &Address, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
+        for target in address.ports().map(|port| address.with_port(port)) {
+            let mut answer = vec![0; key.0.len()];
+            let read = async { dial(&target).await.ok()?.read_exact(&mut answer).await.ok() };
+            if tokio::time::timeout(PORT_CHECK_TIMEOUT, read).await.is_err() || answer != key.0 {
+                return Err(Status::failed_precondition(format!(
+                    "the member {} cannot reach this host at {target}; open that port in the firewall, or correct --address",
+                    self.node()?.name
+                )));
+            }
+        }
+        let own = &self.node()?.address;
+        let reach = |member: Address| async move {
+            let runs =
+                own.as_ref() == Some(&member) || dial(&member.with_port(member.peer_port)).await.is_ok();
+            (runs && member != *address).then(|| member.into())
+        };
+        let members = join_all(self.members().into_iter().map(reach))
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
+        Ok(pb::Enrolled {
+            members,
+            ..Default::default()
+        })
+    }
+
+    pub async fn renew(&self, request: Request<pb::RenewRequest>) -> Reply<pb::Enrolled> {
+        self.node()?;
+        let pb::RenewRequest { proof, certificate } = request.get_ref();
+        let claimed = PublicKey(proof.as_ref().map_or(&[], |proof| &proof.public_key)).fingerprint();
+        self.ctx.linearizable().await?;
+        // A stranger does not get as far as a signature.
+        records::valid_identity(&self.ctx.member.state(), &claimed)?;
+        let from = request.call.caller.address.as_deref().unwrap_or_default();
+        let attempt = self
+            .attempts
+            .attempt(&claimed, from, rand::random::<u64>())
+            .await?;
+        let key = enroll::verify(proof.as_ref());
+        attempt.finish(key.is_ok());
+        let (identity, enrolled) = self.enrolled(key.map_err(status_of)?, certificate)?;
+        let life_secs = self.keychain()?.authorities.certificate_secs;
+        let is_renewed =
+            enrolled.certificate != *certificate && identity.certificate_expires < now() + life_secs * 9 / 10;
+        if is_renewed
+            || identity
+                .forget_after_secs
+                .is_some_and(|secs| identity.seen + secs / 2 < now())
+        {
+            let note = |it: &mut Identity| {
+                it.seen = now();
+                it.certificate_expires = if is_renewed {
+                    now() + life_secs
+                } else {
+                    it.certificate_expires
+                };
+            };
+            // A full store must not stop renewals.
+            let _ = self.update_identity(&claimed, note).await;
+        }
+        Ok(Response::new(enrolled))
+    }
+
+    /// Builds the response for a key, with a new certificate if the present one is due.
+    fn enrolled(&self, key: PublicKey<'_>, present: &str) -> Result<(Identity, pb::Enrolled), Status> {
+        let (state, keychain) = (self.ctx.member.state(), self.keychain()?);
+        let identity = records::valid_identity(&state, &key.fingerprint())?;
+        let certificate =
+            match keychain.is_due(present) || !Unverified::parse(present).is_some_and(|it| it.is_for(key)) {
+                true => keychain
+                    .issue(&identity.user(), identity.address.as_ref(), key)
+                    .map_err(status_of)?,
+                false => present.to_owned(),
+            };
+        let enrolled = pb::Enrolled {
+            name: identity.name.clone(),
+            certificate,
+            trusted: records::authorities(&state)
+                .unwrap_or_default()
+                .trusted()
+                .collect(),
+            members: self.members().into_iter().map(Into::into).collect(),
+            keychain: String::new(),
+            ends: records::token(&state, &identity.token)
+                .and_then(|token| token.logins_end)
+                .unwrap_or(0),
+        };
+        Ok((identity, enrolled))
+    }
+}

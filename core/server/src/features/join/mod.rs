@@ -1,0 +1,104 @@
+//! Join tokens, identities and the CA, in a cluster from `cfgctl cluster create`.
+//!
+//! The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
+//! [`enrollment`] add to them, and [`nodes`] removes from them. [`authority`] keeps this member's files current.
+
+mod authority;
+mod enrollment;
+mod nodes;
+pub(crate) mod records;
+mod tokens;
+
+use std::sync::{Arc, Mutex};
+
+use cfgstore_client::{Error, ErrorKind};
+use cfgstore_common::IgnorePoison;
+use cfgstore_join::{Folder, Keychain, Node};
+use cfgstore_store::{AuthCommand, Caller, Command};
+use tonic::{Code, Status};
+
+use crate::auth::LoginLimits;
+use crate::context::Context;
+use crate::tasks::Tasks;
+
+const JOINS_PER_ADDRESS: usize = 8;
+
+pub(crate) struct Join {
+    ctx: Arc<Context>,
+    folder: Folder,
+    /// A copy of the file, which is written first.
+    keychain: Mutex<Option<Arc<Keychain>>>,
+    changing_keychain: tokio::sync::Mutex<()>,
+    /// Updates of the records conflict with each other, so those of one member take turns.
+    updating: tokio::sync::Mutex<()>,
+    attempts: LoginLimits,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Join> {
+    let join = Arc::new(Join {
+        ctx: ctx.clone(),
+        folder: Folder::of_host(&ctx.config.data_dir),
+        keychain: Mutex::default(),
+        changing_keychain: Default::default(),
+        updating: Default::default(),
+        attempts: LoginLimits::new(JOINS_PER_ADDRESS),
+    });
+    if let (Some(node), Some(tls)) = (&ctx.config.node, &ctx.certificates.client) {
+        let ctx = Arc::downgrade(ctx);
+        tls.accept_only(move |user, key| {
+            let found = ctx
+                .upgrade()
+                .and_then(|ctx| records::valid_identity(&ctx.member.state(), key).ok());
+            found.is_some_and(|identity| identity.user() == user)
+        });
+        tasks.spawn(join.clone().maintain(node.clone()));
+    }
+    join
+}
+
+impl Join {
+    fn node(&self) -> Result<&Node, Status> {
+        self.ctx.config.node.as_ref().ok_or_else(|| {
+            Status::failed_precondition(
+                "this store has no join tokens; `cfgctl cluster create` turns a single host into a cluster that has them",
+            )
+        })
+    }
+
+    fn keychain(&self) -> Result<Arc<Keychain>, Status> {
+        self.node()?;
+        match &mut *self.keychain.lock().ignore_poison() {
+            Some(keychain) => Ok(keychain.clone()),
+            unread => Ok(unread
+                .insert(Arc::new(self.folder.keychain().map_err(status_of)?))
+                .clone()),
+        }
+    }
+
+    /// Succeeds also if an earlier attempt has had the effect already.
+    async fn change_auth(&self, command: AuthCommand) -> Result<(), Status> {
+        let is_refused = || self.ctx.member.state().auth().after(&command).is_err();
+        match self
+            .ctx
+            .propose(Caller::internal(), Command::Auth(command.clone()))
+            .await
+        {
+            Err(error) if error.code() == Code::FailedPrecondition && is_refused() => Ok(()),
+            result => result.map(drop),
+        }
+    }
+}
+
+/// Converts an error of joining, so that the caller sees the same kind.
+pub fn status_of(error: Error) -> Status {
+    let code = match error.kind {
+        ErrorKind::InvalidArgument => Code::InvalidArgument,
+        ErrorKind::NotFound => Code::NotFound,
+        ErrorKind::Conflict => Code::AlreadyExists,
+        ErrorKind::Denied | ErrorKind::Unauthenticated | ErrorKind::Tls => Code::PermissionDenied,
+        ErrorKind::Unavailable | ErrorKind::Timeout => Code::Unavailable,
+        ErrorKind::Exhausted => Code::ResourceExhausted,
+        _ => Code::Internal,
+    };
+    Status::new(code, error.message)
+}

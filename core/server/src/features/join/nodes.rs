@@ -1,0 +1,194 @@
+//! Registers the first member, removes hosts, and forgets what has ended.
+
+use std::collections::BTreeSet;
+
+use cfgstore_join::{Address, Kind, Node, check_name, now, pb};
+use cfgstore_replica::MemberInfo;
+use cfgstore_store::{AuthCommand, Caller, ROOT};
+use tonic::{Response, Status};
+
+use super::records::{Identity, Records, Stage};
+use super::tokens::DAY_SECS;
+use super::{Join, status_of};
+use crate::errors;
+use crate::grpc::{Reply, Request};
+
+/// After an outage, ephemeral hosts have this long to report before they are forgotten.
+const GRACE_SECS: u64 = 600;
+
+impl Join {
+    /// Returns the members that have started, this one first.
+    pub(super) fn members(&self) -> Vec<Address> {
+        let split = |urls: &[String]| {
+            let (host, port) = urls.first()?.strip_prefix("https://")?.rsplit_once(':')?;
+            Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
+        };
+        let address = |member: &MemberInfo| {
+            let ((host, client_port), (_, peer_port)) =
+                (split(&member.client_urls)?, split(&member.peer_urls)?);
+            Some(Address {
+                host,
+                client_port,
+                peer_port,
+            })
+        };
+        let mut members = self.ctx.member.members();
+        members.sort_by_key(|member| member.id != self.ctx.member_id);
+        members.iter().filter_map(address).collect()
+    }
+
+    pub(super) fn member_at(&self, address: &Address) -> Option<MemberInfo> {
+        self.ctx
+            .member
+            .members()
+            .into_iter()
+            .find(|member| member.peer_urls.contains(&address.peer_url()))
+    }
+
+    /// Makes this the only member in the records, and enables authentication. It is safe to repeat.
+    pub(super) async fn found(&self, node: &Node) -> Result<(), Status> {
+        self.ctx.member.ready().await;
+        // This also raises the feature level.
+        self.change_auth(AuthCommand::ResetTokenSecret).await?;
+        let (records, state) = self.records().await?;
+        let (caller, auth) = (Caller::internal(), state.auth());
+        // Local programs of a store that had authentication gain nothing.
+        let is_new_machine =
+            records.nodes().count() > 0 && records.nodes().all(|(_, it)| it.name != node.name);
+        if !auth.is_enabled() || is_new_machine {
+            self.grant(
+                &caller,
+                &node.host_user(),
+                &BTreeSet::from([self.role_for(None).await?]),
+            )
+            .await?;
+        }
+        for (key, lost) in records
+            .nodes()
+            .filter(|(_, it)| it.kind == Kind::Member && it.name != node.name)
+        {
+            self.delete(key, lost, false).await?;
+        }
+        let (key, keychain) = (
+            self.folder.key().map_err(status_of)?.public().fingerprint(),
+            self.keychain()?,
+        );
+        let own = Identity {
+            kind: Kind::Member,
+            name: node.name.clone(),
+            address: node.address.clone(),
+            ..Identity::default()
+        };
+        self.update(|records| {
+            records.authorities = keychain.authorities.clone();
+            records.identities.retain(|_, other| other.user() != own.user());
+            records.identities.insert(key.clone(), own.clone());
+            Ok(())
+        })
+        .await?;
+        self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
+            .await?;
+        self.change_auth(AuthCommand::Enable).await
+    }
+
+    pub async fn remove(&self, request: Request<pb::RemoveNodeRequest>) -> Reply<pb::RemoveNodeResponse> {
+        let name = &request.get_ref().name;
+        let missing = || Status::not_found("no member or host has this name; see `cfgctl cluster status`");
+        check_name(name).map_err(|_| missing())?;
+        request.describe(|_| format!("host {name}"));
+        self.ctx.read_as_root(&request.caller()).await?;
+        let (records, _) = self.records().await?;
+        let (key, identity) = records
+            .nodes()
+            .find(|(_, it)| it.name == *name)
+            .ok_or_else(missing)?;
+        let member = identity
+            .address
+            .as_ref()
+            .and_then(|address| self.member_at(address));
+        if let Some(member) = &member {
+            if self.ctx.member.members().len() == 1 {
+                return Err(Status::failed_precondition(
+                    "this is the only member; let another one join first",
+                ));
+            }
+            self.ctx
+                .member
+                .remove_member(member.id)
+                .await
+                .map_err(errors::of_membership)?;
+        }
+        let is_usable = records
+            .tokens
+            .get(&identity.token)
+            .is_some_and(|token| token.check_usable().is_ok());
+        // A member that has removed itself can no longer write, so the leader does the rest.
+        if member.is_none_or(|member| member.id != self.ctx.member_id) {
+            self.delete(key, identity, is_usable && identity.forget_after_secs.is_some())
+                .await?;
+        }
+        Ok(Response::new(pb::RemoveNodeResponse {
+            was_member: identity.kind == Kind::Member,
+            usable_token: if is_usable {
+                identity.token.clone()
+            } else {
+                String::new()
+            },
+        }))
+    }
+
+    /// The user goes first, so that the record remains for a repetition.
+    async fn delete(&self, key: &str, identity: &Identity, is_remembered: bool) -> Result<(), Status> {
+        self.change_auth(AuthCommand::UserDelete {
+            name: identity.user(),
+        })
+        .await?;
+        match is_remembered {
+            true => self.update_identity(key, |it| it.stage = Stage::Removed).await,
+            false => self
+                .update(|records| Ok(records.identities.remove(key)))
+                .await
+                .map(drop),
+        }
+    }
+
+    /// Runs on a member that has been the leader for `leading_secs`.
+    pub(super) async fn clean_up(&self, leading_secs: u64) -> Result<(), Status> {
+        let (records, state) = self.records().await?;
+        // No host can report during an alarm.
+        let is_gone = |it: &Identity| {
+            let is_over = |secs: u64| it.seen + secs * 3 / 2 < now() && leading_secs > secs.min(GRACE_SECS);
+            it.forget_after_secs.is_some_and(is_over) && state.alarms().is_empty()
+        };
+        let has_left = |it: &Identity| {
+            it.stage == Stage::Joined && it.address.as_ref().is_some_and(|at| self.member_at(at).is_none())
+        };
+        for (key, identity) in records.nodes().filter(|(_, it)| is_gone(it) || has_left(it)) {
+            tracing::info!(name = identity.name, "forgetting a host that is gone");
+            self.delete(key, identity, false).await?;
+        }
+        let prune = |records: &mut Records| {
+            records.authorities.is_rotating = !records.awaited_members().is_empty();
+            let (
+                Records {
+                    tokens, identities, ..
+                },
+                state,
+            ) = (records, self.ctx.member.state());
+            identities.retain(|_, it| match (it.kind, tokens.get(&it.token)) {
+                (Kind::User, token) => !is_gone(it) && token.is_some_and(|token| token.admits_logins(&state)),
+                (_, token) => it.stage != Stage::Removed || token.is_some(),
+            });
+            // Revoking a token ends its logins, so it stays as long as they do.
+            let in_use = BTreeSet::from_iter(
+                identities
+                    .values()
+                    .filter(|it| it.kind == Kind::User)
+                    .map(|it| &it.token),
+            );
+            tokens.retain(|id, token| now() < token.expires + DAY_SECS || in_use.contains(id));
+            Ok(())
+        };
+        self.update(prune).await
+    }
+}

@@ -1,0 +1,280 @@
+//! The JSON records below `/_cfgstore/join/`: `ca`, `token/ID` and `key/FINGERPRINT`. They contain no secret.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cfgstore_common::namespace::JOIN_PREFIX;
+use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now};
+use cfgstore_store::{
+    Caller, CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, Outcome,
+    Put, Range, State, Txn, TxnOp, prefix_range_end,
+};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use super::Join;
+
+const MAX_ATTEMPTS: u64 = 30;
+
+/// Times are Unix seconds.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TokenRecord {
+    pub kind: Kind,
+    pub secret_hash: String,
+    pub user: String,
+    pub roles: Vec<String>,
+    pub expires: u64,
+    pub max_uses: Option<u32>,
+    pub uses: u32,
+    pub forget_after_secs: u64,
+    pub logins_end: Option<u64>,
+    /// For a token that a person has created for themselves: the auth revision of their sign-in.
+    pub signed_in_at: Option<u64>,
+}
+
+impl TokenRecord {
+    pub fn check_usable(&self) -> Result<(), Status> {
+        let state = match self.max_uses {
+            _ if self.expires <= now() => "has expired",
+            Some(max) if self.uses >= max => "is used up",
+            _ => return Ok(()),
+        };
+        Err(Status::permission_denied(format!(
+            "the token {state}; get a new one with `cfgctl token create`"
+        )))
+    }
+
+    pub fn admits_logins(&self, state: &State) -> bool {
+        let user = state.auth().user(&self.user);
+        self.logins_end.is_none_or(|end| now() < end)
+            && user.is_some_and(|user| self.signed_in_at.is_none_or(|at| user.password_revision <= at))
+    }
+}
+
+/// The owner of a key: a member, an application host or a login.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub kind: Kind,
+    pub name: String,
+    /// The id of the token with which it joined.
+    pub token: String,
+    pub stage: Stage,
+    /// Set for a member.
+    pub address: Option<Address>,
+    /// The fingerprint of the CA that a member is known to use.
+    pub authority: String,
+    pub certificate_expires: u64,
+    /// Set if it is ephemeral.
+    pub forget_after_secs: Option<u64>,
+    /// For an ephemeral identity, this lags by up to half of its time.
+    pub seen: u64,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Stage {
+    /// Its user or its membership may be missing.
+    Joining,
+    #[default]
+    Joined,
+    /// An ephemeral host would otherwise think that it was forgotten, and join again.
+    Removed,
+}
+
+impl Identity {
+    pub fn user(&self) -> String {
+        match self.kind {
+            Kind::User => self.name.clone(),
+            Kind::Member | Kind::Host => format!("{HOST_USER_PREFIX}{}", self.name),
+        }
+    }
+}
+
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Records {
+    pub authorities: Authorities,
+    pub tokens: BTreeMap<String, TokenRecord>,
+    pub identities: BTreeMap<String, Identity>,
+}
+
+fn key_of(folder: &str, name: &str) -> Bytes {
+    [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
+}
+
+/// Below the feature level, any client could have written the keys.
+fn read<T: DeserializeOwned>(state: &State, key: &[u8]) -> Option<T> {
+    let record = state
+        .get(key)
+        .filter(|_| state.feature_level() >= FeatureLevel::Join)?;
+    serde_json::from_slice(record.value()).ok()
+}
+
+fn read_all<T: DeserializeOwned>(state: &State, folder: &str) -> BTreeMap<String, T> {
+    let key = key_of(folder, "");
+    let range = Range {
+        range_end: prefix_range_end(&key),
+        key,
+        ..Range::default()
+    };
+    let found = state.range(&range).map(|found| found.records).unwrap_or_default();
+    let name = |key: &[u8]| String::from_utf8_lossy(&key[range.key.len()..]).into_owned();
+    found
+        .iter()
+        .filter_map(|it| Some((name(it.key()), read(state, it.key())?)))
+        .collect()
+}
+
+pub(super) fn authorities(state: &State) -> Option<Authorities> {
+    read(state, &key_of("ca", ""))
+}
+
+pub(super) fn token(state: &State, id: &str) -> Option<TokenRecord> {
+    read(state, &key_of("token/", id))
+}
+
+/// Returns the owner of a key, if it may connect.
+pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Status> {
+    let identity: Identity = read(state, &key_of("key/", key)).ok_or_else(|| {
+        Status::not_found(
+            "the cluster does not know this host or login, which may have been removed; use a new token",
+        )
+    })?;
+    if identity.stage != Stage::Joined {
+        return Err(Status::permission_denied(
+            "this host was removed from the cluster; join with a new token",
+        ));
+    }
+    if identity.kind == Kind::User && !token(state, &identity.token).is_some_and(|it| it.admits_logins(state))
+    {
+        return Err(Status::permission_denied(
+            "this login has ended; run `cfgctl login` with a new token",
+        ));
+    }
+    Ok(identity)
+}
+
+impl Records {
+    pub fn of(state: &State) -> Records {
+        Records {
+            authorities: authorities(state).unwrap_or_default(),
+            tokens: read_all(state, "token/"),
+            identities: read_all(state, "key/"),
+        }
+    }
+
+    /// Returns the members and application hosts with their keys.
+    pub fn nodes(&self) -> impl Iterator<Item = (&String, &Identity)> {
+        self.identities
+            .iter()
+            .filter(|(_, it)| it.kind != Kind::User && it.stage != Stage::Removed)
+    }
+
+    /// Returns the members that keep a rotation of the CA from ending.
+    pub fn awaited_members(&self) -> Vec<String> {
+        let members = self.identities.values().filter(|it| it.kind == Kind::Member);
+        let awaited =
+            members.filter(|it| self.authorities.is_rotating && it.authority != self.authorities.newest());
+        awaited.map(|it| it.name.clone()).collect()
+    }
+
+    /// Returns the transaction that turns the records of `state` into `new`, unless somebody else was faster.
+    fn change_to(&self, new: &Records, state: &State) -> Txn {
+        let mut changes = differences("token/", &self.tokens, &new.tokens);
+        changes.extend(differences("key/", &self.identities, &new.identities));
+        if self.authorities != new.authorities {
+            changes.push((key_of("ca", ""), serde_json::to_vec(&new.authorities).ok()));
+        }
+        let mut txn = Txn::default();
+        txn.compare.push(Compare {
+            key: JOIN_PREFIX.into(),
+            range_end: prefix_range_end(JOIN_PREFIX),
+            result: CompareResult::Less,
+            target: CompareTarget::Mod(state.revision() + 1),
+        });
+        for (key, value) in changes {
+            // The comparison of the range misses deletions.
+            let revision = state.get(&key).map_or(0, |record| record.mod_revision());
+            txn.compare
+                .push(Compare::equal(key.clone(), CompareTarget::Mod(revision)));
+            txn.success.push(match value {
+                Some(value) => TxnOp::Put(Put::new(key, value.into())),
+                None => TxnOp::DeleteRange(DeleteRange::single(key)),
+            });
+        }
+        txn
+    }
+}
+
+fn differences<T: PartialEq + Serialize>(
+    folder: &str,
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+) -> Vec<(Bytes, Option<Vec<u8>>)> {
+    let deleted = old.keys().filter(|name| !new.contains_key(*name));
+    let put = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
+    let put = put.map(|(name, value)| (key_of(folder, name), serde_json::to_vec(value).ok()));
+    deleted
+        .map(|name| (key_of(folder, name), None))
+        .chain(put)
+        .collect()
+}
+
+impl Join {
+    /// Returns the current records, and the state that has them.
+    pub(super) async fn records(&self) -> Result<(Records, std::sync::Arc<State>), Status> {
+        self.node()?;
+        self.ctx.linearizable().await?;
+        let state = self.ctx.member.state();
+        self.ctx
+            .short_work
+            .run(move || (Records::of(&state), state))
+            .await
+    }
+
+    /// Changes the records atomically. `change` may run several times.
+    pub(super) async fn update<T>(
+        &self,
+        change: impl Fn(&mut Records) -> Result<T, Status>,
+    ) -> Result<T, Status> {
+        let _turn = self.updating.lock().await;
+        for attempt in 0..MAX_ATTEMPTS {
+            let (old, state) = self.records().await?;
+            let mut new = old.clone();
+            let result = change(&mut new)?;
+            if new == old || self.commit(old.change_to(&new, &state), attempt).await? {
+                return Ok(result);
+            }
+        }
+        Err(Status::unavailable(
+            "too many hosts join at once; repeat the command",
+        ))
+    }
+
+    async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
+        let (caller, command) = (Caller::internal(), Command::ServerTxn(txn));
+        let done = self
+            .ctx
+            .propose_authorized(CheckLimits::NONE, &caller, &command)
+            .await?;
+        let succeeded = matches!(done.outcome, Outcome::Txn(txn) if txn.succeeded);
+        if !succeeded {
+            tokio::time::sleep(Duration::from_millis(rand::random_range(0..=10 * attempt))).await;
+        }
+        Ok(succeeded)
+    }
+
+    /// Changes an identity, unless it was deleted meanwhile.
+    pub(super) async fn update_identity(
+        &self,
+        key: &str,
+        change: impl Fn(&mut Identity),
+    ) -> Result<(), Status> {
+        self.update(|records| {
+            records.identities.get_mut(key).into_iter().for_each(&change);
+            Ok(())
+        })
+        .await
+    }
+}

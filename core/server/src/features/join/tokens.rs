@@ -1,0 +1,295 @@
+//! Creates, lists and revokes tokens.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use cfgstore_common::person::USER_PREFIX;
+use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
+use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
+use tonic::{Response, Status};
+
+use super::Join;
+use super::records::{Records, TokenRecord};
+use crate::features::sign_on;
+use crate::grpc::{Reply, Request};
+
+pub(super) const HOUR_SECS: u64 = 3_600;
+pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
+const MAX_TTL_SECS: u64 = 3_650 * DAY_SECS;
+const MAX_TOKENS: usize = 1_000;
+const MAX_OWN_TOKENS: usize = 10;
+const MAX_ROLES: usize = 16;
+const MAX_NAME_BYTES: usize = 200;
+/// A sign-in with a password has no fixed end, so its logins get that of SSO.
+const PASSWORD_SIGN_IN_SECS: u64 = 8 * HOUR_SECS;
+const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
+
+fn info(id: &str, token: &TokenRecord) -> pb::TokenInfo {
+    pb::TokenInfo {
+        id: id.to_owned(),
+        kind: token.kind.name().to_owned(),
+        user: token.user.clone(),
+        roles: token.roles.clone(),
+        expires: token.expires,
+        max_uses: token.max_uses.unwrap_or(0),
+        uses: token.uses,
+    }
+}
+
+fn check(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
+    let kind = Kind::ALL.into_iter().find(|kind| kind.name() == request.kind);
+    let kind = kind.ok_or("the kind of a token is member, host or user")?;
+    let is_odd = |name: &String| name.len() > MAX_NAME_BYTES || name.contains(char::is_control);
+    let rights = request.roles.len() + request.prefixes.len();
+    if (kind == Kind::User) == request.user.is_empty() {
+        Err("a user token needs the user's name, and other tokens take none")
+    } else if [HOST_USER_PREFIX, USER_PREFIX]
+        .iter()
+        .any(|prefix| request.user.starts_with(prefix))
+    {
+        Err(
+            "the users of hosts and of SSO cannot be given a token; people with SSO get theirs in the console",
+        )
+    } else if kind == Kind::Member && rights > 0 {
+        Err(
+            "a member has all keys, so its token takes no role or prefix; limit its programs with --local-access",
+        )
+    } else if rights > MAX_ROLES
+        || request
+            .roles
+            .iter()
+            .chain(&request.prefixes)
+            .chain([&request.user])
+            .any(is_odd)
+    {
+        Err("a token has at most 16 roles and prefixes, and each name at most 200 printable bytes")
+    } else if request
+        .prefixes
+        .iter()
+        .any(|prefix| prefix.is_empty() || prefix.ends_with('*'))
+    {
+        Err("a prefix is the beginning of keys, such as /shop/, and is neither empty nor a pattern")
+    } else if request.ttl_secs.max(request.forget_after_secs) > MAX_TTL_SECS {
+        Err("a token lasts at most 3650 days")
+    } else if (1..60).contains(&request.forget_after_secs) {
+        Err("--forget-after must be at least 1m, because hosts report every 20 seconds")
+    } else {
+        Ok(kind)
+    }
+}
+
+impl Join {
+    pub async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Reply<pb::CreatedToken> {
+        self.node()?;
+        let (asked, caller) = (request.get_ref(), request.caller());
+        let kind = check(asked).map_err(Status::invalid_argument)?;
+        let auth = self.ctx.read_as_root(&caller).await?.auth().clone();
+        if let Some(role) = asked
+            .roles
+            .iter()
+            .find(|role| *role != ROOT && auth.role(role).is_none())
+        {
+            return Err(Status::not_found(format!(
+                "the role {role:?} does not exist; add it, or use --prefix"
+            )));
+        }
+        let mut roles = BTreeSet::from_iter(asked.roles.clone());
+        for prefix in &asked.prefixes {
+            roles.insert(self.role_for(Some(prefix)).await?);
+        }
+        if kind == Kind::User {
+            roles.extend(auth.user(&asked.user).iter().flat_map(|user| user.roles.clone()));
+            self.grant(&caller, &asked.user, &roles).await?;
+        } else if roles.is_empty() {
+            roles.insert(self.role_for(None).await?);
+        }
+        let or = |secs: u64, default| if secs == 0 { default } else { secs };
+        let expires = now() + or(asked.ttl_secs, HOUR_SECS);
+        let record = TokenRecord {
+            kind,
+            user: asked.user.clone(),
+            roles: roles.into_iter().collect(),
+            expires,
+            max_uses: (!asked.reusable).then_some(asked.uses.max(1)),
+            forget_after_secs: or(asked.forget_after_secs, DAY_SECS),
+            logins_end: (asked.reusable && kind == Kind::User).then_some(expires),
+            ..TokenRecord::default()
+        };
+        self.add_token(&request, record).await
+    }
+
+    pub async fn own_token(&self, request: Request<pb::OwnTokenRequest>) -> Reply<pb::CreatedToken> {
+        let caller = request.caller();
+        // A certificate has no auth revision, so a login cannot prolong itself.
+        let is_signed_in = caller.auth_revision != 0 && caller.roles.is_none();
+        let user = caller
+            .user
+            .filter(|user| is_signed_in && !user.starts_with(HOST_USER_PREFIX));
+        let user = user.ok_or_else(|| {
+            Status::permission_denied("sign in with a password or SSO to get a token for yourself")
+        })?;
+        let end = request
+            .call
+            .sign_in_ends
+            .get()
+            .map_or(now() + PASSWORD_SIGN_IN_SECS, |unix_ms| unix_ms / 1_000);
+        let record = TokenRecord {
+            kind: Kind::User,
+            user,
+            expires: end.min(now() + HOUR_SECS),
+            max_uses: Some(1),
+            forget_after_secs: DAY_SECS,
+            logins_end: Some(end),
+            signed_in_at: Some(caller.auth_revision),
+            ..TokenRecord::default()
+        };
+        self.add_token(&request, record).await
+    }
+
+    async fn add_token<T>(&self, request: &Request<T>, record: TokenRecord) -> Reply<pb::CreatedToken> {
+        let add = |records: &mut Records| {
+            let is_own = record.signed_in_at.is_some();
+            let is_rival = |other: &TokenRecord| {
+                other.signed_in_at.is_some() == is_own && (!is_own || other.user == record.user)
+            };
+            let rivals = || records.tokens.iter().filter(|(_, other)| is_rival(other));
+            if rivals().count() >= MAX_TOKENS {
+                return Err(Status::resource_exhausted(format!(
+                    "the cluster has {MAX_TOKENS} tokens; revoke some"
+                )));
+            }
+            if is_own && rivals().count() >= MAX_OWN_TOKENS {
+                let oldest = rivals().min_by_key(|(_, other)| (other.uses, other.expires));
+                records
+                    .tokens
+                    .remove(&oldest.map(|(id, _)| id.clone()).unwrap_or_default());
+            }
+            // During a rotation, only the previous CA verifies every member.
+            let authority = records.authorities.trusted().next_back();
+            let authority =
+                authority.ok_or_else(|| Status::unavailable("the cluster is still being created"))?;
+            let endpoints = self.members().iter().map(Address::endpoint).collect();
+            let token = Token::new(record.kind, endpoints, authority, rand::random());
+            let secret_hash = token.secret_hash();
+            records.tokens.insert(
+                token.id(),
+                TokenRecord {
+                    secret_hash,
+                    ..record.clone()
+                },
+            );
+            Ok(token)
+        };
+        let token = self.update(add).await?;
+        request.describe(|_| format!("token {} for {} {}", token.id(), record.kind.name(), record.user));
+        let info = Some(info(&token.id(), &record));
+        Ok(Response::new(pb::CreatedToken {
+            token: token.expose(),
+            info,
+        }))
+    }
+
+    pub async fn list_tokens(
+        &self,
+        request: Request<pb::ListTokensRequest>,
+    ) -> Reply<pb::ListTokensResponse> {
+        self.ctx.read_as_root(&request.caller()).await?;
+        let (records, _) = self.records().await?;
+        let tokens = records.tokens.iter().map(|(id, token)| info(id, token)).collect();
+        Ok(Response::new(pb::ListTokensResponse { tokens }))
+    }
+
+    pub async fn revoke_token(
+        &self,
+        request: Request<pb::RevokeTokenRequest>,
+    ) -> Reply<pb::RevokeTokenResponse> {
+        self.ctx.read_as_root(&request.caller()).await?;
+        let missing = || Status::not_found("no token has this id; see `cfgctl token list`");
+        self.update(|records| records.tokens.remove(&request.get_ref().id).ok_or_else(missing))
+            .await?;
+        // Any other text could be a whole token.
+        request.describe(|request| format!("token {}", request.id));
+        Ok(Response::new(pb::RevokeTokenResponse {}))
+    }
+
+    /// Keeps the logins of a deleted user from returning with its name.
+    pub async fn revoke_tokens_of_deleted_users(&self) -> Result<(), Status> {
+        if self.node().is_err() {
+            return Ok(());
+        }
+        self.update(|records| {
+            let state = self.ctx.member.state();
+            records
+                .tokens
+                .retain(|_, it| it.kind != Kind::User || state.auth().user(&it.user).is_some());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the role that may read and write a prefix, or all keys. One that has permissions stays as it is.
+    pub(super) async fn role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
+        let (role, key, range_end) = match prefix {
+            Some(prefix) => (
+                format!("prefix:{prefix}"),
+                prefix.to_owned().into(),
+                prefix_range_end(prefix.as_bytes()),
+            ),
+            None => (
+                ALL_KEYS_ROLE.to_owned(),
+                Bytes::from_static(b"\0"),
+                Bytes::from_static(b"\0"),
+            ),
+        };
+        if self
+            .ctx
+            .member
+            .state()
+            .auth()
+            .role(&role)
+            .is_none_or(|found| found.permissions().is_empty())
+        {
+            let permission = Permission {
+                kind: PermissionKind::ReadWrite,
+                key,
+                range_end,
+            };
+            self.change_auth(AuthCommand::RoleAdd { role: role.clone() })
+                .await?;
+            self.change_auth(AuthCommand::RoleGrantPermission {
+                role: role.clone(),
+                permission,
+            })
+            .await?;
+        }
+        Ok(role)
+    }
+
+    /// Creates a user if necessary, and adds roles to it.
+    pub(super) async fn grant(
+        &self,
+        caller: &Caller,
+        user: &str,
+        roles: &BTreeSet<String>,
+    ) -> Result<(), Status> {
+        if roles.is_empty() {
+            return Err(Status::invalid_argument(
+                "the user has no role yet; add --prefix or --role, such as --role root for an administrator",
+            ));
+        }
+        if self.ctx.member.state().auth().user(user).is_none() {
+            self.revoke_tokens_of_deleted_users().await?;
+            return sign_on::update_user(&self.ctx, (caller, "join token"), user, roles)
+                .await
+                .map(drop);
+        }
+        for role in roles {
+            self.change_auth(AuthCommand::UserGrantRole {
+                name: user.to_owned(),
+                role: role.clone(),
+            })
+            .await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! The link to a program that restarts its server in another role.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use cfgstore_client::host::HostPaths;
+use tokio::sync::{mpsc, oneshot, watch};
+use tonic::Status;
+
+use crate::data_dir::{self, DataDirLock};
+use crate::start_error::StartError;
+
+/// A call of root or the server's user to `/v3/local/NAME` on the host's socket.
+pub struct LocalCall {
+    /// The end of the path.
+    pub name: String,
+    /// JSON.
+    pub body: Bytes,
+    /// Takes the response.
+    pub reply: oneshot::Sender<Result<serde_json::Value, Status>>,
+}
+
+/// The automatic backups of this host.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BackupState {
+    /// Whether the program takes any.
+    pub is_enabled: bool,
+    /// When the newest one of this store was taken, in Unix seconds.
+    pub newest: Option<u64>,
+    /// Each says what is wrong and what to do.
+    pub problems: Vec<String>,
+}
+
+/// Passes local calls to the program, and keeps the data directory locked between two of its servers, so that no client
+/// starts a third.
+#[derive(Clone, Debug)]
+pub struct Supervisor {
+    pub(crate) calls: mpsc::Sender<LocalCall>,
+    /// The program sets it, and the server reports it.
+    pub backups: watch::Sender<BackupState>,
+    lock: Arc<OnceLock<Arc<DataDirLock>>>,
+}
+
+impl Supervisor {
+    /// Further calls are refused while the channel is full.
+    pub fn new(calls: mpsc::Sender<LocalCall>) -> Supervisor {
+        Supervisor {
+            calls,
+            backups: Default::default(),
+            lock: Arc::default(),
+        }
+    }
+
+    /// Creates and locks the data directory before a server does.
+    pub fn lock(&self, paths: &HostPaths) -> Result<(), StartError> {
+        lock(Some(self), paths).map(drop)
+    }
+}
+
+pub(crate) fn lock(
+    supervisor: Option<&Supervisor>,
+    paths: &HostPaths,
+) -> Result<Arc<DataDirLock>, StartError> {
+    let kept = supervisor.map(|it| it.lock.clone()).unwrap_or_default();
+    if let Some(lock) = kept.get() {
+        return Ok(lock.clone());
+    }
+    let lock = Arc::new(data_dir::open(paths)?);
+    Ok(kept.get_or_init(|| lock).clone())
+}

@@ -1,0 +1,133 @@
+//! The CA of a cluster that issues its own certificates, for keys that never leave their hosts.
+
+use std::ops::Range;
+use std::time::SystemTime;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData,
+    SignatureAlgorithm, SigningKey,
+};
+use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+
+use crate::authority::{Authority, IssueError, Subject};
+use crate::certificate::Certificate;
+use crate::rustls::pki_types::CertificateDer;
+use crate::rustls::pki_types::pem::PemObject;
+
+const AUTHORITY_YEARS: u32 = 50;
+
+/// Returns the SHA-256 hash in hexadecimal.
+pub fn fingerprint(bytes: &[u8]) -> String {
+    let hash = ring::digest::digest(&ring::digest::SHA256, bytes);
+    hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// An ECDSA P-256 key.
+pub struct PrivateKey(KeyPair);
+
+impl PrivateKey {
+    /// Creates a key.
+    pub fn generate() -> Result<PrivateKey, IssueError> {
+        Ok(PrivateKey(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?))
+    }
+
+    /// Reads the result of [`PrivateKey::pem`].
+    pub fn parse(pem: &str) -> Result<PrivateKey, IssueError> {
+        Ok(PrivateKey(KeyPair::from_pem(pem)?))
+    }
+
+    /// Returns the key as PKCS #8.
+    pub fn pem(&self) -> String {
+        self.0.serialize_pem()
+    }
+
+    /// Returns the public half.
+    pub fn public(&self) -> PublicKey<'_> {
+        PublicKey(self.0.public_key_raw())
+    }
+
+    /// Returns a signature for [`PublicKey::has_signed`].
+    pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, IssueError> {
+        Ok(self.0.sign(message)?)
+    }
+
+    /// Acts as a CA, and returns a certificate as PEM.
+    pub fn certify(&self, subject: &Subject, key: PublicKey<'_>) -> Result<String, IssueError> {
+        self.issue(subject.parameters()?, key)
+    }
+
+    /// Returns a CA certificate for this key itself, or for its successor.
+    pub fn certify_authority(&self, key: PublicKey<'_>) -> Result<String, IssueError> {
+        self.issue(key.as_authority()?, key)
+    }
+
+    fn issue(&self, mut parameters: CertificateParams, key: PublicKey<'_>) -> Result<String, IssueError> {
+        // The default depends on the key alone, and browsers refuse a renewal with the same number.
+        let random = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
+        let number = random.map_err(|_| rcgen::Error::RingUnspecified)?.expose();
+        parameters.serial_number = Some(number.to_vec().into());
+        let issuer = Issuer::new(self.public().as_authority()?, &self.0);
+        Ok(parameters.signed_by(&key, &issuer)?.pem())
+    }
+}
+
+/// An uncompressed P-256 point.
+#[derive(Clone, Copy)]
+pub struct PublicKey<'a>(pub &'a [u8]);
+
+impl PublicKey<'_> {
+    /// Returns whether the private half made `signature` for `message`.
+    pub fn has_signed(self, message: &[u8], signature: &[u8]) -> bool {
+        let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, self.0);
+        key.verify(message, signature).is_ok()
+    }
+
+    /// Returns the hash of the SubjectPublicKeyInfo.
+    pub fn fingerprint(self) -> String {
+        fingerprint(&self.subject_public_key_info())
+    }
+
+    fn as_authority(self) -> Result<CertificateParams, IssueError> {
+        let name = format!("cfgstore cluster {}", &self.fingerprint()[..16]);
+        let mut parameters = Authority::parameters(&name, AUTHORITY_YEARS)?;
+        // Hosts that have missed a rotation verify the later CAs as intermediates.
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Ok(parameters)
+    }
+}
+
+impl PublicKeyData for PublicKey<'_> {
+    fn der_bytes(&self) -> &[u8] {
+        self.0
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        &PKCS_ECDSA_P256_SHA256
+    }
+}
+
+/// The first certificate of a PEM text, which is not verified.
+pub struct Unverified(Certificate<'static>);
+
+impl Unverified {
+    /// Returns `None` if it is missing or malformed.
+    pub fn parse(pem: &str) -> Option<Unverified> {
+        let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+        Some(Unverified(Certificate::parse(&der).ok()?.into_owned()))
+    }
+
+    /// Returns when it is valid.
+    pub fn validity(&self) -> Range<SystemTime> {
+        self.0.not_before()..self.0.not_after()
+    }
+
+    /// Returns whether it names `authority` as its issuer.
+    pub fn is_from(&self, authority: &Unverified) -> bool {
+        self.0.names_as_issuer(&authority.0)
+    }
+
+    /// Returns whether it is for `key`.
+    pub fn is_for(&self, key: PublicKey<'_>) -> bool {
+        self.0.has_public_key(&key.subject_public_key_info())
+    }
+}

@@ -1,0 +1,44 @@
+"""Clusters from `cfgctl cluster create` and `cfgctl join`, on loopback."""
+
+import json
+
+from harness import eventually, free_port
+
+
+def placement(host):
+    """Returns the options of a member, whose ports stay the same for each host."""
+    if not hasattr(host, "ports"):
+        host.ports = free_port(), free_port()
+    return "--address=127.0.0.1", f"--port={host.ports[0]}", f"--peer-port={host.ports[1]}"
+
+
+def create(host, *options):
+    """Makes a running host the first member, and returns it."""
+    host.ctl("cluster", "create", f"--name={host.name}", *placement(host), *options)
+    return host
+
+
+def token(member, *arguments):
+    return member.ctl("token", "create", *arguments).strip()
+
+
+def add_member(member, host):
+    host.ctl("join", token(member, "member"), f"--name={host.name}", *placement(host))
+    return host
+
+
+def add_host(member, host, *options):
+    host.ctl("join", token(member, "host", *options), f"--name={host.name}")
+    return host
+
+
+def voters(member):
+    members = json.loads(member.ctl("member", "list", "--json"))["members"]
+    return sorted(found["name"] for found in members if not found["is_learner"])
+
+
+def three_members(world, *options):
+    first = create(world.store(), *options)
+    members = [first, add_member(first, world.store()), add_member(first, world.store())]
+    eventually(lambda: len(voters(first)) == 3)
+    return members

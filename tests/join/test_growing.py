@@ -1,0 +1,50 @@
+"""A single host grows into a cluster, and shrinks again."""
+
+from harness import eventually
+
+from join.joining import add_host, add_member, create, three_members, voters
+
+
+def exchange(writer, reader, value):
+    writer.php(f'(new Cfgstore\\Client)->put("/shop/n", {value});')
+    eventually(lambda: reader.php('echo cfgstore_get("/shop/n");') == str(value))
+
+
+def test_the_store_keeps_its_history_and_the_second_member_has_no_vote(world):
+    a = world.store()
+    a.ctl("put", "/shop/n", "1", "--comment=before")
+    b = add_member(create(a), world.store())
+    assert voters(a) == [a.name]
+    assert "before" in b.ctl("history", "/shop/n")
+    web = add_host(b, world.store(), "--prefix=/shop/")
+    exchange(b, web, 2)
+    b.kill()
+    exchange(web, a, 3)
+    assert web.try_ctl("put", "/other", "1").returncode == 5
+    assert web.try_ctl("token", "create").returncode == 5
+
+
+def test_a_dead_member_is_replaced_under_its_name_and_address(world):
+    a, b, c = three_members(world)
+    web = add_host(a, world.store())
+    a.kill()
+    eventually(lambda: b.try_ctl("put", "/x", "1").returncode == 0)
+    assert "rotate-ca" in b.ctl("cluster", "remove", a.name)
+    b.ctl("cluster", "rotate-ca")
+    new = world.store()
+    new.name, new.ports = a.name, a.ports
+    add_member(c, new)
+    eventually(lambda: len(voters(b)) == 3)
+    exchange(web, new, 4)
+
+
+def test_members_remove_themselves_down_to_one_and_join_again(world):
+    a, b, c = three_members(world)
+    a.ctl("cluster", "remove", a.name)
+    eventually(lambda: len(voters(b)) == 1)
+    last, other = (b, c) if voters(b) == [b.name] else (c, b)
+    other.ctl("cluster", "remove", last.name)
+    assert "only member" in other.try_ctl("cluster", "remove", other.name).stderr
+    eventually(lambda: other.ctl("user", "list").count("host:") == 1)
+    eventually(lambda: all(host.call("local/role")["node"]["kind"] == "host" for host in (a, last)))
+    exchange(add_member(other, a), add_host(other, last), 5)
