@@ -40,7 +40,7 @@ pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use flags::{FlagCommand, FlagEdit};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
-pub use join::{CreateToken, Join, TokenCommand};
+pub use join::{ContextCommand, CreateToken, Join, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
@@ -87,7 +87,7 @@ Examples:
   cfgctl --endpoints http://a:2379 migrate --from http://etcd:2379
   cfgctl --endpoints http://a:2379 zookeeper import --from zk1:2181,zk2:2181 --follow
 
-Without --endpoints and a data directory, cfgctl uses the store that /etc/cfgstore/client.conf (or $CFGSTORE_CONFIG) \
+Without a context, --endpoints and a data directory, cfgctl uses the store that /etc/cfgstore/client.conf (or $CFGSTORE_CONFIG) \
 names. By default that is the embedded store of this host, which cfgctl starts if it is not running, as PHP does.
 
 Exit codes:
@@ -136,6 +136,11 @@ pub struct Connection {
     /// unless it is an agent's [default: $CFGSTORE_DATA_DIR, else the default of `cfgstored`]
     #[arg(long, global = true, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Use this context from `cfgctl login`, or `local` for this host's own store [env: CFGSTORE_CONTEXT]
+    #[arg(long = "context", global = true, value_name = "CONTEXT")]
+    pub context_name: Option<String>,
+    #[arg(skip)]
+    pub pin: Option<cfgstore_client::ClusterPin>,
     /// Seal (encrypt) and decrypt values with this keyring: a file, env:NAME or command:PROGRAM ARGUMENT…
     /// [default: none]
     ///
@@ -224,6 +229,18 @@ pub enum Command {
     /// The token decides which. A member's address defaults to this host's address towards the cluster. Programs need
     /// no other settings and no restart. After an error or a crash, repeat the command.
     Join(Join),
+    /// Log in to a cluster, and save it as a context. A CI job sets $CFGSTORE_TOKEN instead
+    Login {
+        /// The token, @FILE, or - for standard input
+        #[arg(value_parser = security::secret)]
+        token: cfgstore_client::Secret,
+        /// Name of the context. Only your first login becomes the current context
+        #[arg(long, default_value = "default", value_name = "CONTEXT")]
+        name: String,
+    },
+    /// Switch between the clusters that you have logged in to
+    #[command(subcommand)]
+    Context(ContextCommand),
     /// Manage the tokens for `join` and `login`
     #[command(subcommand)]
     Token(TokenCommand),

@@ -61,16 +61,21 @@ fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
 
 /// Creates a client for --endpoints. It starts the embedded store if necessary, unless --no-start is given.
 pub fn connect(connection: &Connection) -> Result<Client, Failure> {
-    Ok(Client::new(options(connection, !connection.no_start)?)?)
+    client(connection, options(connection, !connection.no_start)?)
+}
+
+fn client(connection: &Connection, options: Options) -> Result<Client, Failure> {
+    match connection.pin.clone() {
+        Some(pin) => Ok(Client::pinned_to(options, pin)?),
+        None => Ok(Client::new(options)?),
+    }
 }
 
 /// Like `connect`, with the keyring for sealing and decrypting values.
 pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, !connection.no_start)?;
-    Ok(Client::new(Options {
-        keyring: live_keyring(connection)?,
-        ..options
-    })?)
+    let keyring = live_keyring(connection)?;
+    client(connection, Options { keyring, ..options })
 }
 
 /// Like `connect`, but never starts a server.

@@ -91,6 +91,9 @@ fn with_completers(command: Command, keys: &ArgValueCompleter) -> Command {
             "PATH" | "SOURCE" | "TARGET" | "DESTINATION" if argument.is_positional() => {
                 argument.add(keys.clone())
             }
+            "CONTEXT" => argument.add(engine::ArgValueCandidates::new(|| {
+                Vec::from_iter(crate::contexts::names().iter().map(CompletionCandidate::new))
+            })),
             "VALUE" => argument.add(ArgValueCompleter::new(file_after_at_sign)),
             "FILE" | "SOURCE" | "COMMAND" => argument.value_hint(ValueHint::AnyPath),
             _ => argument,

@@ -130,6 +130,10 @@ impl Failure {
         ExitCode::from(OTHER)
     }
 
+    pub fn is_refused_handshake(&self) -> bool {
+        self.kind == ErrorKind::Tls.name() && !self.maybe_committed
+    }
+
     pub fn message(&self) -> &str {
         &self.message
     }

@@ -13,6 +13,7 @@ mod failure;
 
 // What a command reads and writes.
 mod input;
+mod login;
 mod output;
 mod prefixes;
 mod security;
@@ -20,6 +21,7 @@ mod signals;
 
 // How it reaches a store, and shows its progress.
 mod clients;
+mod contexts;
 mod progress;
 
 mod endpoints;
@@ -59,7 +61,19 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::new(&format!("cannot set up: {error}")).report(output.is_json()),
     };
-    match runtime.block_on(commands::run(arguments, &mut output)) {
+    let (name, inner) = matches.subcommand().unwrap_or(("", &matches));
+    let names = [name, inner.subcommand_name().unwrap_or_default()];
+    let run = async {
+        let login = contexts::apply(&mut arguments.connection, names).await?;
+        let patience = time::seconds(arguments.connection.timeout);
+        let result = commands::run(arguments, &mut output).await;
+        // A refused handshake does not say that the login has ended.
+        if let Some(login) = login.filter(|_| result.as_ref().is_err_and(Failure::is_refused_handshake)) {
+            login.refresh(std::time::Duration::ZERO, patience).await?;
+        }
+        result
+    };
+    match runtime.block_on(run) {
         Ok(code) => code,
         Err(failure) => failure.report(output.is_json()),
     }

@@ -27,6 +27,15 @@ pub fn of_endpoints(given: &Security) -> Result<Resolved, Failure> {
         server_name: given.server_name.clone(),
     };
     let mut environment = SecuritySettings::from_environment();
+    if let Some(tls) = given.of_context.clone() {
+        // The variables are meant for another store.
+        environment = SecuritySettings {
+            ca_file: tls.ca_file,
+            cert_file: tls.cert_file,
+            key_file: tls.key_file,
+            ..SecuritySettings::default()
+        };
+    }
     let login = environment.user.take().map(Secret::new);
     let settings = with_user(settings, given.user.as_ref())
         .or(with_user(environment, login.as_ref()))

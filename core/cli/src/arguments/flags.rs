@@ -32,6 +32,8 @@ pub enum FlagCommand {
         prefix: String,
     },
     /// Print what a user gets, and why
+    // An argument with the id of the global --context keeps that from colliding with this command's own.
+    #[command(arg = clap::Arg::new("context_name").long("login-context").hide(true))]
     Eval {
         /// The flag, such as /shop/flags/checkout
         key: String,
@@ -41,7 +43,7 @@ pub enum FlagCommand {
         /// The user's id, which is the attribute targetingKey
         #[arg(long = "for", value_name = "ID")]
         id: Option<String>,
-        /// Further attributes, as a JSON object
+        /// Further attributes, as a JSON object. The global --context goes before `eval`
         #[arg(long, value_name = "JSON", default_value = "{}", hide_default_value = true)]
         context: String,
     },

@@ -1,4 +1,4 @@
-//! Arguments of `cfgctl join` and `cfgctl token`.
+//! Arguments of `cfgctl join`, `cfgctl token` and `cfgctl context`.
 
 use cfgstore_client::Secret;
 use cfgstore_join::Address;
@@ -96,4 +96,22 @@ pub struct CreateToken {
     /// Forget a host that joined through $CFGSTORE_JOIN_TOKEN once it has been gone this long; at least 1m
     #[arg(long, default_value = "1d", value_parser = max_age, value_name = "TIME")]
     pub forget_after: u64,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ContextCommand {
+    /// List the contexts
+    List,
+    /// Set the current context; `local` is this host's own store
+    Use {
+        /// The context
+        #[arg(value_name = "CONTEXT")]
+        name: String,
+    },
+    /// Delete a context with its private key
+    Remove {
+        /// The context
+        #[arg(value_name = "CONTEXT")]
+        name: String,
+    },
 }

@@ -68,6 +68,9 @@ pub struct Environments {
     /// Read SOURCE from this cluster, which gets none of the target's credentials
     #[arg(long, help_heading = "Source", value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     pub from_endpoints: Option<String>,
+    /// Read SOURCE from this context
+    #[arg(long, help_heading = "Source", value_name = "CONTEXT", conflicts_with_all = ["from_endpoints", "SourceTls"])]
+    pub from_context: Option<String>,
     /// Open the source's sealed values with this keyring [default: --keyring]
     #[arg(long, help_heading = "Source", value_name = "SOURCE", requires = "secrets")]
     pub from_keyring: Option<OsString>,

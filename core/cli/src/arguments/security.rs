@@ -43,6 +43,8 @@ pub struct Security {
     /// The settings from the host's settings file.
     #[arg(skip)]
     pub of_host: cfgstore_client::SecuritySettings,
+    #[arg(skip)]
+    pub of_context: Option<cfgstore_client::TlsOptions>,
 }
 
 // The source of a migration has its own options, so that it never receives the target's password.

@@ -11,6 +11,7 @@ mod hosts;
 mod join;
 mod keyring;
 mod keys;
+mod login;
 mod migrate;
 mod mirror;
 mod notify;
@@ -47,6 +48,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Cluster(ClusterCommand::Init(_)) | Command::Browse(BrowseCommand::Completion { .. }) => {
             arguments.connection
         }
+        Command::Login { .. } | Command::Context(_) => arguments.connection,
         // It reports a broken settings file instead of failing on it.
         Command::Doctor(_) => arguments.connection,
         _ => with_host_settings(arguments.connection)?,
@@ -79,6 +81,8 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         }
         Command::Cluster(ClusterCommand::RotateCa) => join::rotate_ca(&connect(connection)?, output).await,
         Command::Join(arguments) => join::join(connection, arguments, output).await,
+        Command::Login { token, name } => login::login(token.expose(), &name, output).await,
+        Command::Context(command) => login::context(command, output),
         Command::Token(command) => token::run(&connect(connection)?, command, output).await,
         Command::Status => status::run(&connect_running(connection)?, output).await,
         Command::Ui(ui) => ui::run(&connect_with_keyring(connection)?, &ui, output).await,

@@ -23,13 +23,23 @@ const UNLIMITED: Budget = &|_| Ok(());
 
 pub async fn run(
     connection: &Connection,
-    command: PromoteCommand,
+    mut command: PromoteCommand,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let environments = match &command {
+    let environments = match &mut command {
         PromoteCommand::Compare(environments) => environments,
-        PromoteCommand::Promote(promote) => &promote.environments,
+        PromoteCommand::Promote(promote) => &mut promote.environments,
     };
+    if let Some(name) = &environments.from_context {
+        let (login, patience) = (
+            crate::contexts::saved(name)?,
+            crate::time::seconds(connection.timeout),
+        );
+        login.refresh(std::time::Duration::ZERO, patience).await?;
+        environments.from_endpoints = Some(login.folder.node()?.urls());
+        let (tls, own) = (&mut environments.source_security.tls, login.folder.tls());
+        (tls.from_cacert, tls.from_cert, tls.from_key) = (own.ca_file, own.cert_file, own.key_file);
+    }
     let sides = Sides::read(connection, environments).await?;
     let target = &sides.target;
     let mut plan = Plan::new(&Request {

@@ -23,13 +23,15 @@ pub fn ask<T: Send + 'static>(
 }
 
 fn run<T>(words: &[String], call: impl AsyncFnOnce(&Client) -> Result<T>) -> Option<T> {
-    let connection = crate::clients::with_host_settings(connection(words)?).ok()?;
+    let mut connection = connection(words)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .ok()?;
     // The scripts redirect standard input, so no password is requested.
     runtime.block_on(async {
+        crate::contexts::apply(&mut connection, ["", ""]).await.ok()?;
+        let connection = crate::clients::with_host_settings(connection).ok()?;
         call(&crate::clients::connect_running(&connection).ok()?)
             .await
             .ok()
@@ -61,6 +63,8 @@ fn connection(words: &[String]) -> Option<Connection> {
             None => {}
         }
     }
+    // These are the attributes of `flag eval`.
+    options.retain(|option| !option.starts_with("--context={"));
     let matches = command.try_get_matches_from(options).ok()?;
     let mut connection = Connection::from_arg_matches(&matches).ok()?;
     crate::clients::prefer_data_dir(&mut connection, &matches);

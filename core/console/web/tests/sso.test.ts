@@ -421,3 +421,26 @@ test("a mistake in the flags is named at the start", OWN, async ({ defer }) => {
     await assert.rejects(server.start(), ({ message: all }) => message.test(all.slice(all.lastIndexOf(" serving: "))));
   }
 });
+
+test("cfgctl logs in as the person, until the session ends", OWN, async (task) => {
+  const { member, signOn } = await setUp(task);
+  const ports = [`--port=${await freePort()}`, `--peer-port=${await freePort()}`];
+  await member.cfgctl("cluster", "create", "--name=a", "--address=127.0.0.1", ...ports);
+  const command = ["-i", `HOME=${temporaryDirectory()}`, built("cfgctl"), "--no-start", "--timeout=90"];
+  const cfgctl = (...args: string[]) => new Process("env", [...command, ...args]).output();
+  const began = Date.now();
+  const session = await signOn();
+  const signedOn = Date.now();
+  // The eight hours must count from the sign-in, and not from the request for the token.
+  await until(() => Date.now() > signedOn + 2000);
+  const { token } = await member.call(session, "enrollment/owntoken");
+  const start = Date.parse(JSON.parse(await cfgctl("login", token, "--json")).ends) - HOURS_8;
+  assert.ok(began - 1000 <= start && start <= signedOn + 1000);
+  await cfgctl("put", "/shop/a", "1");
+  assert.match(await member.cfgctl("history", "/shop/a"), /oidc:a1/);
+  await assert.rejects(cfgctl("put", "/other", "1"), /permission denied/);
+  await assert.rejects(cfgctl("token", "create", "user", "other", "--role=authors"), /exited with 5/);
+  await member.admin("auth/user/delete", { name: "oidc:a1" });
+  await signOn();
+  await assert.rejects(cfgctl("get", "/shop/a"), /has ended/);
+});

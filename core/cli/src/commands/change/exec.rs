@@ -56,7 +56,9 @@ pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Resu
             let values = variables
                 .iter()
                 .map(|(name, variable)| (name, OsStr::from_bytes(&variable.value)));
-            let error = Command::new(program).args(rest).envs(values).exec();
+            let mut command = Command::new(program);
+            command.env_remove(crate::login::TOKEN_VARIABLE);
+            let error = command.args(rest).envs(values).exec();
             if error.kind() == io::ErrorKind::ArgumentListTooLong {
                 return Err(too_large(&variables));
             }

@@ -30,6 +30,7 @@ pub fn open(program: &OsStr, address: &str) -> io::Result<NamedTempFile> {
     let mut browser = Command::new(program)
         .arg(link.path())
         .env_remove(cfgstore_client::PASSWORD_VARIABLE)
+        .env_remove(crate::login::TOKEN_VARIABLE)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
