@@ -1,10 +1,11 @@
 //! Helpers for commands that contact each endpoint separately.
 
-use cfgstore_client::Client;
+use cfgstore_client::{Address, Client};
 
 use crate::arguments::Connection;
 use crate::clients::connect_running;
 use crate::failure::Failure;
+use crate::joined::Joined;
 use crate::output::Output;
 
 /// An endpoint and a client that connects only to it.
@@ -24,10 +25,25 @@ pub async fn all(connection: &Connection, cluster: bool) -> Result<Vec<Endpoint>
     }
     let client = connect_running(connection)?;
     let members = client.members().await?.members;
+    let joined = Joined::of(&client).await;
+    let joined = joined.filter(|_| client.options().tls.cert_file.is_none());
+    let connect = |url: &str| {
+        let Some(Joined { folder, .. }) = &joined else {
+            return one(connection, url);
+        };
+        if !folder.has_node() {
+            let message = "the members require a certificate; use sudo, or `cfgctl login`";
+            return Err(Failure::invalid(message.to_owned()));
+        }
+        let mut options = client.options().clone();
+        (options.address, options.tls) = (Address::parse(url)?, folder.tls());
+        let (name, client) = (url.to_owned(), Client::new(options)?);
+        Ok(Endpoint { name, client })
+    };
     members
         .iter()
         .filter(|member| !member.client_urls.is_empty())
-        .map(|member| one(connection, member.client_url(client.options())?))
+        .map(|member| connect(member.client_url(client.options())?))
         .collect()
 }
 

@@ -22,6 +22,7 @@ mod signals;
 // How it reaches a store, and shows its progress.
 mod clients;
 mod contexts;
+mod joined;
 mod progress;
 
 mod endpoints;

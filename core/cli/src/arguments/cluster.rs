@@ -12,6 +12,11 @@ pub enum ClusterCommand {
     /// root and the server's user can administer the cluster, until `token create user` adds others.
     #[command(mut_arg("address", |address| address.required(true)))]
     Create(ClusterCreate),
+    /// Show whether the cluster is healthy, and what to do if it is not
+    ///
+    /// Exits with 1 if there is a problem, but not for warnings and advice. Lag is counted in revisions, as of the last
+    /// report. Only administrators, such as root on a member, see more than their own connection.
+    Status,
     /// Remove a member or an application host for good
     Remove {
         /// Its name in `cluster status`

@@ -3,6 +3,7 @@
 mod browse;
 mod change;
 mod change_sets;
+mod cluster_status;
 mod doctor;
 mod documents;
 mod flags;
@@ -102,6 +103,9 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,
         Command::Change(command) => return change::run(connection, command, output).await,
+        Command::Cluster(ClusterCommand::Status) => {
+            return cluster_status::run(&connect_running(connection)?, output).await;
+        }
         Command::Doctor(command) => return doctor::run(connection, command, output).await,
         Command::Keyring { prefix, command } => keyring::run(connection, &prefix, command, output).await,
         Command::Keys(command) => {

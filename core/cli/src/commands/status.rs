@@ -35,6 +35,10 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
 
 /// Returns the names of the other members that use TLS, by URL.
 async fn other_members(client: &Client, status: &Status) -> BTreeMap<String, String> {
+    // Members that have joined renew their certificates.
+    if crate::joined::Joined::of(client).await.is_some() {
+        return BTreeMap::new();
+    }
     let is_tls = |url: &String| url.starts_with("https://");
     if status.leader_id != 0
         && let Ok(Ok(list)) = timeout(PATIENCE, client.members()).await

@@ -1,7 +1,8 @@
 //! The hosts that read a cluster, and the revision that each one shows.
 //!
 //! An agent reports to one member at a time, which shares the report with a delay. A [`Fleet`] therefore asks
-//! every member and merges the results, but needs only a majority.
+//! every member and merges the results, but needs only a majority. The socket of a host that has joined gives no
+//! access to the other members, so there one member asks them.
 
 mod merge;
 mod report;
@@ -103,6 +104,7 @@ pub struct Fleet {
     cluster_id: u64,
     members: Vec<(Member, Result<Client>)>,
     request: pb::CheckHostsRequest,
+    is_relayed: bool,
 }
 
 impl Fleet {
@@ -118,10 +120,12 @@ impl Fleet {
             range_end: span.range_end,
             revision: 0,
         };
-        let cluster_id = check(client, request.clone()).await?.cluster_id;
+        let first = check(client, request.clone()).await?;
+        let is_relayed =
+            first.relays && matches!(client.options().address, Address::Embedded | Address::Unix(_));
         let mut members = client.members().await?.members;
         // A member that has never started has no hosts.
-        members.retain(|member| !member.name.is_empty());
+        members.retain(|member| !member.name.is_empty() && (!is_relayed || member.id == first.member_id));
         let is_single = members.len() == 1;
         let members = members.into_iter().map(|member| {
             let client = if is_single {
@@ -132,7 +136,8 @@ impl Fleet {
             (member, client)
         });
         Ok(Fleet {
-            cluster_id,
+            cluster_id: first.cluster_id,
+            is_relayed,
             members: members.collect(),
             request,
         })
@@ -197,7 +202,10 @@ impl Fleet {
             };
             let gap = |reason: &str| format!("hosts of member {} may be missing: {reason}", member.name);
             match response {
-                Ok(response) if (response.cluster_id, response.member_id) == (self.cluster_id, member.id) => {
+                Ok(response)
+                    if response.cluster_id == self.cluster_id
+                        && (self.is_relayed || response.member_id == member.id) =>
+                {
                     hosts.extend(
                         response
                             .hosts

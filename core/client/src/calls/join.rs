@@ -29,6 +29,7 @@ calls! {
     create_token(CreateTokenRequest) -> CreatedToken = TokensClient.create, write "creating a token";
     tokens(ListTokensRequest) -> ListTokensResponse = TokensClient.list, read "listing the tokens";
     revoke_token(RevokeTokenRequest) -> RevokeTokenResponse = TokensClient.revoke, write "revoking the token";
+    cluster_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.status, read "cluster status";
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";
     rotate_ca(RotateCaRequest) -> RotateCaResponse = NodesClient.rotate_ca, write "rotating the CA";
 }

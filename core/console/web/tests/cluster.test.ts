@@ -61,6 +61,9 @@ test("members, alarms, locks and leases are live", async ({ world, prefix, open,
   await world.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID });
   defer(() => world.cfgctl("alarm", "disarm"));
   const page = await open("/cluster");
+  await sees(page, "Unhealthy");
+  await sees(page, "The alarm NOSPACE");
+  await follow(page, "Members");
   await row(table(page, "Members"), "Leader").waitFor();
   await row(table(page, "Members"), BigInt(memberID).toString(16)).waitFor();
   await sees(page, "is out of space");

@@ -50,27 +50,35 @@ impl Notices {
         })
     }
 
+    /// Sends `content` to one member in the background. The task returns whether it has arrived.
+    pub fn post_to(&self, id: u64, content: Bytes) -> JoinHandle<bool> {
+        let peers = self.peers.clone();
+        self.runtime.spawn(async move { send(&peers, id, content).await })
+    }
+
     /// Returns the notices that arrive from now on.
     pub fn subscribe(&self) -> broadcast::Receiver<Bytes> {
         self.received.subscribe()
     }
 }
 
-async fn send(peers: &Peers, id: u64, content: Bytes) {
+async fn send(peers: &Peers, id: u64, content: Bytes) -> bool {
     let peer = peers.peer(id, None);
     let Ok(_permit) = peer.notice_permits.try_acquire() else {
-        return;
+        return false;
     };
     let Ok((channel, generation)) = peers.channel(&peer, &peer.notices) else {
-        return;
+        return false;
     };
     let (mut client, request) = (
         NoticesClient::new(channel),
         peers.request(&peer, pb::Notice { content }),
     );
-    if let Ok(Err(status)) = tokio::time::timeout(SEND_TIMEOUT, client.post(request)).await {
-        peers.failed(&peer.notices, generation, &status);
+    let sent = tokio::time::timeout(SEND_TIMEOUT, client.post(request)).await;
+    if let Ok(Err(status)) = &sent {
+        peers.failed(&peer.notices, generation, status);
     }
+    matches!(sent, Ok(Ok(_)))
 }
 
 #[tonic::async_trait]

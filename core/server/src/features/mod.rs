@@ -16,6 +16,7 @@ mod releases;
 mod schedules;
 mod schemas;
 pub(crate) mod sign_on;
+mod status;
 
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ pub(crate) struct Features {
     pub releases: Arc<releases::Releases>,
     pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
+    pub status: status::StatusService,
 }
 
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {
@@ -46,6 +48,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         releases,
         change_sets,
         history: history::start(ctx, mirror),
+        status: status::start(ctx, &hosts, tasks),
         hosts,
         join: join::start(ctx, tasks),
         keys: keys::start(ctx),

@@ -7,6 +7,7 @@ use tokio::task::JoinSet;
 
 use super::files::RENEW;
 use super::finding::{Check, Level, Report};
+use crate::joined::Joined;
 
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";
@@ -21,11 +22,21 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
     if let Address::Agent(members) = options.address {
         options.address = Address::Members(members);
     }
+    let mut has_joined = false;
     let login = match (&options.credentials, &options.address) {
         (Some(_), _) => "check its user and password, and the roles of that user",
         (None, Address::Members(_)) => "give it a user and a password file, or a client certificate",
         (None, _) => "give it a rule with --local-access, whose roles must exist",
     };
+    if let Ok(client) = Client::new(options.clone())
+        && let Some(joined) = Joined::of(&client).await
+    {
+        if let Some((message, remedy)) = joined.disconnection().await {
+            report.problem(Check::Cluster, message, &remedy);
+            return None;
+        }
+        has_joined = true;
+    }
     let answer = async {
         let client = Client::new(options)?;
         let status = tokio::select! {
@@ -55,6 +66,21 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
             return None;
         }
     };
+    if has_joined && let Ok(cluster) = client.cluster_status(&Default::default()).await {
+        for member in cluster.members.iter().filter(|it| it.state == "up") {
+            report.ok(Check::Cluster, format!("member {} is up", member.name));
+            report.version(&format!("member {}", member.name), &member.version);
+        }
+        for it in cluster.findings {
+            let remedy = Some(&*it.remedy).filter(|it| !it.is_empty());
+            match (&*it.level, remedy.unwrap_or("see `cfgctl cluster status`")) {
+                ("problem", remedy) => report.problem(Check::Cluster, it.message, remedy),
+                ("warning", remedy) => report.warning(Check::Cluster, it.message, remedy),
+                _ => {}
+            }
+        }
+        return Some(client.cluster_id()).filter(|id| *id != 0);
+    }
     if status.leader_id == 0 {
         report.problem(
             Check::Cluster,
@@ -69,6 +95,8 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
         examine_alarms(&client, store, report).await;
     }
     match client.members().await {
+        // The host's programs have no certificate for the members, and need none.
+        _ if has_joined => report_warnings(store, &status, report),
         // The members' ports would only repeat this.
         _ if status
             .warnings

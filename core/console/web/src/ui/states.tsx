@@ -47,7 +47,8 @@ function describe(error: unknown): string {
 }
 
 /** The server's messages put commands between backticks, as for a terminal. */
-const withCode = (text: string) => text.split(/`([^`\n]+)`/).map((part, at) => (at % 2 ? <code>{part}</code> : part));
+export const withCode = (text: string) =>
+  text.split(/`([^`\n]+)`/).map((part, at) => (at % 2 ? <code>{part}</code> : part));
 
 /** Shows nothing without an error. */
 export function ErrorNotice({ error, onRetry }: { error: unknown; onRetry?: () => void }) {

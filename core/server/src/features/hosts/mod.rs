@@ -85,11 +85,13 @@ impl Hosts {
             user: call.caller.user.clone(),
             reports: request.into_inner(),
             had_pools: None,
+            prompted: None,
         };
         let guard = Guard::new(&self.ctx, call, |_| Ok(())).await?;
         guard.run(session.receive()).await??;
         let prompts = stream::try_unfold((session, None), |(mut session, last)| async move {
             let next = session.next_prompt(last).await;
+            session.prompted = next.as_ref().ok().copied().flatten();
             next.map(|next| next.map(|revision| (pb::ReportPrompt { revision }, (session, Some(revision)))))
         });
         Ok(Response::new(guard.stream(prompts.boxed())))
@@ -118,12 +120,10 @@ impl Hosts {
                 access.check_write(KeyRange::new(&key, &range_end))
             })
             .await?;
-        let revision = revision.min(state.revision());
-        self.awaited.send_if_modified(|awaited| {
-            let is_higher = revision > *awaited;
-            *awaited = revision.max(*awaited);
-            is_higher
-        });
+        self.prompt(revision.min(state.revision()));
+        if self.relays() && revision > 0 {
+            self.urgent.checked.notify_one();
+        }
         let mut readers = HashMap::new();
         self.respond(None, move |entry| {
             let is_reader = readers
@@ -155,6 +155,18 @@ impl Hosts {
     pub(super) fn listened(&self, now: Instant) -> Duration {
         let since = self.availability.lock().ignore_poison().since(now);
         since.map_or(Duration::ZERO, |since| now - since)
+    }
+
+    fn relays(&self) -> bool {
+        self.ctx.config.node.is_some()
+    }
+
+    fn prompt(&self, revision: i64) {
+        self.awaited.send_if_modified(|awaited| {
+            let is_higher = revision > *awaited;
+            *awaited = revision.max(*awaited);
+            is_higher
+        });
     }
 
     fn own_entry(&self, now: Instant) -> Option<Entry> {
@@ -189,7 +201,7 @@ impl Hosts {
         let (ctx, now) = (&self.ctx, Instant::now());
         let (entries, is_settled) = (self.entries(now), self.is_settled(now));
         let missing = self.table.lock().ignore_poison().missing(now);
-        let (cluster_id, member_id) = (ctx.cluster_id(), ctx.member_id);
+        let (cluster_id, member_id, relays) = (ctx.cluster_id(), ctx.member_id, self.relays());
         let build = move || {
             let has_overflowed = missing.iter().any(|entry| select(entry).is_some());
             let incomplete = match () {
@@ -206,6 +218,8 @@ impl Hosts {
                 hosts: hosts.collect(),
                 incomplete: incomplete.to_owned(),
                 traffic,
+                relays,
+                awaited: 0,
             };
             bounded(response, true)
         };
@@ -235,6 +249,8 @@ struct Session {
     reports: Streaming<pb::HostReport>,
     /// Whether the last report named a pool. `None` before the first.
     had_pools: Option<bool>,
+    /// The revision that the agent was asked for and has not reported yet.
+    prompted: Option<i64>,
 }
 
 impl Session {
@@ -248,7 +264,9 @@ impl Session {
         let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
         // The other members may not know this host, or that it runs PHP. The leader needs its counts.
         let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
-            || self.hosts.ctx.member.state().has_frozen_keys();
+            || self.hosts.ctx.member.state().has_frozen_keys()
+            || (self.prompted.is_some() && self.hosts.relays());
+        self.prompted.take_if(|awaited| report.revision >= *awaited);
         let entry = Entry::new(self.user.clone(), report, Instant::now());
         self.hosts.count(&entry);
         self.hosts.table.lock().ignore_poison().record(entry)?;

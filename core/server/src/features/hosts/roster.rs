@@ -47,6 +47,10 @@ const LAST_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Urgent {
     agents: Mutex<HashSet<(Option<String>, u64)>>,
     added: Notify,
+    /// A client of this member waits for the hosts of all members.
+    pub checked: Notify,
+    /// A client of another member does.
+    asked: Notify,
 }
 
 impl Urgent {
@@ -131,6 +135,12 @@ impl Roster {
                 _ = due.tick() => (true, false),
                 Ok(()) = own_news.changed() => (false, true),
                 () = self.hosts.urgent.added.notified() => (false, false),
+                () = self.hosts.urgent.asked.notified() => (false, true),
+                () = self.hosts.urgent.checked.notified() => {
+                    let awaited = *self.hosts.awaited.borrow();
+                    self.post(&pb::HostsResponse { awaited, ..self.reports(Vec::new()) });
+                    (false, false)
+                }
             };
             self.on_worker(move |roster| {
                 if is_due {
@@ -191,7 +201,7 @@ impl Roster {
     }
 
     fn post(&self, roster: &pb::HostsResponse) -> Option<JoinHandle<()>> {
-        (!roster.hosts.is_empty()).then(|| {
+        (!roster.hosts.is_empty() || roster.awaited > 0).then(|| {
             self.hosts
                 .ctx
                 .member
@@ -233,6 +243,10 @@ impl Roster {
         };
         if roster.cluster_id != self.hosts.ctx.cluster_id() {
             return;
+        }
+        if roster.awaited > 0 {
+            hosts.prompt(roster.awaited);
+            hosts.urgent.asked.notify_one();
         }
         let entries = roster.hosts.into_iter().filter_map(|host| {
             Some(Entry {

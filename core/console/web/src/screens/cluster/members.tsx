@@ -73,7 +73,7 @@ export function Members() {
           </Card>
           {members.length > 1 && (
             <p class="muted">
-              A member that is down stays in this list. <code>cfgctl endpoint health --cluster</code> asks each one.
+              A member that is down stays in this list. <code>cfgctl cluster status</code> asks each one.
             </p>
           )}
         </>

@@ -1,0 +1,57 @@
+//! What `cfgctl` can find out on a host that has joined with a token.
+
+use cfgstore_client::{Address, AgentStatus, Client, Error, ErrorKind};
+use cfgstore_join::{Folder, enroll};
+
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+pub const ON_A_MEMBER: &str = "run `sudo cfgctl cluster status` on a member";
+
+pub struct Joined {
+    /// Only root and the server's user can read it.
+    pub folder: Folder,
+    agent: AgentStatus,
+}
+
+impl Joined {
+    /// Returns `None` unless the client uses the socket of such a host.
+    pub async fn of(client: &Client) -> Option<Joined> {
+        if !matches!(client.options().address, Address::Embedded | Address::Unix(_)) {
+            return None;
+        }
+        let agent = client.agent_status().await.ok()??;
+        let folder = Folder::of_host(&agent.data_dir);
+        (agent.pid != 0 && folder.0.is_dir()).then_some(Joined { folder, agent })
+    }
+
+    pub fn is_member(&self) -> bool {
+        self.agent.data_dir.join("identity").exists()
+    }
+
+    /// Returns why an application host does not follow its cluster, and what to do.
+    pub async fn disconnection(&self) -> Option<(String, String)> {
+        if self.is_member() || self.agent.last_error.is_empty() || self.agent.publish_failed {
+            return None;
+        }
+        let cut_off = |why: &str| format!("this host is cut off from its cluster ({why})");
+        let Ok(node) = self.folder.node() else {
+            let remedy = "`sudo cfgctl cluster status` shows whether it was removed";
+            return Some((cut_off(&self.agent.last_error), remedy.to_owned()));
+        };
+        // A refused handshake gives no reason, but a refused renewal does.
+        let endpoints = Vec::from_iter(node.members.iter().map(|it| it.endpoint()));
+        let checked = tokio::time::timeout(PATIENCE, enroll::check(&self.folder, &endpoints)).await;
+        let silence = Error::new(ErrorKind::Timeout, &*self.agent.last_error);
+        let error = checked.unwrap_or(Err(silence)).err()?;
+        Some(match error.kind {
+            ErrorKind::NotFound | ErrorKind::Denied => (
+                format!("this host, {}, was removed from its cluster", node.name),
+                "`cfgctl token create` on a member prints the `cfgctl join` command that adds it again"
+                    .to_owned(),
+            ),
+            _ => (
+                cut_off(&error.message),
+                format!("check the network, and {ON_A_MEMBER}"),
+            ),
+        })
+    }
+}

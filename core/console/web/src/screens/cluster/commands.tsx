@@ -1,0 +1,55 @@
+import { useState } from "preact/hooks";
+import { type CreatedToken, call } from "../../api";
+import { useAction } from "../../state/load";
+import { Button, Card, ErrorNotice, Field, Select, showWithZone, TextField } from "../../ui";
+
+/** The token is a secret, so it is created only on a click, and never stored. */
+function Command({ start, create }: { start: string; create: () => Promise<CreatedToken> }) {
+  const [created, setCreated] = useState<CreatedToken>();
+  const { run, busy, error } = useAction(async () => setCreated(await create()));
+  const end = showWithZone((created?.info?.expires ?? 0n) * 1000n);
+  return (
+    <>
+      <div class="row">
+        <Button disabled={busy} onClick={run}>
+          Create command
+        </Button>
+      </div>
+      <ErrorNotice error={error} />
+      {created && (
+        <Field label="Command" hint={`Keep it secret. It works once, until ${end}.`}>
+          <input class="mono" readOnly value={`${start} ${created.token}`} onFocus={(e) => e.currentTarget.select()} />
+        </Field>
+      )}
+    </>
+  );
+}
+
+const KINDS: [string, string][] = [
+  ["host", "Application host"],
+  ["member", "Member"],
+];
+
+export function JoinCommand() {
+  const [kind, setKind] = useState("host");
+  const [prefix, setPrefix] = useState("");
+  const create = () => call("tokens/create", { kind, prefixes: kind === "host" && prefix ? [prefix] : [] });
+  return (
+    <Card title="Add a machine">
+      <div class="cluster-filters">
+        <Select label="Join as" value={kind} options={KINDS} onChange={setKind} />
+        {kind === "host" && <TextField mono label="Prefix" placeholder="All keys" value={prefix} onChange={setPrefix} />}
+      </div>
+      <Command key={kind + prefix} start="sudo cfgctl join" create={create} />
+    </Card>
+  );
+}
+
+export function LoginCommand() {
+  return (
+    <Card title="Log in with cfgctl">
+      <p>Run the command on your own machine to use cfgctl with your rights. That login lasts a limited time.</p>
+      <Command start="cfgctl login" create={() => call("enrollment/owntoken", {})} />
+    </Card>
+  );
+}

@@ -1,0 +1,52 @@
+import { call, type NodeStatus } from "../../api";
+import { useLoad } from "../../state/load";
+import { Badge, Card, Loaded, Notice, Table, Time, type Tone, withCode } from "../../ui";
+import { JoinCommand } from "./commands";
+import { Figure, Pager, POLLED, pageOf } from "./parts";
+
+const TONES: Record<string, Tone> = { up: "good", advice: "info", warning: "warn", gone: "warn", unknown: "neutral" };
+const day = (secs: bigint) => (secs ? new Date(Number(secs) * 1000).toISOString().slice(0, 10) : "None");
+const isUp = ({ state }: NodeStatus) => state === "up";
+
+export function Health() {
+  return (
+    <Loaded load={useLoad((signal) => call("nodes/status", {}, { signal }), [], POLLED)}>
+      {({ healthy, failures_tolerated, members, hosts, findings, has_tokens, ca_expires, last_backup }) => (
+        <>
+          <dl class="cluster-figures">
+            <Figure label="Status" value={healthy ? "Healthy" : "Unhealthy"}>
+              Failures tolerated now: {failures_tolerated}
+            </Figure>
+            <Figure label="CA expires" value={day(ca_expires)}>
+              {has_tokens && "Certificates are renewed automatically"}
+            </Figure>
+            <Figure label="Last backup" value={day(last_backup)}>
+              {last_backup > 0 && <Time unixMs={last_backup * 1000n} />}
+            </Figure>
+          </dl>
+          {findings.map(({ level, message, remedy }) => (
+            <Notice key={message} tone={TONES[level] ?? "bad"}>
+              <strong>{withCode(message.charAt(0).toUpperCase() + message.slice(1))}</strong>
+              {remedy && <div>Next: {withCode(remedy)}</div>}
+            </Notice>
+          ))}
+          <Card flush title="Members and hosts" actions={<Pager total={members.length + hosts.length} />}>
+            <Table
+              label="Members and hosts"
+              rows={pageOf([...members, ...hosts.filter((host) => !isUp(host)), ...hosts.filter(isUp)])}
+              rowKey={(node) => `${members.indexOf(node)} ${hosts.indexOf(node)}`}
+              columns={[
+                { title: "Name", cell: ({ name }) => <strong>{name}</strong> },
+                { title: "Role", cell: ({ role }) => role },
+                { title: "State", cell: ({ state }) => <Badge tone={TONES[state] ?? "bad"}>{state}</Badge> },
+                { title: "Certificate expires", cell: ({ certificate_expires: end }) => end > 0 && day(end) },
+                { title: "Lag", kind: "number", cell: ({ lag, version }) => version && String(lag) },
+              ]}
+            />
+          </Card>
+          {has_tokens && <JoinCommand />}
+        </>
+      )}
+    </Loaded>
+  );
+}

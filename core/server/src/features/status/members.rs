@@ -1,0 +1,95 @@
+//! The state of each member, and of their majority.
+
+use cfgstore_join::{Address, pb};
+use cfgstore_replica::MemberInfo;
+
+use super::{ADVICE, PROBLEM, WARNING, finding};
+use crate::context::Context;
+use crate::features::join::records::Records;
+
+const CHECK: &str = "read its log, and check its disk and its links to the others";
+const START: &str = "start its cfgstored, or check the network";
+const UPGRADE: &str = "upgrade it if it is older, or read its log";
+
+type Reports<'a> = Vec<(&'a MemberInfo, Option<pb::MemberReport>)>;
+
+/// Returns the leader, if it can commit, and the size of a majority.
+fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStatus) -> (Option<u64>, usize) {
+    let voters = || members.iter().filter(|it| !it.0.is_learner);
+    let (total, reached) = (voters().count(), voters().filter(|it| it.1.is_some()).count());
+    // A voter that was added and never started does not count yet.
+    let may_commit = reached > total / 2 || voters().any(|it| !it.0.started);
+    let leader = ctx.member.status().leader_id.filter(|_| may_commit);
+    if leader.is_none() {
+        let message = format!("there is no leader, so writes fail: {reached} of {total} voters respond");
+        let start = "start the missing members. Only if they are lost for good,";
+        let remedy = match status.has_tokens {
+            _ if reached > total / 2 => "if this lasts, check the members' logs and network".to_owned(),
+            true => format!("{start} run `cfgctl backup create` and `cfgctl backup restore` on one survivor"),
+            false => format!("{start} restart one survivor with --force-new-cluster"),
+        };
+        status.findings.push(finding(PROBLEM, message, &remedy));
+    } else if members.len() < 3 {
+        let remedy = match (status.has_tokens, ctx.config.listen.is_empty()) {
+            (true, _) => "`cfgctl token create member` prints the command that adds one",
+            (false, true) => "begin with `cfgctl cluster create --address ADDRESS`",
+            (false, false) => "see docs/manual-cluster.md",
+        };
+        let message = "it takes three members to survive the loss of any one";
+        status.findings.push(finding(ADVICE, message, remedy));
+    }
+    (leader, total / 2 + 1)
+}
+
+pub(super) fn judge(ctx: &Context, records: &Records, members: Reports, status: &mut pb::ClusterStatus) {
+    let reports = || members.iter().filter_map(|(_, report)| report.as_ref());
+    let revision = reports().map(|it| it.revision).max().unwrap_or(0);
+    status.last_backup = reports().map(|it| it.last_backup).max().unwrap_or(0);
+    let ca_ends = reports().map(|it| it.ca_expires).filter(|at| *at > 0);
+    status.ca_expires = ca_ends.min().unwrap_or(0);
+    let ((leader, majority), mut working) = (judge_majority(ctx, &members, status), 0_usize);
+    for (member, report) in members {
+        let is_its = |at: &Address| member.peer_urls.contains(&at.peer_url());
+        let identity = records.nodes().find(|it| it.1.address.iter().any(is_its));
+        let id = format!("{:x}", member.id);
+        let name = identity.map_or(if member.started { &member.name } else { &id }, |it| &it.1.name);
+        let or_remove = |first: &str| match identity {
+            _ if leader.is_none() => first.to_owned(),
+            Some(_) => format!("{first}; if it is lost, run `cfgctl cluster remove {name}` and join another"),
+            None => format!("{first}; if it is lost, run `cfgctl member remove {id}`"),
+        };
+        let mut note = |state: &'static str, what: &str, remedy: &str| {
+            let level = if state == "unknown" { WARNING } else { PROBLEM };
+            let message = format!("member {name} {what}");
+            status.findings.push(finding(level, message, remedy));
+            state
+        };
+        let finish = identity.map_or(START, |_| "repeat `cfgctl join` on it");
+        let state = match &report {
+            _ if !member.started => note("joining", "has not finished joining", &or_remove(finish)),
+            None => note("down", "is down", &or_remove(START)),
+            Some(it) if it.version.is_empty() => note("unknown", "runs, but reports nothing", UPGRADE),
+            Some(it) if !it.stall.is_empty() => note("stalled", &format!("is stalled: {}", it.stall), CHECK),
+            Some(it) if it.is_cut_off && leader.is_some() => note("stalled", "has lost the leader", CHECK),
+            Some(_) => "up",
+        };
+        working += usize::from(!member.is_learner && leader.is_some() && ["up", "unknown"].contains(&state));
+        let report = report.unwrap_or_default();
+        for mut it in report.findings {
+            it.message = format!("member {name}: {}", it.message);
+            status.findings.push(it);
+        }
+        let role = if member.is_learner { "learner" } else { "voter" };
+        let shown = Some(report.revision).filter(|it| *it > 0);
+        status.members.push(pb::NodeStatus {
+            name: name.clone(),
+            role: if leader == Some(member.id) { "leader" } else { role }.to_owned(),
+            state: state.to_owned(),
+            lag: shown.map_or(0, |shown| revision - shown),
+            certificate_expires: report.certificate_expires,
+            version: report.version,
+        });
+    }
+    status.members.sort_by_key(|it| it.name.clone());
+    status.failures_tolerated = working.saturating_sub(majority) as u32;
+}

@@ -1,0 +1,102 @@
+//! Asks another member about itself, with notices. An idle cluster sends none.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use cfgstore_client::ErrorCode;
+use cfgstore_join::pb;
+use cfgstore_tls::Expiry;
+use prost::Message;
+use tokio::time::sleep;
+
+use super::{PROBLEM, WARNING, finding};
+use crate::context::Context;
+
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// A question, or with `report` its answer. To the receivers of rosters, these tags make it an empty roster.
+#[derive(Message)]
+struct Notice {
+    #[prost(uint64, tag = "100")]
+    sender: u64,
+    #[prost(message, optional, tag = "101")]
+    report: Option<pb::MemberReport>,
+}
+
+fn own_report(ctx: &Context) -> pb::MemberReport {
+    let (status, certificates) = (ctx.member.status(), &ctx.certificates);
+    let backups = ctx.config.supervisor.as_ref().map(|it| &it.backups);
+    let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
+    let mut findings = Vec::from_iter(backups.problems.iter().map(|it| finding(PROBLEM, it, "")));
+    findings.extend(certificates.warnings(false).into_iter().map(|it| match it.code {
+        Some(ErrorCode::CertificateExpired) => finding(PROBLEM, it.message, ""),
+        _ => finding(WARNING, it.message, ""),
+    }));
+    if ctx.is_closed() {
+        findings.push(finding(PROBLEM, "it is closed", "run `cfgctl auth init`"));
+    }
+    let tls = certificates.peer.as_ref().or(certificates.client.as_ref());
+    let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();
+    let secs = |it: Expiry| Some(it.not_after.duration_since(UNIX_EPOCH).ok()?.as_secs());
+    pb::MemberReport {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        revision: ctx.member.state().revision(),
+        stall: match ctx.member.check_progress() {
+            _ if status.no_space => "its disk is full".to_owned(),
+            stall => stall.map(|it| it.to_string()).unwrap_or_default(),
+        },
+        is_cut_off: ctx.is_cut_off(),
+        certificate_expires: expiries.identity.and_then(secs).unwrap_or(0),
+        ca_expires: expiries.authority.and_then(secs).unwrap_or(0),
+        last_backup: backups.newest.unwrap_or(0),
+        findings,
+    }
+}
+
+fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
+    let sender = ctx.member_id;
+    Notice { sender, report }.encode_to_vec().into()
+}
+
+/// Never returns.
+pub(super) async fn respond(ctx: Arc<Context>) {
+    let mut notices = ctx.member.notices().subscribe();
+    loop {
+        if let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode)
+            && ctx.member.members().iter().any(|it| it.id == sender)
+        {
+            let answer = notice(&ctx, Some(own_report(&ctx)));
+            ctx.member.notices().post_to(sender, answer);
+        }
+    }
+}
+
+/// Returns `None` if the member is unreachable, and an empty report if it ignores the question, as older ones do.
+pub(super) async fn ask(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
+    if id == ctx.member_id {
+        return Some(own_report(ctx));
+    }
+    let (mut notices, mut is_reached) = (ctx.member.notices().subscribe(), false);
+    let asking = async {
+        loop {
+            let sent = ctx.member.notices().post_to(id, notice(ctx, None));
+            is_reached |= sent.await.unwrap_or(false);
+            sleep(PATIENCE / 5).await;
+        }
+    };
+    let answer = async {
+        loop {
+            match notices.recv().await.map(Notice::decode) {
+                Ok(Ok(it)) if it.sender == id && it.report.is_some() => return it.report,
+                _ => {}
+            }
+        }
+    };
+    let report = tokio::select! {
+        biased;
+        report = answer => report,
+        () = asking => None,
+        () = sleep(PATIENCE) => None,
+    };
+    report.or_else(|| is_reached.then(Default::default))
+}

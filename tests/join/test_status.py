@@ -1,0 +1,112 @@
+"""`cfgctl cluster status`, and the other commands that concern every member."""
+
+import json
+
+from harness import PATIENCE_SECS, eventually, free_port
+
+from join.joining import add_host, add_member, create, three_members
+
+
+def status(host):
+    done = host.try_ctl("cluster", "status", "--json")
+    found = json.loads(done.stdout)
+    assert done.returncode == (0 if found["healthy"] else 1)
+    return found
+
+
+def states(host, part):
+    return {node["name"]: node["state"] for node in status(host)[part]}
+
+
+def screen(host):
+    return host.try_ctl("cluster", "status").stdout
+
+
+def complaints(host):
+    """Returns what `doctor` finds wrong with this store. The whole command would also examine other tests' php-fpm."""
+    program = {"name": "PHP", "settings": {}, "environment": {}, "has_root_master": False, "private_dirs": []}
+    findings = json.loads(host.ctl("doctor", "--probe", stdin=json.dumps(program)))["findings"]
+    assert any(it["check"] == "cluster" for it in findings), findings
+    checks = "cluster", "certificates", "mirror", "server"
+    return " ".join(it["message"] for it in findings if it["check"] in checks and it["level"] != "ok")
+
+
+def test_a_single_host_gets_advice_and_shows_its_alarm(world):
+    host = world.store()
+    assert "cfgctl cluster create" in host.ctl("cluster", "status")
+    member = host.call("maintenance/status")["header"]["member_id"]
+    host.call("maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": member})
+    assert not status(host)["healthy"]
+    assert "cfgctl alarm disarm" in screen(host)
+
+
+def test_a_cluster_that_is_set_up_by_hand_gets_its_own_commands(world):
+    a, _, c = world.cluster(3)
+    eventually(lambda: status(a)["failures_tolerated"] == 1)
+    eventually(lambda: a.ctl("member", "add", "new", "--learner", f"--peer-urls=http://127.0.0.1:{free_port()}"))
+    c.pause()
+    eventually(lambda: "cfgctl member remove" in screen(a))
+    eventually(lambda: sorted(states(a, "members").values()) == ["down", "joining", "up", "up"])
+
+
+def test_many_hosts_fit_on_one_screen(world):
+    host = world.store()
+    for number in range(200):
+        host.request("POST", "/v3/hosts/report", {"instance": number + 1, "name": f"web{number}", "stopped": True})
+    assert len(status(host)["hosts"]) >= 200
+    assert len(screen(host).splitlines()) <= 24
+
+
+def test_each_loss_of_a_member_names_the_next_command(world):
+    a, b, c = three_members(world)
+    web = add_host(a, world.store())
+    eventually(lambda: (found := status(b))["failures_tolerated"] == 1 and not found["findings"])
+    c.kill()
+    eventually(lambda: f"cfgctl cluster remove {c.name}" in screen(b))
+    assert f"member {c.name} is down" in complaints(a)
+    a.call("nodes/rotateca")
+    eventually(lambda: f"rotation waits for {c.name}\n" in screen(a))
+    b.kill()
+    assert "cfgctl backup restore" in (text := screen(a)) and f"remove {b.name}" not in text
+    a.kill()
+    eventually(lambda: web.call("agent/status").get("last_error", ""))
+    assert "cut off" in screen(web) and "cut off" in complaints(web)
+    a.start(wait=False)
+    found = status(a)
+    assert (found["healthy"], found["failures_tolerated"]) == (False, 0)
+
+
+def test_commands_work_through_the_socket_of_each_kind_of_host(world):
+    a = create(world.store())
+    b = add_member(a, world.store())
+    web = add_host(b, world.store(), "--prefix=/shop/")
+    for host in a, b, web:
+        assert "3 of 3 live hosts" in host.try_ctl("put", "/shop/n", "1", "--wait", "--wait-timeout=60").stderr
+        assert host.ctl("endpoint", "health", "--cluster").count("is healthy") == 2
+        assert host.ctl("endpoint", "status", "--cluster").count("https://") == 2
+        assert "warning" not in host.ctl("status")
+        eventually(lambda host=host: not complaints(host))
+    for host in a, b:
+        eventually(lambda host=host: host.try_ctl("hosts").stdout.count("current") == 3)
+        assert [member["role"] for member in status(host)["members"]] == ["leader", "learner"]
+    assert "on a member" in web.ctl("cluster", "status")
+    assert "denied" in web.try_ctl("hosts").stderr
+    for number, host in enumerate((a, b, web), 1):
+        host.ctl("put", "/shop/released", str(number), "--propose", "--comment=Raise it")
+        start = "release", "start", number, "--steps=50%,100%", "--follow"
+        following = world.spawn(host.build / "cfgctl", f"--endpoints={host.socket}", *start)
+        eventually(lambda number=number: a.ctl("release", "withdraw", str(number), "--reason=Enough"))
+        assert following.wait(PATIENCE_SECS) == 11, following.log()
+    web.pause()
+    assert a.try_ctl("put", "/shop/n", "2", "--wait", "--wait-timeout=1").returncode == 8
+    web.resume()
+
+    eventually(lambda: states(a, "hosts") == {web.name: "up"})
+    web.stop()
+    eventually(lambda: f"cfgctl cluster remove {web.name}" in screen(a))
+    web.start()
+    for host in web, b:
+        a.ctl("cluster", "remove", host.name)
+        eventually(lambda host=host: host.call("agent/status").get("last_error", ""))
+        eventually(lambda host=host: "was removed" in screen(host))
+        eventually(lambda host=host: "was removed" in complaints(host))
