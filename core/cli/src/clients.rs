@@ -112,7 +112,7 @@ pub fn options_for(
 ) -> Result<Options, Failure> {
     // An operator must still be able to examine and stop a store that was started by accident.
     if autostart {
-        RequireEndpoints::Auto.check(address)?;
+        RequireEndpoints::Auto.check(address, connection.data_dir.as_deref())?;
     }
     Ok(Options {
         address: Address::parse_with(address, &tls)?,

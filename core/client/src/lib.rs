@@ -99,7 +99,7 @@ pub use settings::options::Options;
 pub use settings::requirement::RequireEndpoints;
 pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
-pub use settings::{host, trust};
+pub use settings::{host, join_token, trust};
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin};
 pub use transport::replaced::StoreRevision;
 pub use transport::upstream;

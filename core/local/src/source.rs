@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::host::{HostPaths, explain_denial};
 use cfgstore_client::{
-    Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, SecuritySettings, trust,
+    Address, AgentStatus, Error, ErrorKind, LiveKeyring, Options, RequireEndpoints, SecuritySettings,
+    join_token, trust,
 };
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 
@@ -52,7 +53,7 @@ pub struct Settings {
     /// Whether to start the embedded store or the agent if it is not running.
     pub autostart: bool,
     /// Whether a start of the embedded store logs a warning.
-    pub require_endpoints: cfgstore_client::RequireEndpoints,
+    pub require_endpoints: RequireEndpoints,
 }
 
 /// Follows the mirror of one store on behalf of one thread at a time. It starts no thread.
@@ -83,6 +84,7 @@ pub struct Source {
     data_dir: PathBuf,
     socket: PathBuf,
     outage: Outage,
+    is_shared: bool,
 }
 
 /// Describes the current snapshot, so that a caller can check cheaply whether it is still the newest.
@@ -170,6 +172,8 @@ impl Source {
         Client::new(options.clone(), mode)?;
         Ok(Source {
             socket,
+            is_shared: options.address != Address::Embedded
+                || RequireEndpoints::is_met_by_joining(options.host_paths().data_dir()),
             data_dir: options.host_paths().data_dir().to_path_buf(),
             clients: Vec::new(),
             options,
@@ -244,9 +248,16 @@ impl Source {
         };
     }
 
-    /// Returns whether the settings name a store, and do not leave the choice to the host's data directory.
-    pub fn has_endpoints(&self) -> bool {
-        self.options.address != Address::Embedded
+    /// Returns whether the store met `require_endpoints` when this source was created.
+    pub fn is_shared(&self) -> bool {
+        self.is_shared
+    }
+
+    /// Until the host has joined, a mirror can only be that of a private store.
+    fn awaits_join(&self) -> bool {
+        self.options.address == Address::Embedded
+            && join_token::is_set()
+            && !HostPaths::new(&self.data_dir).has_joined()
     }
 
     /// Returns whether the server has access rules. Only root and the server's user can find that out.
@@ -291,7 +302,7 @@ impl Source {
     /// check does not run.
     pub fn peek(&mut self) {
         // The first read of a client with a password checks it, which may wait.
-        if self.reader.is_none() && self.options.credentials.is_none() {
+        if self.reader.is_none() && self.options.credentials.is_none() && !self.awaits_join() {
             self.locate();
             match open(&self.mirror_path) {
                 Ok(reader) => self.reader = Some(reader),

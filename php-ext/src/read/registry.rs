@@ -78,13 +78,15 @@ impl Registry {
     }
 
     fn store(&self, security: SecuritySettings, key: [&[u8]; 4]) -> Result<Rc<Store>> {
+        // Another application of this pool may have opened the host's own store.
+        let is_allowed = |store: &Store| {
+            globals().settings.require_endpoints.get() != RequireEndpoints::On || store.source().is_shared()
+        };
         if let Some((_, store)) = self
             .stores
             .borrow()
             .iter()
-            .find(|(known, _)| known.0 == key && known.1 == security)
-            // Another application of this pool may have opened the host's own store.
-            && (globals().settings.require_endpoints.get() != RequireEndpoints::On || store.source().has_endpoints())
+            .find(|(known, store)| known.0 == key && known.1 == security && is_allowed(store))
         {
             return Ok(store.clone());
         }

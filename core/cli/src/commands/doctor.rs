@@ -25,7 +25,7 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::Options;
+use cfgstore_client::{Options, join_token};
 
 use crate::arguments::{Connection, DoctorCommand};
 use crate::failure::Failure;
@@ -111,6 +111,8 @@ fn run_probe(program: &Program, timeout: Duration) -> Report {
     ]);
     command.env_clear().envs(program.environment.iter().flatten());
     if let Some(pool) = &program.pool {
+        // php-fpm hides its environment, which in a container is also this one. A probe never joins.
+        command.envs(join_token::is_set().then_some((join_token::VARIABLE, "hidden")));
         // The server and the client find the access rule of a pool by this title.
         command.arg0(format!("php-fpm: pool {pool}")).current_dir("/");
     }

@@ -59,6 +59,8 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         name: join.placement.name,
         set_aside: join.set_aside,
     };
+    // A server that this command starts must not join by itself, without these options.
+    cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");
     let server = LocalServer::connect(connection).await?;
     let role = server.switch("join", &request).await?;

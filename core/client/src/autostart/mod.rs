@@ -6,7 +6,7 @@
 //! a client during the start cannot result in two servers.
 //!
 //! A client running as root starts the server as the owner of the data directory, so that the application
-//! keeps access to the store. The server inherits none of root's secrets, groups or resource limits.
+//! keeps access to the store. The server inherits none of root's groups, resource limits or secrets, except a join token.
 //!
 //! An agent receives the client's password file, or else the password through a pipe, because other
 //! processes can see its arguments and its environment. Such an agent always runs as the client's user.
@@ -46,6 +46,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
 use crate::settings::host::{HostPaths, packaged_agent_advice};
+use crate::settings::join_token;
 use crate::settings::options::Options;
 use crate::settings::requirement::RequireEndpoints;
 use crate::settings::trust::{self, private_agent_advice};
@@ -188,7 +189,7 @@ impl Autostart {
         if self.is_served().await {
             return Ok(true);
         }
-        let warns = self.members.is_empty() && self.require_endpoints.warns();
+        let warns = self.members.is_empty() && self.require_endpoints.warns(self.paths.data_dir());
         let settings = spawn::Settings {
             paths: &self.paths,
             mirror_dir: self.mirror_dir.as_deref(),
@@ -278,6 +279,12 @@ impl Autostart {
     }
 
     fn timeout_error(&self, what: &str) -> Error {
+        let is_joining = self.members.is_empty() && join_token::is_set() && !self.paths.has_joined();
+        let what = if is_joining {
+            "no member in the join token has answered cfgstored yet"
+        } else {
+            what
+        };
         Error::new(
             ErrorKind::Timeout,
             format!(

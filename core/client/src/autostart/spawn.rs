@@ -17,6 +17,7 @@ use super::{LOGIN_REFUSED, POLL, PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT, TLS_FILE
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::credentials::{Credentials, Password, TlsOptions};
 use crate::settings::host::HostPaths;
+use crate::settings::join_token;
 use crate::sys;
 
 /// Maximum length of the readiness line on stdout.
@@ -176,6 +177,12 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         owner.is_some(),
     ));
     command.env(STARTED_BY_CLIENT, "1");
+    // A host that has joined needs the token only if the cluster has forgotten it.
+    if let Some(token) =
+        join_token::read().filter(|it| members.is_empty() && (it.is_ok() || !paths.has_joined()))
+    {
+        command.env(join_token::VARIABLE, token?.expose());
+    }
     command.envs(warns.then_some((PRIVATE_BY_DEFAULT, "1")));
     let mut starter = sys::Starter::spawn(&mut command, owner).map_err(|error| fault("run", error))?;
     // Closes this side's copy of the pipe's writing end.

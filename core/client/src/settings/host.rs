@@ -165,6 +165,12 @@ impl HostPaths {
         self.data_dir == Path::new(SYSTEM_DATA_DIR) && Path::new(SERVICE_DIR).is_dir()
     }
 
+    /// Returns whether the host has created or joined a cluster. Only the server's user can look inside that folder.
+    pub fn has_joined(&self) -> bool {
+        let folder = self.data_dir.join("cluster");
+        folder.is_dir() && folder.join("node.json").try_exists().unwrap_or(true)
+    }
+
     /// Unix socket on which `cfgstored` serves this host.
     pub fn socket(&self) -> PathBuf {
         self.data_dir.join("cfgstore.sock")

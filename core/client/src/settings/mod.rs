@@ -9,6 +9,8 @@ pub(crate) mod security;
 
 pub mod host;
 
+pub mod join_token;
+
 pub(crate) mod requirement;
 
 pub(crate) mod options;

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use crate::error::{Error, Result};
 use crate::settings::environment::variable;
+use crate::settings::host::{HostPaths, default_data_dir};
+use crate::settings::join_token;
 
 /// The setting `require_endpoints`. Of several sources, the greatest value counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,7 +18,7 @@ pub enum RequireEndpoints {
     Warn,
     /// The host's own store is intended.
     Off,
-    /// A client without endpoints fails.
+    /// A client without endpoints fails, unless its host has joined a cluster or has a token for that.
     On,
 }
 
@@ -25,8 +27,8 @@ impl RequireEndpoints {
     pub const WARNING: &str = "no endpoints are set, so this store is private to this host or container, and other \
         hosts share neither its values nor its locks";
     /// The remedy for [`RequireEndpoints::WARNING`].
-    pub const REMEDY: &str = "set cfgstore.endpoints and cfgstore.require_endpoints=On in php.ini; if one host is \
-        intended, set cfgstore.require_endpoints=Off or CFGSTORE_REQUIRE_ENDPOINTS=0";
+    pub const REMEDY: &str = "join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl join`, or set cfgstore.endpoints; if \
+        one host is intended, set cfgstore.require_endpoints=Off or CFGSTORE_REQUIRE_ENDPOINTS=0";
 
     /// An unknown word counts as `On`, so that a typing error cannot turn the guard off. php.ini turns `Off` into an
     /// empty text.
@@ -46,21 +48,29 @@ impl RequireEndpoints {
     }
 
     /// Returns whether the start of the host's own store deserves a warning.
-    pub fn warns(self) -> bool {
+    pub fn warns(self, data_dir: &Path) -> bool {
         match self.max(RequireEndpoints::of_environment()) {
+            _ if RequireEndpoints::is_met_by_joining(data_dir) => false,
             RequireEndpoints::Auto => is_in_container(),
             chosen => chosen == RequireEndpoints::Warn,
         }
     }
 
+    /// Returns whether the host's own server belongs to a cluster, or must join one before this process uses it.
+    pub fn is_met_by_joining(data_dir: &Path) -> bool {
+        join_token::is_set() || HostPaths::new(data_dir).has_joined()
+    }
+
     /// Fails if endpoints are required and there are none.
-    pub fn check(self, endpoints: &str) -> Result<()> {
-        if self.max(RequireEndpoints::of_environment()) == RequireEndpoints::On && endpoints.trim().is_empty()
+    pub fn check(self, endpoints: &str, data_dir: Option<&Path>) -> Result<()> {
+        if self.max(RequireEndpoints::of_environment()) == RequireEndpoints::On
+            && endpoints.trim().is_empty()
+            && !RequireEndpoints::is_met_by_joining(data_dir.unwrap_or(&default_data_dir()))
         {
             return Err(Error::invalid(
                 "this application needs the shared store (require_endpoints is on), but no endpoints are set; name \
                  the members or an agent's socket in cfgstore.endpoints of php.ini, in /etc/cfgstore/client.conf, or \
-                 in the program's own settings",
+                 in the program's own settings, or join a cluster with CFGSTORE_JOIN_TOKEN or `cfgctl join`",
             ));
         }
         Ok(())

@@ -64,7 +64,9 @@ impl Selection {
     /// Like [`Selection::completed`], and also fails if endpoints are required and there are none.
     pub fn or_else(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
         let selected = self.completed(of_host)?;
-        selected.require_endpoints.check(&selected.endpoints)?;
+        selected
+            .require_endpoints
+            .check(&selected.endpoints, selected.data_dir.as_deref())?;
         Ok(selected)
     }
 

@@ -18,6 +18,7 @@ use crate::autostart::Autostart;
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::host::HostPaths;
+use crate::settings::join_token;
 use crate::settings::options::Options;
 use crate::settings::trust::UntrustedPath;
 use crate::transport::call::{needing_leader, on};
@@ -42,6 +43,8 @@ pub(crate) struct Connections {
     setup: Setup,
     login: Option<Arc<Login>>,
     autostart: Option<Autostart>,
+    /// The host, if a token forbids the use of its private store.
+    must_join: Option<HostPaths>,
     /// Command that starts the server, for error messages.
     program: String,
     shared: Mutex<Option<Connection>>,
@@ -65,6 +68,8 @@ impl Connections {
                 .clone()
                 .map(|credentials| Arc::new(Login::new(credentials, may_spawn))),
             autostart: Autostart::of(options),
+            must_join: (options.address == Address::Embedded && join_token::is_set())
+                .then(|| options.host_paths()),
             program: match &options.address {
                 Address::Agent(_) | Address::SocketAgent(_) => {
                     let urls = options.address.urls();
@@ -292,7 +297,10 @@ impl Connections {
         for index in first..first + endpoints.len() {
             let endpoint = &endpoints[index % endpoints.len()];
             let error = match self.open(endpoint, deadline).await {
-                Ok(connection) => return Ok(Ok(connection)),
+                Ok(connection) => {
+                    self.must_join.iter().try_for_each(join_token::check_joined)?;
+                    return Ok(Ok(connection));
+                }
                 Err(error) => error,
             };
             if let Some(error) = permanent_error(endpoint, &error) {

@@ -101,7 +101,7 @@ pub struct Flags {
     /// Directory of the shared-memory mirror. Mode 0750 at the start admits the server's group, and the mirrors of
     /// --local-access are created next to it [default: a private directory under /dev/shm]
     #[arg(long, value_name = "DIR")]
-    mirror_dir: Option<PathBuf>,
+    pub(crate) mirror_dir: Option<PathBuf>,
     /// File from `cfgctl mirror save` that an agent serves until it first reaches a member. It may come from
     /// another machine [default: $CFGSTORE_SEED]
     #[arg(long, value_name = "FILE")]

@@ -5,6 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use cfgstore_client::join_token;
 use cfgstore_client::{Change, ChangeKind};
 use cfgstore_notify::{ENV_PREFIX, RedactedValue};
 use cfgstore_process::Child;
@@ -53,6 +54,9 @@ fn prepare(words: &[String]) -> Command {
             command.env_remove(name);
         }
     }
+    command
+        .env_remove(join_token::VARIABLE)
+        .env_remove(join_token::FILE_VARIABLE);
     sys::restore_limit(&mut command);
     command
 }

@@ -1,39 +1,28 @@
 //! What a host does without a command: it joins with the token in its environment, and renews its certificate.
 
-use std::io::Read;
 use std::time::Duration;
 
+use cfgstore_client::host::HostPaths;
+use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result};
 use cfgstore_join::{Kind, Token, enroll, is_half_over, local};
 use cfgstore_replica::{Member, MemberConfig};
-use cfgstore_server::Agent;
+use cfgstore_server::{Agent, remove_mirrors};
 use tokio::time::{Instant, sleep};
 
 use super::commands::{Present, join, refused};
 use super::settings::is_autostarted;
 use super::{Host, LOG, Outcome, switch};
 
-const TOKEN_VARIABLE: &str = "CFGSTORE_JOIN_TOKEN";
-const TOKEN_FILE_VARIABLE: &str = "CFGSTORE_JOIN_TOKEN_FILE";
 const TICK: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
 const REPORT_PERIOD: Duration = Duration::from_secs(20);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 fn token_of_environment() -> Result<Option<Token>> {
-    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    let mut text = Vec::new();
-    match (variable(TOKEN_VARIABLE), variable(TOKEN_FILE_VARIABLE)) {
-        (Some(token), _) => text = token.into_encoded_bytes(),
-        (None, Some(path)) => {
-            let read = std::fs::File::open(path)
-                .and_then(|file| file.take(Token::MAX_BYTES as u64).read_to_end(&mut text));
-            read.map_err(|error| refused(format!("cannot read the file in {TOKEN_FILE_VARIABLE}: {error}")))?;
-        }
-        (None, None) => return Ok(None),
-    }
-    Token::parse(&text)
-        .map(Some)
+    let text = join_token::read().transpose()?;
+    text.map(|text| Token::parse(text.expose().as_bytes()))
+        .transpose()
         .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
 }
 
@@ -64,6 +53,10 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
         let member = Member::open(config).await?;
         present = Present::of(&member);
         member.shutdown().await?;
+        if present.keys == 0 {
+            // Programs would read the empty store until the cluster's first copy arrives.
+            remove_mirrors(&HostPaths::new(&host.data_dir), host.flags.mirror_dir.as_deref())?;
+        }
     }
     let mut delay = TICK;
     while let Err(error) = join_by_itself(host, &token, present).await {

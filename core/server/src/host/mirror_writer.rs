@@ -96,6 +96,24 @@ pub(crate) fn publisher_options(paths: &HostPaths, mirror_dir: Option<&Path>) ->
     options
 }
 
+/// Withdraws the mirrors that a stopped server has left. The data directory must be locked.
+pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<(), PublishError> {
+    for link in paths.rule_links() {
+        Publisher::open(PublisherOptions::linked(link))?.remove()?;
+    }
+    let mut options = publisher_options(paths, mirror_dir);
+    let Some(dir) = mirror_dir else {
+        return Publisher::open(options)?.remove();
+    };
+    // An administrator may have created this directory, and admitted a group to it.
+    if cfgstore_mirror::acl::group_may_search(dir) {
+        options.dir_mode = SHARED_MODE;
+    } else {
+        options.dir_mode = PRIVATE_MODE;
+    }
+    Publisher::open(options)?.withdraw(&KeyRanges::default())
+}
+
 /// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not. The records of
 /// releases do if the store `has_releases`. In any other store, a client may have written them.
 pub(crate) fn is_mirrored(key: &[u8], has_releases: bool) -> bool {

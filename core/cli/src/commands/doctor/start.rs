@@ -78,7 +78,10 @@ pub fn examine(program: &Program, options: &Options, paths: &HostPaths, report: 
         );
         return report.problem(Check::Permissions, message, &remedy);
     }
-    if options.address == Address::Embedded && !program.is_cfgctl() && options.require_endpoints.warns() {
+    if options.address == Address::Embedded
+        && !program.is_cfgctl()
+        && options.require_endpoints.warns(paths.data_dir())
+    {
         let message = format!(
             "the first call starts a store in {}: {}",
             dir.display(),

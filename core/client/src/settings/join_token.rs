@@ -1,0 +1,87 @@
+//! The token in the environment, with which the host's server joins a cluster at its first start.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use crate::error::{Error, Result};
+use crate::settings::credentials::Secret;
+use crate::settings::environment::variable;
+use crate::settings::host::{HostPaths, path_variable};
+
+/// The variable with the token.
+pub const VARIABLE: &str = "CFGSTORE_JOIN_TOKEN";
+/// The variable that names a file with the token.
+pub const FILE_VARIABLE: &str = "CFGSTORE_JOIN_TOKEN_FILE";
+const MAX_FILE_BYTES: u64 = 16 << 10;
+
+static CAPTURED: OnceLock<Option<(Result<Secret>, Option<PathBuf>)>> = OnceLock::new();
+static IGNORED: OnceLock<()> = OnceLock::new();
+
+/// Keeps the token for a web server's workers, which lack its environment and may be unable to read the file.
+pub fn capture() {
+    CAPTURED.get_or_init(of_environment);
+}
+
+/// Makes this process act as if it had no token.
+pub fn ignore() {
+    IGNORED.get_or_init(|| ());
+}
+
+/// Returns whether this process has a token, even an unusable one. It reads no file.
+pub fn is_set() -> bool {
+    let is_captured = matches!(CAPTURED.get(), Some(Some(_)));
+    IGNORED.get().is_none()
+        && (is_captured || path_variable(VARIABLE).or(path_variable(FILE_VARIABLE)).is_some())
+}
+
+/// Returns the token. A file is read again, because its token may have been replaced.
+pub fn read() -> Option<Result<Secret>> {
+    let captured = CAPTURED.get().cloned().flatten();
+    let newest =
+        |(token, file): (_, Option<PathBuf>)| file.and_then(|it| read_file(&it).ok()).map_or(token, Ok);
+    match (of_environment(), captured) {
+        _ if !is_set() => None,
+        // Apache's workers have the variable, but not the permissions of their parent.
+        (Some((Err(_), own)), Some((token, file))) if own == file => Some(token),
+        (Some((token, _)), _) => Some(token),
+        (None, captured) => captured.map(newest),
+    }
+}
+
+fn of_environment() -> Option<(Result<Secret>, Option<PathBuf>)> {
+    match variable(VARIABLE).filter(|token| !token.is_empty()) {
+        Some(token) => Some((Ok(Secret::new(token.to_string_lossy())), None)),
+        None => path_variable(FILE_VARIABLE).map(|file| (read_file(&file), Some(file))),
+    }
+}
+
+fn read_file(path: &Path) -> Result<Secret> {
+    // The path is not quoted, because it may be a token in the wrong variable.
+    let failed = |why: &str| Error::invalid(format!("cannot read the file in {FILE_VARIABLE}: {why}"));
+    let mut bytes = Vec::new();
+    let file = File::options()
+        .read(true)
+        .custom_flags(libc::O_NONBLOCK)
+        .open(path);
+    file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
+        .map_err(|error| failed(&error.to_string()))?;
+    match cfgstore_common::text::decode(&bytes) {
+        Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(Secret::new(text)),
+        _ => Err(failed(
+            "it has no token; save one from `cfgctl token create` there",
+        )),
+    }
+}
+
+/// Fails if the server that has answered a process with a token has a private store.
+pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
+    paths.has_joined().then_some(()).ok_or_else(|| {
+        Error::invalid(format!(
+            "{VARIABLE} is set, but the server in {} was started without it and has a private store; run `cfgctl join`",
+            paths.data_dir().display()
+        ))
+    })
+}
