@@ -31,7 +31,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 cfgstore \
     && useradd --uid 10001 --gid 10001 --home-dir /var/lib/cfgstore --shell /usr/sbin/nologin cfgstore \
-    && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore
+    && install -d -m 700 -o cfgstore -g cfgstore /var/lib/cfgstore /var/backups/cfgstore
 COPY --from=programs /cfgstored /cfgctl /usr/bin/
 COPY LICENSE-APACHE LICENSE-MIT /usr/share/doc/cfgstore/
 

@@ -2,6 +2,10 @@
 # lines into the Dockerfile of your application, or build them in the root of the source:
 #
 #   docker build -f deploy/php.Dockerfile --build-arg PHP_IMAGE=php:8.4-fpm -t php-with-cfgstore .
+#
+# A container joins a cluster with a token from `cfgctl token create`. Set it at run time, never during the build:
+#
+#   docker run -d --init -e CFGSTORE_JOIN_TOKEN php-with-cfgstore
 
 # Any variant: fpm, cli, apache or zts, on Debian or on Alpine.
 ARG PHP_IMAGE=php:8.4-fpm

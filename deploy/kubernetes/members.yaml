@@ -1,3 +1,5 @@
+# For a new cluster, prefer token/members.yaml, whose certificates renew themselves.
+#
 # A cluster of three members, with TLS. docs/kubernetes.md creates its Secret. Replace the image with your own.
 
 # Gives each member its name in DNS.

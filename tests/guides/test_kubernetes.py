@@ -12,7 +12,10 @@ PAGE = "docs/kubernetes.md"
 KUBECTL = """
 kubectl() {
     case $1 in
-        exec) retry ssh "root@$2" /run/pod/enter "${@:4}" ;;
+        exec) if [ "$3" = -i ]; then ssh "root@$2" /run/pod/enter "${@:5}"
+            elif [ "$5" = token ]; then ssh "root@$2" /run/pod/enter "${@:4}" --timeout 60
+            else retry ssh "root@$2" /run/pod/enter "${@:4}"; fi ;;
+        create) [ "$5" = --from-file=token=/dev/stdin ]; install -D -m 644 /dev/stdin ~/pods/secrets/"$4"/token ;;
         apply | rollout | delete) ;;
         *) return 1 ;;
     esac
@@ -27,7 +30,7 @@ def containers(spec: dict) -> list[dict]:
 class Pod:
     def __init__(self, hosts: Hosts, workload: dict, name: str) -> None:
         self.hosts, self.name, self.spec = hosts, name, workload["spec"]["template"]["spec"]
-        self.container = next(each for each in containers(self.spec) if each["command"][0] == "cfgstored")
+        self.container = next(each for each in containers(self.spec) if "ports" in each)
         volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
         for mount in self.container["volumeMounts"]:
             path, volume = mount["mountPath"], volumes.get(mount["name"])
@@ -46,6 +49,7 @@ class Pod:
         self.hosts.run(commands, expected, on=self.name)
 
     def start(self, **changes: str) -> None:
+        """Without a command in the manifest, this only prepares /run/pod/enter."""
         command, env = process(self.container, self.name)
         user = self.spec["securityContext"]
         enter = ["setpriv", f"--reuid={user['runAsUser']}", f"--regid={user['runAsGroup']}", "--clear-groups"]
@@ -64,15 +68,19 @@ class Pod:
             self.hosts.run(f"retry curl -sSf http://{PODS[self.name]}:{port}{path}")
 
 
-@pytest.mark.isolated
-def test_page(world) -> None:
-    hosts = Hosts(world, PODS)
-    statefulset = manifests()["StatefulSet", "cfgstore"]
+def publish_names(hosts: Hosts, statefulset: dict) -> str:
     domain = f"{statefulset['spec']['serviceName']}.{NAMESPACE}.svc"
     for address in PODS.values():
         with hosts.path(address, "/etc/hosts").open("a") as file:
             file.writelines(f"{other} {name}.{domain}\n" for name, other in PODS.items())
+    return domain
 
+
+@pytest.mark.isolated
+def test_page(world) -> None:
+    hosts = Hosts(world, PODS)
+    statefulset = manifests()["StatefulSet", "cfgstore"]
+    domain = publish_names(hosts, statefulset)
     hosts.run(f"mkdir ~/pods; (cd ~/pods; {CREATE_SECRETS}\n{section(PAGE, 'Create the Secrets')[0]})")
     members = [Pod(hosts, statefulset, f"cfgstore-{number}") for number in range(statefulset["spec"]["replicas"])]
     for member in members:

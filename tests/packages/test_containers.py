@@ -203,6 +203,20 @@ def test_php():
     expect("Rust in the image", web.succeeds("test", "-e", "/usr/local/cargo"), False)
 
 
+def test_token():
+    network = Network("a", "b", "c", "web")
+    members = {name: Container(server_image(), network, name, ["cfgstored"]) for name in "abc"}
+    new_token = functools.partial(members["a"].run, "cfgctl", "token", "create")
+    for name, member in members.items():
+        wait_until_healthy(member)
+        step = ("cluster", "create") if name == "a" else ("join", new_token("member"))
+        member.run("cfgctl", "--no-start", *step, "--name", name, "--address", name)
+    token = new_token("host", "--reusable", "--ttl=1d")
+    web = Container(php_image(), network, "web", env={"CFGSTORE_JOIN_TOKEN": token}, read_only=False)
+    expect("php-fpm", request(web, network, "web", USE_FROM_PHP), "colour red true")
+    expect("PHP's value at a member", members["c"].run("cfgctl", "get", "colour"), '"red"')
+
+
 def compose(**variables):
     environment = {name: value for name, value in os.environ.items() if not name.startswith("CFGSTORE_")} | variables
     command = [tools() / "docker-compose", "--file", DEPLOY / "compose.yaml", "config", "--format", "json"]
@@ -291,6 +305,8 @@ def test_manifests():
         kubectl("create", "namespace", NAMESPACE)
         levels = [f"pod-security.kubernetes.io/{mode}=restricted" for mode in ("enforce", "warn")]
         kubectl("label", "namespace", NAMESPACE, *levels)
+        created = apply(DEPLOY / "kubernetes/token", "--dry-run=server").stdout.count(" created")
+        expect("created objects for tokens", created, len(manifests("token")))
         expect("created objects", apply(DEPLOY / "kubernetes").stdout.count(" created"), len(manifests()))
         node = DEPLOY / "kubernetes/node"
         expect("restricted allows hostPath", apply(node, "--dry-run=server", check=False).returncode == 0, False)
