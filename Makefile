@@ -18,7 +18,7 @@ TEST_BUILD :=
 export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
-.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-upgrade freeze-release soak fuzz
+.PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: docs console demo-console test-console test-sso bench-console screenshot
 
@@ -52,6 +52,7 @@ help:
 	@echo "make test-zookeeper     Runs the suites of ZooKeeper's clients, and Kafka, Solr, HBase and Helix (needs root)."
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
+	@echo "make test-join          Kills servers at each step of a join, and renews certificates for ten minutes."
 	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
 	@echo "make freeze-release     Records what the build offers and stores, as the commit RELEASE (needs root)."
@@ -173,7 +174,7 @@ test-monitoring test-zookeeper: test-%:
 test-consul:
 	@tests/run --long -n 4 tests/discovery
 
-test-releases test-situations: test-%:
+test-join test-releases test-situations: test-%:
 	@tests/run --long -n 4 tests/$*
 
 test-upgrade:

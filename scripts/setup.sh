@@ -85,7 +85,7 @@ need_for() {
             llvm) need "llvm-profdata-$2:llvm-$2" ;;
             amp) need /usr/share/php/Amp/autoload.php:php-amphp-amp ;;
             apache) need "/usr/lib/apache2/modules/libphp$php.so:libapache2-mod-php$php" ;;
-            chromium | openssl | valgrind) need "$name:$name" ;;
+            chromium | faketime | openssl | strace | valgrind) need "$name:$name" ;;
             dig) need dig:bind9-dnsutils ;;
             etcd) need etcd:etcd-server etcdctl:etcd-client ;;
             gevent | yaml) need "$python/$name:python3-$name" ;;

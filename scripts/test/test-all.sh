@@ -20,6 +20,7 @@ run test-full
 run test-flags
 run test-releases
 run test-situations
+run test-join
 run test-console
 run test-sso
 run test-frameworks

@@ -1,6 +1,7 @@
 """Clusters from `cfgctl cluster create` and `cfgctl join`, on loopback."""
 
 import json
+from pathlib import Path
 
 from harness import eventually, free_port
 
@@ -42,3 +43,9 @@ def three_members(world, *options):
     members = [first, add_member(first, world.store()), add_member(first, world.store())]
     eventually(lambda: len(voters(first)) == 3)
     return members
+
+
+def shifted_clock(shift):
+    """Returns the variables that move a program's wall clock."""
+    (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+    return {"LD_PRELOAD": str(library), "FAKETIME": shift, "DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}

@@ -71,22 +71,23 @@ pub fn is_transient(error: &Error) -> bool {
     )
 }
 
-fn proof_text(time: u64) -> Vec<u8> {
-    format!("cfgstore key proof {time}").into_bytes()
+fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
+    format!("cfgstore key proof {time} {token_id}").into_bytes()
 }
 
-fn prove(folder: &Folder) -> Result<pb::KeyProof> {
+fn prove(folder: &Folder, token_id: &str) -> Result<pb::KeyProof> {
     let (key, time) = (folder.key()?, now());
     Ok(pb::KeyProof {
         public_key: key.public().0.to_vec().into(),
-        signature: key.sign(&proof_text(time)).map_err(internal)?.into(),
+        signature: key.sign(&proof_text(time, token_id)).map_err(internal)?.into(),
         time,
     })
 }
 
 /// Returns the key whose private half the caller has.
-pub fn verify(proof: Option<&pb::KeyProof>) -> Result<PublicKey<'_>> {
-    let proof = proof.filter(|it| PublicKey(&it.public_key).has_signed(&proof_text(it.time), &it.signature));
+pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<PublicKey<'a>> {
+    let proof = proof
+        .filter(|it| PublicKey(&it.public_key).has_signed(&proof_text(it.time, token_id), &it.signature));
     let proof = proof.ok_or_else(|| invalid("the request lacks a valid signature of its key"))?;
     check_clock(proof.time, MAX_PROOF_AGE_SECS)?;
     Ok(PublicKey(&proof.public_key))
@@ -167,7 +168,7 @@ impl Cluster {
             folder.write("ca.crt", &self.authority)?;
             let request = &pb::JoinRequest {
                 token: self.token.expose(),
-                proof: Some(prove(folder)?),
+                proof: Some(prove(folder, &self.token.id())?),
                 name: wish.name.clone(),
                 address: wish.address.clone().map(Into::into),
                 ephemeral: wish.is_ephemeral,
@@ -253,7 +254,7 @@ pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
 /// Like [`renew`], but saves nothing.
 pub async fn check(folder: &Folder, endpoints: &[String]) -> Result<pb::Enrolled> {
     let request = &pb::RenewRequest {
-        proof: Some(prove(folder)?),
+        proof: Some(prove(folder, "")?),
         certificate: folder.certificate(),
     };
     ask_any(endpoints, |endpoint, _| async move {

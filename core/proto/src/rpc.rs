@@ -119,7 +119,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Enrollment/Join", Nothing).not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/Renew", Nothing).not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/AuthorityKey", User).retryable().not_forwarded(),
-    rpc("/cfgstore.v1.Enrollment/OwnToken", User).not_forwarded(),
+    rpc("/cfgstore.v1.Enrollment/OwnToken", Keys).not_forwarded(),
     rpc("/cfgstore.v1.History/Changes", Keys).retryable().long_running(),
     rpc("/cfgstore.v1.History/At", Keys).retryable(),
     rpc("/cfgstore.v1.History/Apply", Keys).waits_for_mirror(),

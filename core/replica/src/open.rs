@@ -391,7 +391,10 @@ impl Parts {
         }
         let tasks = peer::server::serve(listeners, services)?;
         become_ready(&services.raft, member_id, log_end).await?;
-        if is_new && matches!(self.config.bootstrap, Bootstrap::Existing { .. }) {
+        // Programs read from a member that has joined with a token, and must not see a half-received log after a crash.
+        let is_behind =
+            self.config.chooses_voters && !self.identity.was_member_by(self.published.position().index());
+        if (is_new || is_behind) && matches!(self.config.bootstrap, Bootstrap::Existing { .. }) {
             joined(&self.published, member_id).await?;
         }
         Ok(tasks)

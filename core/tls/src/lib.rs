@@ -36,6 +36,7 @@ pub use error::{HandshakeError, SettingsError};
 pub use expiry::{Expiries, Expiry};
 pub use files::KeyFiles;
 pub use protocol::{Protocol, Version};
+pub use registered::Holder;
 pub use server::{Alpn, ServerSettings, ServerTls, Socket};
 pub use stream::Stream;
 pub use sys::is_environment_trusted;

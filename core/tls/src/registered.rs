@@ -1,4 +1,4 @@
-//! Accepts a client's certificate only while its key is registered under its name.
+//! Identifies the other side by its key, and ends the connections of keys that are no longer wanted.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,59 +7,49 @@ use tokio::sync::oneshot;
 
 use crate::certificate::Certificate;
 use crate::cluster::fingerprint;
-use crate::revocation::CHECK_INTERVAL;
-use crate::rustls::CertificateError;
 
-/// Takes a common name and the fingerprint of a key.
-pub(crate) type IsRegistered = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
-
-pub(crate) struct RegisteredKeys {
-    is_registered: IsRegistered,
-    /// Dropping a sender ends its connection.
-    open: Mutex<Vec<(Holder, oneshot::Sender<()>)>>,
+/// Who has presented a certificate.
+#[derive(Debug)]
+pub struct Holder {
+    /// The common name.
+    pub name: String,
+    /// The fingerprint of the key.
+    pub key: String,
 }
 
-pub(crate) struct Holder {
-    name: String,
-    key: String,
+impl Holder {
+    pub(crate) fn of(der: &[u8]) -> Option<Holder> {
+        let certificate = Certificate::parse(der).ok()?;
+        let key = fingerprint(&certificate.public_key().ok()?);
+        certificate.common_name().map(|name| Holder { name, key })
+    }
 }
 
-impl std::fmt::Debug for RegisteredKeys {
+#[derive(Clone)]
+pub(crate) struct IsRegistered(pub Arc<dyn Fn(&Holder) -> bool + Send + Sync>);
+
+impl std::fmt::Debug for IsRegistered {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str("RegisteredKeys")
+        formatter.write_str("IsRegistered")
     }
 }
 
-impl RegisteredKeys {
-    pub fn new(is_registered: IsRegistered) -> Arc<RegisteredKeys> {
-        let open = Mutex::default();
-        Arc::new(RegisteredKeys { is_registered, open })
-    }
+/// Dropping a sender ends its connection.
+#[derive(Debug, Default)]
+pub(crate) struct Connections(Mutex<Vec<(Option<Holder>, oneshot::Sender<()>)>>);
 
-    pub fn check(&self, der: &[u8]) -> Result<Holder, CertificateError> {
-        let certificate = Certificate::parse(der)?;
-        let name = certificate.common_name().unwrap_or_default();
-        let key = fingerprint(&certificate.public_key()?);
-        match (self.is_registered)(&name, &key) {
-            true => Ok(Holder { name, key }),
-            false => Err(CertificateError::Revoked),
+impl Connections {
+    pub fn add(&self, holder: Option<Holder>) -> oneshot::Receiver<()> {
+        let (mut open, (sender, receiver)) = (self.0.lock().ignore_poison(), oneshot::channel());
+        if open.len() == open.capacity() {
+            open.retain(|(_, connection)| !connection.is_closed());
         }
+        open.push((holder, sender));
+        receiver
     }
 
-    /// Returns a channel that closes when the registration ends.
-    pub fn watch(&self, der: &[u8]) -> Result<oneshot::Receiver<()>, CertificateError> {
-        let (holder, (sender, receiver)) = (self.check(der)?, oneshot::channel());
-        self.open.lock().ignore_poison().push((holder, sender));
-        Ok(receiver)
-    }
-
-    /// Never returns.
-    pub async fn enforce(self: Arc<RegisteredKeys>) {
-        loop {
-            tokio::time::sleep(2 * CHECK_INTERVAL).await;
-            self.open.lock().ignore_poison().retain(|(holder, connection)| {
-                !connection.is_closed() && (self.is_registered)(&holder.name, &holder.key)
-            });
-        }
+    pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
+        let mut open = self.0.lock().ignore_poison();
+        open.retain(|(holder, connection)| !connection.is_closed() && keep(holder.as_ref()));
     }
 }

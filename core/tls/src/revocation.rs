@@ -19,7 +19,7 @@ use crate::rustls::pki_types::pem::PemObject;
 use crate::rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 
 /// How often open connections are compared with the file.
-pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 type SerialNumber = Vec<u8>;
 

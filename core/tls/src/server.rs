@@ -17,7 +17,7 @@ use crate::expiry::{Expiries, Expiry, Presented};
 use crate::files::{Identity, KeyFiles};
 use crate::protocol::Protocol;
 use crate::refusals::RefusalLog;
-use crate::registered::RegisteredKeys;
+use crate::registered::{Connections, Holder, IsRegistered};
 use crate::reload::Reloading;
 use crate::revocation::Revocations;
 use crate::rustls::client::danger::ServerCertVerifier;
@@ -90,7 +90,8 @@ struct Shared {
     client_identity: Option<Reloading<Identity>>,
     trust: Reloading<Trust>,
     revocations: Option<Arc<Revocations>>,
-    registered: OnceLock<Arc<RegisteredKeys>>,
+    registered: OnceLock<IsRegistered>,
+    open: Arc<Connections>,
     refusals: Mutex<RefusalLog>,
     presented: Mutex<Presented>,
 }
@@ -114,6 +115,7 @@ impl ServerTls {
             trust: Trust::open(settings.ca_file.as_deref())?,
             revocations: settings.crl_file.as_deref().map(Revocations::open).transpose()?,
             registered: OnceLock::new(),
+            open: Arc::default(),
             refusals: Mutex::default(),
             presented: Mutex::default(),
             thread: Arc::new(HandshakeThread::start()?),
@@ -125,14 +127,22 @@ impl ServerTls {
         Ok(ServerTls { shared })
     }
 
-    /// Accepts a certificate only while its common name and the fingerprint of its key are registered, and also accepts
-    /// clients without one. Call it once, before the first handshake.
-    pub fn accept_only(&self, is_registered: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
-        let keys = self
-            .shared
-            .registered
-            .get_or_init(|| RegisteredKeys::new(Box::new(is_registered)));
-        self.shared.thread.spawn(keys.clone().enforce());
+    /// Accepts a certificate only while its holder is registered, and also accepts clients without one. Call it once,
+    /// before the first handshake.
+    pub fn accept_only(&self, is_registered: impl Fn(&Holder) -> bool + Send + Sync + 'static) {
+        let (check, open) = (Arc::new(is_registered), self.shared.open.clone());
+        self.shared.registered.get_or_init(|| IsRegistered(check.clone()));
+        self.shared.thread.spawn(async move {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                open.close_unless(|holder| holder.is_none_or(&*check));
+            }
+        });
+    }
+
+    /// Ends the other open connections, in both directions. It does not apply to those that a CRL governs.
+    pub fn close_unless(&self, keep: impl Fn(Option<&Holder>) -> bool) {
+        self.shared.open.close_unless(keep);
     }
 
     /// Returns when the certificates that the next handshake would use expire, and those of recent clients.
@@ -282,20 +292,15 @@ impl Shared {
     }
 
     fn stream<S>(&self, tls: TlsStream<BufReader<S>>, common_name: Option<String>) -> io::Result<Stream<S>> {
-        let valid = match (
-            self.registered.get(),
-            &self.revocations,
-            tls.get_ref().1.peer_certificates(),
-        ) {
-            (Some(keys), _, Some([der, ..])) => Some(keys.watch(der).map_err(invalid)?),
-            (_, Some(revocations), Some(chain)) => Some(revocations.watch(chain).map_err(invalid)?),
-            _ => None,
+        let valid = match (&self.revocations, tls.get_ref().1.peer_certificates()) {
+            (Some(revocations), Some(chain)) => revocations.watch(chain).map_err(invalid)?,
+            (_, chain) => self.open.add(chain.and_then(|chain| Holder::of(chain.first()?))),
         };
         Ok(Stream {
             tls: Box::new(tls),
             common_name,
             valid,
-            _thread: self.thread.clone(),
+            _senders: (self.thread.clone(), self.open.clone()),
         })
     }
 }

@@ -20,9 +20,9 @@ pub struct Stream<S> {
     pub(crate) tls: Box<TlsStream<BufReader<S>>>,
     pub(crate) common_name: Option<String>,
     /// Closes on revocation.
-    pub(crate) valid: Option<oneshot::Receiver<()>>,
+    pub(crate) valid: oneshot::Receiver<()>,
     /// Keeps `valid` open and enforced during a graceful shutdown, when the listener is already gone.
-    pub(crate) _thread: Arc<HandshakeThread>,
+    pub(crate) _senders: (Arc<HandshakeThread>, Arc<crate::registered::Connections>),
 }
 
 impl<S> Stream<S> {
@@ -51,9 +51,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Stream<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if let Some(valid) = &mut self.valid
-            && (valid.is_terminated() || Pin::new(valid).poll(cx).is_ready())
-        {
+        if self.valid.is_terminated() || Pin::new(&mut self.valid).poll(cx).is_ready() {
             return revoked();
         }
         Poll::Ready(match ready!(Pin::new(&mut self.tls).poll_read(cx, buf)) {
@@ -75,9 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         // An HTTP/1 server may stream a response without ever reading again.
-        if let Some(valid) = &mut self.valid
-            && valid.try_recv() != Err(TryRecvError::Empty)
-        {
+        if self.valid.try_recv() != Err(TryRecvError::Empty) {
             return revoked();
         }
         Pin::new(&mut self.tls).poll_write_vectored(cx, bufs)

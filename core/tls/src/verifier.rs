@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::certificate::{Certificate, Side};
 use crate::client::server_name;
-use crate::registered::RegisteredKeys;
+use crate::registered::{Holder, IsRegistered};
 use crate::revocation::{RevocationList, serial_numbers};
 use crate::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use crate::rustls::client::verify_server_name;
@@ -53,7 +53,7 @@ pub(crate) struct Verifier {
     pub provider: Arc<CryptoProvider>,
     pub trust: Arc<Trust>,
     pub revoked: Option<Arc<RevocationList>>,
-    pub registered: Option<Arc<RegisteredKeys>>,
+    pub registered: Option<IsRegistered>,
     pub allowed: AllowedNames,
 }
 
@@ -71,8 +71,10 @@ impl Verifier {
         {
             return Err(CertificateError::Revoked.into());
         }
-        if let Some(registered) = &self.registered {
-            registered.check(der)?;
+        if let Some(IsRegistered(check)) = &self.registered
+            && !Holder::of(der).as_ref().is_some_and(&**check)
+        {
+            return Err(CertificateError::Revoked.into());
         }
         if !self.allowed.allow(der)? {
             return Err(NAME_NOT_ALLOWED.into());

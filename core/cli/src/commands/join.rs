@@ -27,7 +27,13 @@ pub async fn create(
         certificate_secs: create.certificate_ttl,
     };
     let server = LocalServer::connect(connection).await?;
+    let users = server.0.users().await?.join(", ");
     let role = server.switch("create", &request).await?;
+    if !users.is_empty() && !users.contains(cfgstore_join::HOST_USER_PREFIX) {
+        output.warn(&format!(
+            "warning: these users can now log in over the network: {users}"
+        ));
+    }
     let token = async |kind: Kind, uses| {
         let request = pb::CreateTokenRequest {
             kind: kind.name().to_owned(),
@@ -113,12 +119,14 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
         .await?
         .waiting_for;
     for _ in 0..ROTATION_POLLS {
-        tokio::time::sleep(Duration::from_secs(1)).await;
         if let Ok(report) = client.rotate_ca(&pb::RotateCaRequest { only_report: true }).await {
             waiting_for = report.waiting_for;
         }
+        // Members take this long to act on the last report, too.
+        tokio::time::sleep(Duration::from_secs(1)).await;
         if waiting_for.is_empty() {
-            let text = "The members use the new CA. Application hosts and logins follow by themselves.";
+            let text = "The members use the new CA. Application hosts and logins follow by themselves.\n\
+                Member tokens and sign-ins have ended. If the old CA has leaked, also replace the other tokens.";
             return output.print(text.to_owned(), json!({ "rotated": true }));
         }
     }

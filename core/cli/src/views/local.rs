@@ -76,7 +76,12 @@ impl LocalServer {
 
     /// Makes a call, and waits until the server works in its new role.
     pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<Role, Failure> {
-        self.call::<serde_json::Value>(name, request).await?;
+        let call = || self.call::<serde_json::Value>(name, request);
+        match call().await {
+            // An earlier attempt has finished meanwhile, and the server restarts.
+            Err(error) if error.message.starts_with("etcdserver: server stopped") => call().await,
+            other => other,
+        }?;
         let deadline = Instant::now() + self.0.options().call_timeout;
         while Instant::now() < deadline {
             match self.call::<Role>("role", &serde_json::Map::new()).await {

@@ -479,7 +479,8 @@ impl Coordinator {
             node.incarnation != 0
                 && matched(metrics, *id).is_some_and(|index| index + READY_LAG >= last)
                 && last_response(*id).is_some_and(|at| at.elapsed() < self.contact_timeout)
-                && (!self.chooses_voters || self.counters.peer(*id).active.load(Relaxed))
+                && (!self.chooses_voters
+                    || self.counters.peer(*id).active.load(Relaxed) && !self.is_full(*id))
         })
     }
 }

@@ -141,8 +141,8 @@ impl MemberSource {
 
     fn update_rights(&mut self, state: &State, mirrors: &mut Mirrors) {
         let auth = state.auth();
-        let is_open = group_may_read(auth, self.node.as_ref())
-            && (self.node.is_some() || !self.member.is_outdated(auth));
+        let is_open =
+            group_may_read(auth, self.node.as_ref()) && (auth.is_enabled() || !self.member.is_outdated(auth));
         let is_reflected = |known: &(Arc<Auth>, bool)| Arc::ptr_eq(&known.0, auth) && known.1 == is_open;
         // The rights of a member that is catching up are older than the data in its mirrors.
         if self.catching_up.is_some() || self.auth.as_ref().is_some_and(is_reflected) {

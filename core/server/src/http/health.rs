@@ -33,7 +33,7 @@ async fn run(check: Check, ctx: &Context) -> Result<(), String> {
                 .await
                 .map_err(|status| status.message().to_owned()),
         },
-        Check::NonLearner if ctx.member.status().is_learner => Err("not supported for learner".to_owned()),
+        Check::NonLearner if ctx.is_passive_learner() => Err("not supported for learner".to_owned()),
         // A running member can always read its local state.
         Check::SerializableRead | Check::DataCorruption | Check::NonLearner => Ok(()),
     }

@@ -206,9 +206,6 @@ impl Auth {
         // The store would drop the password, as etcd does.
         if has_no_password && !is_empty {
             request.describe(|_| object(&command));
-            if matches!(command, AuthCommand::UserAdd { .. }) {
-                self.1.revoke_tokens_of_deleted_users().await?;
-            }
             return Err(Status::invalid_argument(
                 "this user was created without a password and cannot get one; add another user with a password, and \
                  grant it the same roles",

@@ -47,6 +47,8 @@ const NO_TREE: &str = "FailedPrecondition: cfgstore: the ZooKeeper tree is not e
                        --listen-zookeeper-urls";
 const NOT_LOCAL: &str = "FailedPrecondition: cfgstore: services belong to a host, so this call needs the unix socket of \
                          that host's cfgstored; run an agent there";
+const NO_TOKENS: &str = "FailedPrecondition: this store has no join tokens; `cfgctl cluster create` turns a single host \
+                         into a cluster that has them";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -122,6 +124,16 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/Unschedule", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
+    ("Enrollment/Discover", "", OPEN, NO_TOKENS),
+    ("Enrollment/Join", "", OPEN, NO_TOKENS),
+    ("Enrollment/Renew", "", OPEN, NO_TOKENS),
+    ("Enrollment/AuthorityKey", "", ANY_USER, "PermissionDenied: only members get the key of the CA"),
+    ("Enrollment/OwnToken", "", ANY_USER, NO_TOKENS),
+    ("Nodes/Remove", "'name':'web'", ROOT, NO_TOKENS),
+    ("Nodes/RotateCa", "", ROOT, NO_TOKENS),
+    ("Tokens/Create", "", ROOT, NO_TOKENS),
+    ("Tokens/List", "", ROOT, NO_TOKENS),
+    ("Tokens/Revoke", "", ROOT, NO_TOKENS),
     ("History/Changes", "'key':<a/k>", OWNER, OK),
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
     ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
@@ -239,7 +251,7 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
     let mut wrong = Vec::new();
     for &(name, request, [no_token, invalid, b, a], admitted) in ROWS {
         // A host's socket serves these itself. tests/discovery/test_registry.py checks their permissions there.
-        if agent.is_some() && admitted == NOT_LOCAL {
+        if agent.is_some() && (admitted == NOT_LOCAL || name.starts_with("Enrollment/")) {
             continue;
         }
         let rpc = rpc::RPCS.iter().find(|rpc| is_named(rpc.path, name)).expect(name);

@@ -15,7 +15,7 @@ use futures_util::stream::FuturesUnordered;
 use tonic::{Response, Status};
 
 use super::records::{self, Records};
-use super::{Join, status_of};
+use super::{Join, kind_of, status_of};
 use crate::grpc::{Reply, Request};
 use crate::runtime::ticks;
 
@@ -90,15 +90,27 @@ impl Join {
                 true => None,
                 false => Some(self.fetch_key(agreed.newest()).await?),
             };
+            let has_ended = keychain.authorities.is_rotating && !agreed.is_rotating;
             let follow = |keychain: &mut Keychain| {
                 fetched.map(|key| keychain.add_key(&key)).transpose()?;
                 keychain.follow(agreed);
                 Ok(())
             };
-            return self.change_keychain(follow).await;
+            self.change_keychain(follow).await?;
+            return if has_ended { self.shut_out().await } else { Ok(()) };
         }
         self.report(&key, keychain.authorities.newest(), &certificate)
             .await
+    }
+
+    /// Ends the connections and sign-ins that a removed member could have made while the previous CA was trusted.
+    async fn shut_out(&self) -> Result<(), Status> {
+        if let (Some(peers), Some(clients)) = (&self.ctx.certificates.peer, &self.ctx.certificates.client) {
+            peers.close_unless(|holder| holder.and_then(|it| kind_of(&self.ctx, it)) == Some(Kind::Member));
+            self.change_auth(AuthCommand::ResetTokenSecret).await?;
+            clients.close_unless(|holder| holder.is_some());
+        }
+        Ok(())
     }
 
     /// Notes this member's CA and expiry in its record.
@@ -198,8 +210,6 @@ impl Join {
                 records.awaited_members().join(", ")
             )));
         }
-        // A removed member also knows the secret with which sign-ins are verified.
-        self.change_auth(AuthCommand::ResetTokenSecret).await?;
         let next = self.change_keychain(Keychain::prepare_rotation).await?;
         let begin = |now: &mut Records| {
             if now.authorities.newest() != records.authorities.newest()
@@ -210,6 +220,9 @@ impl Join {
                 ));
             }
             now.authorities = next.clone();
+            // An impostor with the old CA could receive these, or has forged their sign-in.
+            now.tokens
+                .retain(|_, it| it.kind != Kind::Member && it.signed_in_at.is_none());
             Ok(now.awaited_members())
         };
         Ok(Response::new(pb::RotateCaResponse {

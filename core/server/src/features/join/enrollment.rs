@@ -191,7 +191,7 @@ impl Join {
         request: &pb::JoinRequest,
         (id, token): (&str, &TokenRecord),
     ) -> Result<pb::Enrolled, Status> {
-        let key = enroll::verify(request.proof.as_ref()).map_err(status_of)?;
+        let key = enroll::verify(request.proof.as_ref(), id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
         if request.dry_run {
             let identity = register(&mut self.records().await?.0, id, &fingerprint, request)?;
@@ -276,17 +276,15 @@ impl Join {
         self.node()?;
         let pb::RenewRequest { proof, certificate } = request.get_ref();
         let claimed = PublicKey(proof.as_ref().map_or(&[], |proof| &proof.public_key)).fingerprint();
-        self.ctx.linearizable().await?;
-        // A stranger does not get as far as a signature.
-        records::valid_identity(&self.ctx.member.state(), &claimed)?;
         let from = request.call.caller.address.as_deref().unwrap_or_default();
-        let attempt = self
-            .attempts
-            .attempt(&claimed, from, rand::random::<u64>())
-            .await?;
-        let key = enroll::verify(proof.as_ref());
+        // A removed host keeps asking, so each unknown key counts once, and each wrong signature.
+        let known = || records::valid_identity(&self.ctx.member.state(), &claimed);
+        let guess = known().is_ok().then(rand::random::<u64>);
+        let attempt = self.attempts.attempt(&claimed, from, guess).await?;
+        self.ctx.linearizable().await?;
+        let key = known().and_then(|_| enroll::verify(proof.as_ref(), "").map_err(status_of));
         attempt.finish(key.is_ok());
-        let (identity, enrolled) = self.enrolled(key.map_err(status_of)?, certificate)?;
+        let (identity, enrolled) = self.enrolled(key?, certificate)?;
         let life_secs = self.keychain()?.authorities.certificate_secs;
         let is_renewed =
             enrolled.certificate != *certificate && identity.certificate_expires < now() + life_secs * 9 / 10;

@@ -45,15 +45,16 @@ pub(super) fn start(ctx: &Arc<Context>, tasks: &mut Tasks) -> Arc<Join> {
     });
     if let (Some(node), Some(tls)) = (&ctx.config.node, &ctx.certificates.client) {
         let ctx = Arc::downgrade(ctx);
-        tls.accept_only(move |user, key| {
-            let found = ctx
-                .upgrade()
-                .and_then(|ctx| records::valid_identity(&ctx.member.state(), key).ok());
-            found.is_some_and(|identity| identity.user() == user)
-        });
+        tls.accept_only(move |holder| ctx.upgrade().is_some_and(|ctx| kind_of(&ctx, holder).is_some()));
         tasks.spawn(join.clone().maintain(node.clone()));
     }
     join
+}
+
+/// Returns `None` unless the key is registered under that name.
+fn kind_of(ctx: &Context, holder: &cfgstore_tls::Holder) -> Option<cfgstore_join::Kind> {
+    let identity = records::valid_identity(&ctx.member.state(), &holder.key).ok()?;
+    (identity.user() == holder.name).then_some(identity.kind)
 }
 
 impl Join {

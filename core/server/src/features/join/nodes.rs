@@ -11,6 +11,7 @@ use super::records::{Identity, Records, Stage};
 use super::tokens::DAY_SECS;
 use super::{Join, status_of};
 use crate::errors;
+use crate::features::sign_on;
 use crate::grpc::{Reply, Request};
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
@@ -56,12 +57,8 @@ impl Join {
         let is_new_machine =
             records.nodes().count() > 0 && records.nodes().all(|(_, it)| it.name != node.name);
         if !auth.is_enabled() || is_new_machine {
-            self.grant(
-                &caller,
-                &node.host_user(),
-                &BTreeSet::from([self.role_for(None).await?]),
-            )
-            .await?;
+            let roles = BTreeSet::from([self.role_for(None).await?]);
+            sign_on::update_user(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
         }
         for (key, lost) in records
             .nodes()
@@ -139,17 +136,16 @@ impl Join {
 
     /// The user goes first, so that the record remains for a repetition.
     async fn delete(&self, key: &str, identity: &Identity, is_remembered: bool) -> Result<(), Status> {
-        self.change_auth(AuthCommand::UserDelete {
-            name: identity.user(),
-        })
-        .await?;
-        match is_remembered {
-            true => self.update_identity(key, |it| it.stage = Stage::Removed).await,
-            false => self
-                .update(|records| Ok(records.identities.remove(key)))
-                .await
-                .map(drop),
+        let name = identity.user();
+        self.change_auth(AuthCommand::UserDelete { name }).await?;
+        if identity.kind == Kind::Member {
+            self.change_auth(AuthCommand::ResetTokenSecret).await?;
         }
+        // A full store can only delete.
+        if is_remembered && self.ctx.member.state().alarms().is_empty() {
+            return self.update_identity(key, |it| it.stage = Stage::Removed).await;
+        }
+        self.update(|all| Ok(all.identities.remove(key))).await.map(drop)
     }
 
     /// Runs on a member that has been the leader for `leading_secs`.

@@ -128,6 +128,9 @@ impl Join {
         let user = user.ok_or_else(|| {
             Status::permission_denied("sign in with a password or SSO to get a token for yourself")
         })?;
+        // Each counts against the limit, because these updates could otherwise delay a revocation.
+        let attempt = self.attempts.attempt(&user, &user, rand::random::<u64>());
+        attempt.await?.finish(false);
         let end = request
             .call
             .sign_in_ends
@@ -227,7 +230,7 @@ impl Join {
         .await
     }
 
-    /// Returns the role that may read and write a prefix, or all keys. One that has permissions stays as it is.
+    /// Returns the role that may read and write a prefix, or all keys. One that is in use stays as it is.
     pub(super) async fn role_for(&self, prefix: Option<&str>) -> Result<String, Status> {
         let (role, key, range_end) = match prefix {
             Some(prefix) => (
@@ -241,14 +244,8 @@ impl Join {
                 Bytes::from_static(b"\0"),
             ),
         };
-        if self
-            .ctx
-            .member
-            .state()
-            .auth()
-            .role(&role)
-            .is_none_or(|found| found.permissions().is_empty())
-        {
+        let state = self.ctx.member.state();
+        if !state.auth().users().any(|(_, user)| user.roles.contains(&role)) {
             let permission = Permission {
                 kind: PermissionKind::ReadWrite,
                 key,
