@@ -4,6 +4,7 @@
 
 STORE=/var/lib/cfgstore
 AGENTS=/var/lib/cfgstore-agents
+BACKUPS=/var/backups/cfgstore
 # The unit creates this directory. While it exists, no client starts a server in STORE.
 CLAIM=/run/cfgstored
 
@@ -97,6 +98,8 @@ set_up() {
     elif ! systemd_runs && [ -n "$name" ] && [ "$(stat -L -c %U $STORE)" != "$name" ]; then
         echo "cfgstore: $name cannot use the store in $STORE. To change that: cfgctl stop; chown -R $name: $STORE"
     fi
+    # A member that a client starts could not create this directory.
+    [ -e $BACKUPS ] || install -d -m 700 -o "$(stat -L -c %u $STORE)" $BACKUPS || true
 }
 
 start_service() {

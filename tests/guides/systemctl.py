@@ -19,7 +19,7 @@ STATE = Path("/run/units")
 APPLIED = (
     "User Group EnvironmentFile ExecStart TimeoutStopSec UMask StateDirectory StateDirectoryMode RuntimeDirectory "
     "RuntimeDirectoryMode RuntimeDirectoryPreserve NoNewPrivileges CapabilityBoundingSet ProtectSystem ProtectHome "
-    "ReadWritePaths ExecStartPre"
+    "ReadWritePaths ExecStartPre Environment"
 )
 # A service that fails stays down. The others need seccomp, control groups or privileges that a container may lack.
 IGNORED = (
@@ -45,6 +45,7 @@ def read_service(name: str) -> dict[str, str]:
 
 def read_environment(service: dict[str, str]) -> dict[str, str]:
     environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"}
+    environment.update(word.split("=", 1) for word in shlex.split(service.get("Environment", "")))
     setting = service.get("EnvironmentFile", "-")
     file = Path(setting.removeprefix("-"))
     if file.is_file() or not setting.startswith("-"):
@@ -82,7 +83,8 @@ def confine(service: dict[str, str], writable: list[str]) -> list[str]:
     """Returns the words that run a command with the service's user and view of the files."""
     steps = []
     if service.get("ProtectSystem") == "strict":
-        steps += [f"mount --bind {path} {path}" for path in writable + service.get("ReadWritePaths", "").split()]
+        paths = [path.removeprefix("-") for path in writable + service.get("ReadWritePaths", "").split()]
+        steps += [f"mount --bind {path} {path}" for path in paths]
         steps += [f"mount -o remount,bind,ro {path}" for path in ("/etc", "/usr", "/var", "/run")]
     if service.get("ProtectHome") == "yes":
         steps += [f"mount -t tmpfs -o ro,mode=000 none {path}" for path in ("/root", "/home")]

@@ -213,3 +213,7 @@ def test_single_host(hosts: Hosts) -> None:
     hosts.run("""cfgctl put /shop/currency '"CHF"'; cfgctl put /other 1""", on=SINGLE)
     wait_for_php(hosts, "CHF", SINGLE)
     hosts.run("runuser -u www-data cfgctl get /other 2>&1 | grep -c denied", "1", on=SINGLE)
+    hosts.run("cfgctl metrics | grep ^cfgstore_backup_problems", "cfgstore_backup_problems 0", on=SINGLE)
+    hosts.run('cp "$(cfgctl backup create)" /root/saved; cfgctl put /shop/currency 0', on=SINGLE)
+    hosts.run("cfgctl backup restore /root/saved --yes", on=SINGLE)
+    wait_for_php(hosts, "CHF", SINGLE)

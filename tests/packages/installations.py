@@ -53,7 +53,7 @@ class Artefacts:
             machine.run("""dpkg --purge php8.2-cfgstore libcfgstore-dev libcfgstore0 cfgstore
                 rm -rf /etc/cfgstore /var/lib/cfgstore* /usr/local/{bin,lib,include}/*cfg{store,ctl}* \
                     /etc/systemd/system/cfgstore* /etc/php/*/mods-available/cfgstore.ini \
-                    /usr/sbin/policy-rc.d /var/lib/man-db/auto-update""")
+                    /var/backups/cfgstore /usr/sbin/policy-rc.d /var/lib/man-db/auto-update""")
         return machine
 
     def install(self, machine: Machine, files: str) -> str:

@@ -31,7 +31,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-pub use backup::{Migrate, Restore, SnapshotCommand};
+pub use backup::{BackupCommand, BackupRestore, Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand};
@@ -40,7 +40,7 @@ pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use flags::{FlagCommand, FlagEdit};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
-pub use join::{ContextCommand, CreateToken, Join, TokenCommand};
+pub use join::{ContextCommand, CreateToken, Join, Placement, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;
 pub use notify::{NotifyCommand, SetNotify};
@@ -247,6 +247,9 @@ pub enum Command {
     /// Create certificates
     #[command(subcommand)]
     Tls(TlsCommand),
+    /// List, take and restore this host's backups
+    #[command(subcommand)]
+    Backup(BackupCommand),
     /// Back up the store to a file, or restore a new cluster from one
     #[command(subcommand)]
     Snapshot(SnapshotCommand),

@@ -3,6 +3,7 @@
 //! They are a library because each commit recompiles `main.rs`. Their log lines have targets below `cfgstore_server`,
 //! so that one filter of `--log-level` covers the whole server.
 
+mod backups;
 mod flags;
 mod hooks;
 mod host;

@@ -116,6 +116,22 @@ groups:
       summary: A certificate expires in less than 30 days.
       description: Find it with `cfgctl status` or in the log, and replace it. See CfgstoreCertificateExpiring in
         docs/monitoring.md.
+  - alert: CfgstoreBackupOld
+    expr: cfgstore_backup_age_seconds > 93600
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: A member has no backup from the last 26 hours.
+      description: Read the cause with `cfgctl status` on that member. See CfgstoreBackupOld in docs/monitoring.md.
+  - alert: CfgstoreBackupProblem
+    expr: cfgstore_backup_problems > 0
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: A member cannot write or copy its backups, or has found backups but no data.
+      description: Read the cause with `cfgctl status` on that member. See CfgstoreBackupProblem in docs/monitoring.md.
   - alert: CfgstoreLocksLost
     expr: increase(cfgstore_locks_lost_total[10m]) > 0
     for: 0m

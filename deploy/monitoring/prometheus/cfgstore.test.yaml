@@ -138,6 +138,25 @@ tests:
       - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 10m
         exp_samples: [{labels: '{alertname="CfgstoreCertificateExpiring", instance="bad"}', value: 1}]
+  - name: BackupOld
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_backup_age_seconds{instance="bad"}', values: 93700+60x15}
+      - {series: 'cfgstore_backup_age_seconds{instance="good"}', values: 86000+60x15}
+      - {series: 'cfgstore_backup_age_seconds{instance="new"}', values: 1800000000 0+60x14}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="CfgstoreBackupOld", instance="bad"}', value: 1}]
+  - name: BackupProblem
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_backup_problems{instance="bad"}', values: 1x15}
+      - {series: 'cfgstore_backup_problems{instance="good"}', values: 1x5 0x9}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="CfgstoreBackupProblem", instance="bad"}', value: 1}]
   - name: LocksLost
     interval: 1m
     input_series:

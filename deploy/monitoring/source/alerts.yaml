@@ -103,6 +103,20 @@ CertificateExpiring:
   prometheus: cfgstore_certificate_remaining_seconds < 2592000
   for: 10m
   datadog: max(last_10m):min:cfgstore.certificate.remaining{*} by {host,certificate} < 2592000
+BackupOld:
+  severity: warning
+  summary: A member has no backup from the last 26 hours.
+  action: Read the cause with `cfgctl status` on that member.
+  prometheus: cfgstore_backup_age_seconds > 93600
+  for: 15m
+  datadog: min(last_15m):max:cfgstore.backup.age{*} by {host} > 93600
+BackupProblem:
+  severity: warning
+  summary: A member cannot write or copy its backups, or has found backups but no data.
+  action: Read the cause with `cfgctl status` on that member.
+  prometheus: cfgstore_backup_problems > 0
+  for: 15m
+  datadog: min(last_15m):max:cfgstore.backup.problems{*} by {host} > 0
 LocksLost:
   severity: warning
   summary: A process lost a lock while it held it.

@@ -1,6 +1,5 @@
 //! Runs the commands in docs/backup.md with etcd. tests/guides follows the page on hosts with the unit.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use cfgstore_tests::{Cluster, Kind, build_dir};
@@ -26,16 +25,10 @@ impl Host {
     /// The cluster's members are a at 10.0.0.1, and so on.
     fn of(cluster: &Cluster) -> Host {
         let directory = tempfile::tempdir().unwrap();
-        let mut replacements = vec![
-            (
-                "--initial-cluster-token restored-1".to_owned(),
-                format!("--initial-cluster-token {}", cluster.token()),
-            ),
-            (
-                "/var/backups/cfgstore".to_owned(),
-                directory.path().display().to_string(),
-            ),
-        ];
+        let mut replacements = vec![(
+            "--initial-cluster-token restored-1".to_owned(),
+            format!("--initial-cluster-token {}", cluster.token()),
+        )];
         let mut endpoints = Vec::new();
         for index in cluster.present() {
             let (member, name) = (cluster.member(index), ["a", "b", "c"][index]);
@@ -192,7 +185,7 @@ fn a_cluster_is_restored_from_etcd_and_goes_back() {
     }
 }
 
-/// Keys are copied from a running etcd, then from a file; backups are made on a schedule.
+/// Keys are copied from a running etcd, then from a file.
 #[test]
 fn keys_are_copied_into_a_running_cluster() {
     let etcd = Cluster::start(1, Kind::Etcd);
@@ -214,17 +207,8 @@ fn keys_are_copied_into_a_running_cluster() {
             .contains("[app/leased]")
     );
 
-    host.run("schedule");
-    let saved = Path::new(host.directory.path())
-        .read_dir()
-        .unwrap()
-        .next()
-        .unwrap()
-        .unwrap()
-        .path();
-    assert_eq!(saved.extension().unwrap(), "db");
+    host.run("save");
     cluster.etcdctl(&["del", "app/often"]);
-    std::fs::rename(saved, host.directory.path().join("backup.db")).unwrap();
     let output = host.run("migrate-file");
     assert!(output.starts_with("copied 1 keys"), "{output}");
     assert_eq!(

@@ -1,10 +1,33 @@
-//! Arguments of `snapshot` and `migrate`.
+//! Arguments of `backup`, `snapshot` and `migrate`.
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::SourceSecurity;
+use super::{Placement, SourceSecurity};
+
+#[derive(Debug, Subcommand)]
+pub enum BackupCommand {
+    /// List the backups, the newest first
+    List,
+    /// Take a backup now, and print its path. This needs no majority
+    Create,
+    /// Replace this host's store with a backup, as a single host or as the first member of a lost cluster
+    ///
+    /// The name, address and ports default to those of the backed-up member whose address this machine has.
+    Restore(BackupRestore),
+}
+
+#[derive(Debug, Args)]
+pub struct BackupRestore {
+    /// The backup [default: the newest]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub placement: Placement,
+    /// Replace existing keys without asking
+    #[arg(long)]
+    pub yes: bool,
+}
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {

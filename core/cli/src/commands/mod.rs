@@ -1,5 +1,6 @@
 //! One module for each command or family of commands. None imports another: what two share belongs in `views` or below.
 
+mod backup;
 mod browse;
 mod change;
 mod change_sets;
@@ -56,6 +57,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
     };
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
+        Command::Backup(command) => backup::run(connection, command, output).await,
         Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
         Command::Zookeeper(ZookeeperCommand::Import(import)) => {
             zookeeper::import(connection, &import, output).await

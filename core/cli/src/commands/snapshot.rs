@@ -15,6 +15,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
+use crate::views::restore::write_store;
 
 pub async fn run(
     connection: &Connection,
@@ -120,18 +121,9 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     }
     let progress = Progress::spinner(output, "Reading the snapshot");
     let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
-    loaded
-        .store
-        .bump_revision(restore.bump_revision)
-        .map_err(|error| Failure::invalid(format!("--bump-revision is too large: {error}")))?;
-    // Members with different amounts have different states, so they must refuse each other. The file's digest
-    // has 32 bits.
-    loaded.source.backup ^= restore.bump_revision.rotate_left(32);
-    loaded.store.succeed(loaded.source);
     drop(progress);
     let progress = Progress::spinner(output, "Writing the data directory");
-    let member = cfgstore_replica::restore(&config, &loaded.store)
-        .map_err(|error| Failure::invalid(error.to_string()))?;
+    let member = write_store(&mut loaded, restore.bump_revision, &config)?;
     drop(progress);
     let state = loaded.store.state();
     let cluster_id = state.cluster_id(member.group_id);

@@ -10,6 +10,7 @@ pub mod hosts;
 pub mod leased;
 pub mod local;
 pub mod mistakes;
+pub mod restore;
 pub mod rules;
 pub mod show;
 

@@ -5,6 +5,7 @@
 
 mod agent;
 mod auth;
+mod backups;
 mod discovery;
 mod etcd_only;
 mod limits;
@@ -24,6 +25,7 @@ mod zookeeper;
 
 use std::path::{Path, PathBuf};
 
+pub(crate) use backups::BackupFlags;
 use cfgstore_client::{Address, Options, TlsOptions, host};
 use cfgstore_common::duration;
 use cfgstore_server::{AgentConfig, AutoCompaction, Config, ListenAddress, Listener, MirrorUse, StartError};
@@ -233,6 +235,9 @@ pub struct Flags {
 
     #[command(flatten)]
     oidc: oidc::OidcFlags,
+
+    #[command(flatten)]
+    pub(crate) backups: BackupFlags,
 }
 
 /// etcd's default client address. It ensures that clients can reach a cluster member.

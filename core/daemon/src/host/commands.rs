@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
 use super::{Host, Running, switch};
+use crate::backups::{Backups, overview};
 
 const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
 const READY_WAIT: Duration = Duration::from_millis(500);
@@ -29,9 +30,14 @@ fn parse<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
 }
 
 /// Returns once a call has committed a switch.
-pub(super) async fn serve(host: &Host, running: &Running, calls: &mut mpsc::Receiver<LocalCall>) {
+pub(super) async fn serve(
+    host: &Host,
+    running: &Running,
+    backups: Option<&Backups>,
+    calls: &mut mpsc::Receiver<LocalCall>,
+) {
     while let Some(call) = calls.recv().await {
-        let answer = answer(host, running, &call).await.map_err(status_of);
+        let answer = answer(host, running, backups, &call).await.map_err(status_of);
         // The caller may have left.
         let _ = call.reply.send(answer);
         if switch::is_pending(running.data_dir()) {
@@ -40,9 +46,24 @@ pub(super) async fn serve(host: &Host, running: &Running, calls: &mut mpsc::Rece
     }
 }
 
-async fn answer(host: &Host, running: &Running, call: &LocalCall) -> Result<Value> {
+async fn answer(
+    host: &Host,
+    running: &Running,
+    backups: Option<&Backups>,
+    call: &LocalCall,
+) -> Result<Value> {
     match call.name.as_str() {
         "role" => return Ok(json!(role(host, running).await?)),
+        "backups" => {
+            let overview = overview(&host.flags.backups, &host.data_dir, backups).await;
+            return serde_json::to_value(overview).map_err(refused);
+        }
+        "backup" => {
+            let backups = backups.ok_or_else(|| refused("this host has no store; run this on a member"))?;
+            let (file, is_confirmed) = backups.create().await.map_err(refused)?;
+            return Ok(json!({ "file": file.to_string_lossy(), "confirmed": is_confirmed }));
+        }
+        "restore" => restore(host, running).await?,
         "create" => create(host, running, parse(call)?).await?,
         "join" => {
             let present = match (running, running.context()) {
@@ -100,6 +121,24 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
     host.settings(Some(&folder.node()?)).map_err(refused)?;
     enroll::bind(&request.address).await?;
     switch::commit_addition(&staged)
+}
+
+/// Commits the switch to the store that `cfgctl` has prepared, if the server could start with it.
+async fn restore(host: &Host, running: &Running) -> Result<()> {
+    let (staged, present) = (host.data_dir.join(cfgstore_backup::STAGED), host.node()?);
+    let is_single = running.context().is_some_and(|it| it.config.peer_urls.is_empty());
+    if present.is_none() && !is_single {
+        return Err(refused(
+            "flags choose this host's cluster; use `cfgctl snapshot restore`",
+        ));
+    }
+    let node = Folder::of_host(&staged).node().ok();
+    host.settings(node.as_ref()).map_err(refused)?;
+    let [held, wanted] = [present, node].map(|node| node?.address);
+    if let Some(address) = wanted.filter(|it| held.is_none_or(|held| held.ports() != it.ports())) {
+        enroll::bind(&address).await?;
+    }
+    switch::commit(&staged)
 }
 
 /// Fails if the store could not become a cluster, or if authentication would lock its clients out.

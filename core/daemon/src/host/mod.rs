@@ -11,6 +11,7 @@ mod switch;
 
 use std::error::Error;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_join::{Folder, Kind, Node};
@@ -18,6 +19,7 @@ use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_server::{LocalCall, Supervisor};
 use tokio::sync::mpsc;
 
+use crate::backups::Backups;
 use crate::{Flags, Hooks};
 use running::Running;
 
@@ -61,6 +63,7 @@ async fn run(flags: Flags) -> Outcome<()> {
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
+        let backups = host.backups(&running);
         let end = tokio::select! {
             // An agent that has already been refused must not report that it is ready.
             biased;
@@ -70,7 +73,8 @@ async fn run(flags: Flags) -> Outcome<()> {
                 tracing::info!(target: LOG, signal = name, "shutting down");
                 Ok(End::Exit)
             }
-            () = commands::serve(&host, &running, &mut calls) => Ok(End::Restart),
+            never = Backups::run(backups.as_deref()) => match never {},
+            () = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(End::Restart),
         };
         tokio::select! {
             () = running.shutdown() => {}
@@ -126,6 +130,14 @@ impl Host {
             }
         }
         Ok(settings.start().await?)
+    }
+
+    fn backups(&self, running: &Running) -> Option<Arc<Backups>> {
+        let state = self.supervisor.backups.clone();
+        state.send_replace(Default::default());
+        let backups = Backups::new(&self.flags.backups, running.context()?.clone(), state).into();
+        running.registry().register(&backups);
+        Some(backups)
     }
 
     fn finish_switch(&self) -> Outcome<()> {

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 
 use cfgstore_client::RequireEndpoints;
 use cfgstore_client::autostart::PRIVATE_BY_DEFAULT;
@@ -46,9 +47,9 @@ impl Running {
     }
 
     /// Returns `None` for an agent.
-    pub fn context(&self) -> Option<&Context> {
+    pub fn context(&self) -> Option<&Arc<Context>> {
         match self {
-            Running::Member(server) => server.context().map(AsRef::as_ref),
+            Running::Member(server) => server.context(),
             Running::Agent(_) => None,
         }
     }

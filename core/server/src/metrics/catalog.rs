@@ -39,6 +39,12 @@ catalog! {
     CERTIFICATE_REMAINING: Gauge<Seconds> "certificate.remaining" [certificate]
         "Time until a certificate in use expires. It is negative afterwards.";
 
+    // Backups
+    BACKUP_AGE: Gauge<Seconds> "backup.age" []
+        "Time since this member's newest backup, or since 1970 if it has none. \
+         It is absent if backups are off or the store is unused.";
+    BACKUP_PROBLEMS: Gauge<Number> "backup.problems" [] "Number of problems with backups, which cfgctl status names.";
+
     // Hosts
     MIRROR_REVISION: Gauge<Number> "mirror.revision" [] "Revision that the processes of this host read.";
     MIRROR_GENERATION: Gauge<Number> "mirror.generation" [] "Generation of the mirror.";

@@ -129,6 +129,10 @@ impl Maintenance {
         let access = state.auth().access(&request.call.caller);
         let is_root = access.is_ok_and(|access| access.check_root().is_ok());
         warnings.extend(self.0.certificates.warnings(is_root));
+        if let Some(supervisor) = &self.0.config.supervisor {
+            let problems = supervisor.backups.borrow().problems.clone();
+            warnings.extend(problems.into_iter().map(Warning::from));
+        }
         for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());
         }

@@ -24,6 +24,6 @@ mod methods;
 mod observe;
 mod range_stream;
 pub(crate) mod session;
-mod snapshot;
+pub(crate) mod snapshot;
 
 pub(crate) use gate::Gate;

@@ -35,22 +35,8 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
     let Ok(Ok(permit)) = permit else {
         return Err(errors::too_many_requests());
     };
-    let status = ctx.member.status();
-    // Read the state after the status, so that it includes at least the applied index.
+    let source = snapshot_source(ctx);
     let state = ctx.serializable().await?;
-    let members = ctx.member.members().into_iter().map(|member| MemberEntry {
-        id: member.id,
-        name: member.name,
-        peer_urls: member.peer_urls,
-        client_urls: member.client_urls,
-        is_learner: member.is_learner,
-    });
-    let source = SnapshotSource {
-        cluster_id: ctx.cluster_id(),
-        applied_index: status.applied_index,
-        term: status.term,
-        members: members.collect(),
-    };
     let (pieces, stream) = mpsc::channel(PIECES_AHEAD);
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -72,6 +58,24 @@ pub(super) async fn start(ctx: &Arc<Context>) -> Result<Response<SnapshotStream>
     let mut response = Response::new(ReceiverStream::new(stream));
     response.extensions_mut().insert(Finite);
     Ok(response)
+}
+
+/// Describes the member. Read the state afterwards, so that it includes at least the applied index.
+pub fn snapshot_source(ctx: &Context) -> SnapshotSource {
+    let status = ctx.member.status();
+    let members = ctx.member.members().into_iter().map(|member| MemberEntry {
+        id: member.id,
+        name: member.name,
+        peer_urls: member.peer_urls,
+        client_urls: member.client_urls,
+        is_learner: member.is_learner,
+    });
+    SnapshotSource {
+        cluster_id: ctx.cluster_id(),
+        applied_index: status.applied_index,
+        term: status.term,
+        members: members.collect(),
+    }
 }
 
 /// Splits the output into pieces. The checksum after the database starts a new piece.

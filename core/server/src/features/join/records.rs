@@ -155,6 +155,20 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
     Ok(identity)
 }
 
+/// Returns the members' names and addresses, and the ids of the permanent identities and the reusable tokens.
+pub fn permanent_records(state: &State) -> (Vec<(String, Address)>, Vec<String>) {
+    let Records {
+        mut tokens,
+        mut identities,
+        ..
+    } = Records::of(state);
+    identities.retain(|_, it| it.stage == Stage::Joined && it.forget_after_secs.is_none());
+    tokens.retain(|_, it| it.max_uses.is_none());
+    let ids = identities.keys().chain(tokens.keys()).cloned().collect();
+    let member = |it: Identity| Some((it.name, it.address?));
+    (identities.into_values().filter_map(member).collect(), ids)
+}
+
 impl Records {
     pub fn of(state: &State) -> Records {
         Records {

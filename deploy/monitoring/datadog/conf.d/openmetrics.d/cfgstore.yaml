@@ -19,6 +19,8 @@ instances:
       - audit_omitted: audit.omitted
       - certificate_expiry_timestamp_seconds: certificate.expiry.timestamp
       - certificate_remaining_seconds: certificate.remaining
+      - backup_age_seconds: backup.age
+      - backup_problems: backup.problems
       - mirror_revision: mirror.revision
       - mirror_generation: mirror.generation
       - mirror_age_seconds: mirror.age

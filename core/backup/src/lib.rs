@@ -1,0 +1,86 @@
+//! The backups that `cfgstored` writes and `cfgctl` restores: their format, their names, and the local calls' messages.
+
+mod archive;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use chrono::{DateTime, NaiveDateTime};
+use serde::{Deserialize, Serialize};
+
+pub use archive::{Manifest, pack, unpack};
+
+/// Where `cfgctl` prepares a store in the data directory. The local call `restore` switches to it.
+pub const STAGED: &str = "staged/restore";
+/// Starts each warning about backups in a member's status.
+pub const WARNING_PREFIX: &str = "backups: ";
+const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+
+/// A file named `cfgstore-TIME-STORE-KIND.tar.gz`.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Backup {
+    /// Its path.
+    pub file: PathBuf,
+    /// In Unix milliseconds.
+    pub time_ms: i64,
+    /// The cluster id, in hexadecimal.
+    pub store: String,
+    /// Why it was taken.
+    pub kind: String,
+}
+
+/// The response of the local call `backups`.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Overview {
+    /// Of the store.
+    pub data_dir: PathBuf,
+    /// Of the backups.
+    pub backup_dir: PathBuf,
+    /// The newest backup of a store whose data is lost.
+    pub orphan: Option<PathBuf>,
+    /// Of the running member, or 0.
+    pub cluster_id: u64,
+    /// Of the running member, or 0.
+    pub revision: i64,
+    /// The voters' peer URLs, if this member has a leader.
+    pub voters: Vec<String>,
+}
+
+/// Returns the directory for backups that no setting has chosen.
+pub fn default_dir(data_dir: &Path) -> PathBuf {
+    let data_dir = std::path::absolute(data_dir).unwrap_or_default();
+    let name = data_dir.file_name().unwrap_or_default().display();
+    match data_dir == Path::new("/var/lib/cfgstore") {
+        true => "/var/backups/cfgstore".into(),
+        false => data_dir.with_file_name(format!("{name}-backups")),
+    }
+}
+
+/// Returns the name of a [`Backup`].
+pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
+    let time = DateTime::from_timestamp_millis(time_ms).unwrap_or_default();
+    format!("cfgstore-{}-{store}-{kind}.tar.gz", time.format(TIME_FORMAT))
+}
+
+/// Returns the backups in a directory, the newest first.
+pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
+    let parse = |file: PathBuf| {
+        let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
+        let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
+        let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;
+        Some(Backup {
+            time_ms: time.and_utc().timestamp_millis(),
+            store: parts.next()?.to_owned(),
+            kind: parts.next()?.to_owned(),
+            file,
+        })
+    };
+    if !dir.try_exists()? {
+        return Ok(Vec::new());
+    }
+    // Below /tmp, a stranger could have prepared the directory.
+    cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
+    let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| parse(entry.ok()?.path())));
+    backups.sort_by_key(|backup| -backup.time_ms);
+    Ok(backups)
+}

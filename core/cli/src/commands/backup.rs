@@ -1,0 +1,170 @@
+//! `cfgctl backup`. A restore prepares the new store here, so that it also works if the server cannot start.
+
+mod first_member;
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use cfgstore_backup::{Backup, Overview, STAGED, default_dir, list, unpack};
+use cfgstore_client::{Address, host::HostPaths};
+use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_replica::MemberConfig;
+use serde_json::json;
+
+use crate::arguments::{BackupCommand, BackupRestore, Connection};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::sys::host::Account;
+use crate::views::{local::LocalServer, restore::write_store};
+use crate::{clients, input, time};
+
+pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Output) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Restore(arguments) => restore(connection, arguments, out).await,
+        BackupCommand::Create => {
+            let server = LocalServer::connect(connection).await?;
+            let saved: serde_json::Value = server.call("backup", &json!({})).await?;
+            if saved["confirmed"] == false {
+                out.warn("warning: this member reaches no majority, so the backup may lack recent writes");
+            }
+            out.print(saved["file"].as_str().unwrap_or_default().to_owned(), saved)
+        }
+        BackupCommand::List => {
+            let dir = connect_as_owner(connection).await?.1.backup_dir;
+            let backups = list(&dir).map_err(failed(&dir))?;
+            if backups.is_empty() || out.is_json() {
+                let text = format!("{} has no backups.", dir.display());
+                return out.print(text, json!({ "backups": backups }));
+            }
+            let row = |it: &Backup| [time::utc(it.time_ms), it.file.display().to_string()];
+            Ok(out.table("", backups.iter().map(row))?)
+        }
+    }
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::invalid(format!("cannot use {}: {error}", path.display()))
+}
+
+/// Returns no server if none runs. Root becomes the store's user, whose files and links it must not touch as root.
+async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
+    let options = clients::options(connection, false)?;
+    let server = LocalServer::connect(connection).await;
+    let paths = match (&options.address, &connection.data_dir) {
+        (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
+        _ => options.host_paths(),
+    };
+    let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
+    let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
+    if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
+        let account = Account::with_id(owner);
+        account.assume().map_err(failed(paths.data_dir()))?;
+    }
+    let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
+    let overview = match &server {
+        Ok(server) => server.call("backups", &json!({})).await?,
+        Err(_) if is_local && File::open(paths.lock()).is_ok() => Overview {
+            data_dir: paths.data_dir().to_owned(),
+            backup_dir: default_dir(paths.data_dir()),
+            ..Overview::default()
+        },
+        Err(_) => return server.map(|_| Default::default()),
+    };
+    Ok((server.ok(), overview))
+}
+
+fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
+    let file = File::open(path).map_err(failed(path))?;
+    match cfgstore_os::try_lock(&file) {
+        Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
+        _ => Ok(file),
+    }
+}
+
+/// A fixed step would repeat fencing tokens when a backup is restored twice. So the revision follows the clock, at 100
+/// for each millisecond since 2025, and takes the step of --force-new-cluster only if the clock is behind.
+fn next_revision(known: i64) -> i64 {
+    let of_clock = (time::now() - 1_735_689_600_000) * 100;
+    if of_clock > known {
+        of_clock
+    } else {
+        known.saturating_add(1_000_000_000)
+    }
+}
+
+fn newest(present: &Overview) -> Result<PathBuf, Failure> {
+    let dir = &present.backup_dir;
+    let newest = list(dir).map_err(failed(dir))?.into_iter().next();
+    let file = present.orphan.clone().or(newest.map(|it| it.file));
+    file.ok_or_else(|| Failure::invalid(format!("{} has no backups; name a file", dir.display())))
+}
+
+async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
+    // Perhaps only root can read the file. A link is followed later, with the rights of the store's user.
+    let mut no_link = File::options();
+    no_link.read(true).custom_flags(libc::O_NOFOLLOW);
+    let opened = wish.file.as_ref().and_then(|path| no_link.open(path).ok());
+    let (server, present) = connect_as_owner(connection).await?;
+    let path = wish.file.clone().map_or_else(|| newest(&present), Ok)?;
+    let file = opened.map_or_else(|| File::open(&path).map_err(failed(&path)), Ok)?;
+
+    let staged = present.data_dir.join(STAGED);
+    let (parent, snapshot) = (staged.with_file_name(""), staged.join("snapshot.db"));
+    cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
+    let turn = lock(&parent, "another restore is in progress")?;
+    let _ = fs::remove_dir_all(&staged);
+    let _cleanup = Cleanup(&staged);
+    let extracted = fs::create_dir(&staged).and_then(|()| File::create(&snapshot));
+    let manifest = unpack(file, Some(&extracted.map_err(failed(&staged))?)).map_err(|error| {
+        failed(&path)(error).with_hint("try another backup; a snapshot needs `cfgctl snapshot restore`")
+    })?;
+    let mut loaded = SnapshotFile::open(&snapshot, false)?.load()?;
+    fs::remove_file(&snapshot).map_err(failed(&snapshot))?;
+    let revision = next_revision(loaded.store.revision().max(present.revision));
+    let bump = revision.abs_diff(loaded.store.revision());
+    write_store(&mut loaded, bump, &MemberConfig::new(&staged))?;
+    let member = first_member::prepare(&manifest, loaded.source.cluster_id, &present, wish.placement).await?;
+
+    let backup = format!("the backup of {}", time::utc(manifest.time_ms));
+    // Only a store that nobody has written to is at revision 1.
+    if !wish.yes && present.revision != 1 {
+        let effect = format!("this replaces all keys of this host with {backup}");
+        if !input::is_interactive() {
+            return Err(Failure::invalid(format!("{effect}; add --yes to confirm")));
+        }
+        output.warn(&format!("warning: {effect}"));
+        input::confirm()?;
+    }
+    let dir = present.data_dir.display();
+    let mut text = format!("Restored {backup}. The previous store is kept in {dir}/set-aside.");
+    if let Some(server) = &server {
+        server.switch("restore", &json!({})).await?;
+    } else {
+        let hung = "the server runs but does not answer; stop it, and repeat the command";
+        let _stopped = lock(&HostPaths::new(&present.data_dir).lock(), hung)?;
+        // The server switches to this folder when it starts. An earlier restore may still be waiting there.
+        let _ = fs::remove_dir_all(parent.join("ready"));
+        let committed = fs::rename(&staged, parent.join("ready")).and_then(|()| turn.sync_all());
+        committed.map_err(failed(&parent))?;
+        text.push_str("\nThis takes effect when the server starts: `systemctl start cfgstored`.");
+    }
+    if let Some(member) = &member {
+        text.push_str(&format!(
+            "\nThis host is the cluster's only member, {member}. Add the others with `cfgctl token create member` and \
+             `cfgctl join`.\nStart and join old members one at a time, or they revive the old cluster."
+        ));
+    }
+    let json = json!({ "file": path.to_string_lossy(), "revision": revision, "serving": server.is_some() });
+    output.print(text, json)
+}
+
+/// Removes the staged store unless it was committed.
+struct Cleanup<'a>(&'a Path);
+
+impl Drop for Cleanup<'_> {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(self.0);
+    }
+}

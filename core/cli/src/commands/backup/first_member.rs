@@ -1,0 +1,103 @@
+//! Gives a restored store the identity of its cluster's first member.
+
+use std::net::TcpListener;
+
+use cfgstore_backup::{Manifest, Overview, STAGED};
+use cfgstore_client::ErrorKind;
+use cfgstore_join::{Address, Folder, Keychain, Node, enroll};
+use tokio::task::JoinSet;
+
+use crate::arguments::Placement;
+use crate::failure::Failure;
+
+/// Returns the member's name and address as text, or `None` for a single host.
+pub async fn prepare(
+    backup: &Manifest,
+    cluster_id: u64,
+    present: &Overview,
+    wish: Placement,
+) -> Result<Option<String>, Failure> {
+    if backup.is_manual_cluster {
+        let text = "this cluster was set up with flags; extract snapshot.db with `tar -xf`, and run \
+                    `cfgctl snapshot restore` for each member";
+        return Err(Failure::invalid(text.to_owned()));
+    }
+    let own = Folder::of_host(&present.data_dir);
+    let node = own.node().unwrap_or_default();
+    let saved = backup.keychain.as_ref();
+    let saved_ca = saved.and_then(|it| it.authorities.certificates().next());
+    let is_newer = |own: &Keychain| match saved_ca {
+        Some(saved) => own.authorities.certificates().any(|it| it == saved),
+        // The backup is from before `cluster create`.
+        None => cluster_id == present.cluster_id,
+    };
+    let Some(keychain) = own.keychain().ok().filter(is_newer).or(backup.keychain.clone()) else {
+        if wish.member_address().is_some() {
+            let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
+            return Err(Failure::invalid(text.to_owned()));
+        }
+        return check_majority(&own, backup, &node, present).await.map(|()| None);
+    };
+    let (name, address) = place(backup, &node, wish)?;
+    let staged = Folder::of_host(&present.data_dir.join(STAGED));
+    staged.found(&name, address.clone(), &keychain)?;
+    check_majority(&staged, backup, &node, present).await?;
+    Ok(Some(format!("{name} at {}", address.endpoint())))
+}
+
+/// Completes the options from the member that this machine is or replaces.
+fn place(backup: &Manifest, node: &Node, wish: Placement) -> Result<(String, Address), Failure> {
+    let given = wish.member_address().filter(|it| !it.host.is_empty());
+    let own = node.address.clone().map(|address| (node.name.clone(), address));
+    let is_here = |at: &Address| match &given {
+        Some(given) => given.host == at.host,
+        None => node.address.as_ref() == Some(at) || TcpListener::bind((&*at.host, 0)).is_ok(),
+    };
+    let here = own.iter().chain(&backup.members).filter(|(_, at)| is_here(at));
+    let (port, name) = (wish.port, wish.name.as_ref());
+    let best = here.min_by_key(|(it, at)| (port != Some(at.client_port), name != Some(it)));
+    let Some((name, mut address)) = best.cloned().or(wish.name.clone().zip(given)) else {
+        let known = Vec::from_iter(backup.members.iter().map(|(_, at)| &*at.host)).join(", ");
+        return Err(Failure::invalid(format!(
+            "hosts look for the cluster at {known}; give this machine one of these addresses, or behind NAT pass it as \
+             --address. Any other --address needs --name, and hosts will not find it"
+        )));
+    };
+    address.client_port = wish.port.unwrap_or(address.client_port);
+    address.peer_port = wish.peer_port.unwrap_or(address.peer_port);
+    Ok((wish.name.unwrap_or(name), address))
+}
+
+/// Fails if the other members would go on without this one. Only a member with a majority says whether it knows a key.
+async fn check_majority(
+    key: &Folder,
+    backup: &Manifest,
+    node: &Node,
+    present: &Overview,
+) -> Result<(), Failure> {
+    let (mut asked, mut calls) = (Vec::from_iter(&node.address), JoinSet::new());
+    for other in node.members.iter().chain(backup.members.iter().map(|(_, at)| at)) {
+        if !asked.contains(&other) {
+            asked.push(other);
+            let (key, other) = (key.clone(), other.clone());
+            calls.spawn(async move {
+                let error = enroll::check(&key, &[other.endpoint()]).await.err();
+                let has_answered = error.is_none_or(|it| it.kind == ErrorKind::NotFound);
+                has_answered.then_some(other)
+            });
+        }
+    }
+    let working = Vec::from_iter(calls.join_all().await.into_iter().flatten());
+    // The members of this host's own cluster may owe their majority to it.
+    let voters = &present.voters;
+    let votes = working.iter().filter(|it| voters.contains(&it.peer_url()));
+    let is_independent = |it| voters.is_empty() || !node.members.contains(it);
+    if votes.count() > voters.len() / 2 || working.iter().any(is_independent) {
+        return Err(Failure::invalid(format!(
+            "the cluster still has a majority at {}, so a restore would split it. To replace one member, use \
+             `cfgctl cluster remove` and `cfgctl join`. To return to the backup, stop the other members first",
+            Vec::from_iter(working.iter().map(Address::endpoint)).join(", ")
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! Writes, verifies and rotates one member's backups. Everything here blocks.
+
+use std::fs::{self, File};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cfgstore_backup::{Backup, Manifest, file_name, list, pack, unpack};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotFile};
+use cfgstore_join::Folder;
+use cfgstore_os::{StagedFile, now_unix_ms};
+use cfgstore_server::{Context, permanent_records, snapshot_source};
+use cfgstore_store::State;
+
+/// Stays free for the store's log.
+const RESERVE_BYTES: u64 = 256 << 20;
+
+#[derive(Clone)]
+pub(super) struct Files {
+    pub ctx: Arc<Context>,
+    pub dir: PathBuf,
+    pub keep: usize,
+}
+
+impl Files {
+    fn store(&self) -> String {
+        format!("{:x}", self.ctx.member.cluster_id())
+    }
+
+    /// Returns this store's backups, the newest first. Those dated in the future must not displace new ones.
+    pub fn own(&self) -> io::Result<Vec<Backup>> {
+        let mut backups = list(&self.dir)?;
+        backups.retain(|it| it.store == self.store() && it.time_ms <= now_unix_ms() as i64);
+        Ok(backups)
+    }
+
+    /// Returns the newest backup of another store, unless a join or a restore has replaced that on purpose.
+    pub fn orphan(&self) -> Option<Backup> {
+        let (member, node) = (&self.ctx.member, self.ctx.config.node.as_ref());
+        let has_joined = node.is_some_and(|node| node.former_store != 0 || node.members.len() > 1);
+        let is_new = !has_joined && member.state().ancestors().is_empty();
+        let mut backups = list(&self.dir).ok()?.into_iter();
+        backups.find(|it| is_new && it.store != self.store())
+    }
+
+    pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
+        let (config, mut manifest) = (&self.ctx.config, Manifest::default());
+        manifest.time_ms = now_unix_ms() as i64;
+        manifest.is_manual_cluster = config.node.is_none() && !config.peer_urls.is_empty();
+        if let Some(node) = &config.node {
+            let keychain = Folder::of_host(&config.data_dir).keychain();
+            let keychain = keychain.map_err(io::Error::other)?;
+            let (mut members, ids) = permanent_records(state);
+            members.sort_by_key(|(name, _)| *name != node.name);
+            let hasher = BuildHasherDefault::<DefaultHasher>::new();
+            manifest.membership_hash = hasher.hash_one((ids, keychain.authorities.newest()));
+            (manifest.keychain, manifest.members) = (Some(keychain), members);
+        }
+        Ok(manifest)
+    }
+
+    /// Older backups of the kind are deleted only after the new one has been read back.
+    pub fn write(&self, kind: &str) -> io::Result<PathBuf> {
+        cfgstore_os::create_dirs(&self.dir, 0o700)?;
+        let data_dir = self.ctx.config.data_dir.canonicalize()?;
+        if self.dir.canonicalize()?.starts_with(data_dir) {
+            return Err(io::Error::other("it is inside the data directory"));
+        }
+        let dir = File::open(&self.dir)?;
+        // A backup may outlast the server that began it. Some network file systems cannot lock or sync a directory.
+        let _ = rustix::fs::flock(&dir, rustix::fs::FlockOperation::LockExclusive);
+        let stage = |name| StagedFile::with_suffix(&self.dir.join(name), ".part", 0o600);
+        let (older, part, extracted) = (self.own()?, stage(".backup")?, stage(".snapshot")?);
+        let (source, state) = (snapshot_source(&self.ctx), self.ctx.member.state());
+        let manifest = self.manifest(&state)?;
+        if manifest.keychain.is_some() && manifest.members.is_empty() {
+            return Err(io::Error::other("this member has not received the data yet"));
+        }
+        let snapshot = EtcdSnapshot::new(State::clone(&state), source);
+        // For the archive, the extracted copy, and a snapshot of the store's own.
+        let needed = 3 * snapshot.database_bytes() + RESERVE_BYTES;
+        if cfgstore_os::free_bytes(&rustix::fs::fstatvfs(&dir)?).is_some_and(|free| free < needed) {
+            return Err(io::Error::other(format!("{} MiB must be free", needed >> 20)));
+        }
+        pack(&part.file, &manifest, &snapshot)?;
+        part.file.sync_all()?;
+        unpack(File::open(part.temporary_path())?, Some(&extracted.file))?;
+        let verified = SnapshotFile::open(extracted.temporary_path(), false).and_then(|it| it.status());
+        verified.map_err(io::Error::other)?;
+        let file = self.dir.join(file_name(manifest.time_ms, &self.store(), kind));
+        fs::rename(part.temporary_path(), &file)?;
+        let _ = dir.sync_all();
+        for old in older.iter().filter(|it| it.kind == kind).skip(self.keep - 1) {
+            fs::remove_file(&old.file)?;
+        }
+        tracing::info!(target: super::LOG, file = %file.display(), "saved a backup");
+        Ok(file)
+    }
+}
