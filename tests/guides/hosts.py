@@ -4,6 +4,7 @@ import select
 import subprocess
 import tempfile
 from collections.abc import Iterable
+from dataclasses import dataclass
 from pathlib import Path
 
 from guides.pages import ROOT, Failed, matches
@@ -76,7 +77,8 @@ class Hosts(Shell):
 
     def _start(self, address: str) -> int:
         script, directory = self.scratch / "source/guides/host.sh", self.scratch / "hosts" / address
-        host = subprocess.Popen(["unshare", "--mount", "--net", "bash", script, directory], stdout=subprocess.PIPE)
+        command = ["unshare", "--mount", "--net", "--uts", "bash", script, directory]
+        host = subprocess.Popen(command, stdout=subprocess.PIPE)
         if not host.stdout.readline():
             raise Failed(f"the host {address} did not start")
         system(
@@ -97,3 +99,17 @@ class Hosts(Shell):
             for address in self.pids
             for log in self.path(address, "/run/units").glob("*.log")
         )
+
+
+@dataclass
+class Host:
+    """One of the hosts, with the methods of a machine of tests/packages."""
+
+    hosts: Hosts
+    name: str
+
+    def run(self, commands: str, expected: str | None = None) -> str:
+        return self.hosts.run(commands, expected, on=self.name)
+
+    def path(self, path: str) -> Path:
+        return self.hosts.path(HOSTS[self.name], path)

@@ -1,7 +1,9 @@
 """Reads the commands of a page of the documentation."""
 
+import itertools
 import re
 import textwrap
+from typing import NamedTuple
 
 from harness import ROOT
 
@@ -19,6 +21,28 @@ def blocks(page: str) -> list[tuple[str, str, str]]:
         heading = title or heading
         if not title:
             found.append((heading, language, fenced or textwrap.dedent(indented)))
+    return found
+
+
+class Step(NamedTuple):
+    """An sh block for root, the hosts that its first line names, and the text block that follows it."""
+
+    heading: str
+    hosts: list[str]
+    commands: str
+    output: str | None
+
+
+def steps(page: str) -> list[Step]:
+    found = []
+    for (heading, language, text), (_, next_language, next_text) in itertools.pairwise([*blocks(page), ("", "", "")]):
+        if language == "sh":
+            names = re.match("# on (.*)", text)
+            hosts = re.split(", | and ", names[1]) if names else []
+            commands = re.sub(r"^(# on .*\n|sudo )", "", text, flags=re.MULTILINE)
+            found.append(Step(heading, hosts, commands, next_text if next_language == "text" else None))
+        elif language != "text":
+            raise Failed(f"a block below {heading!r} is neither sh nor text, so it would not be tested")
     return found
 
 

@@ -4,4 +4,4 @@
 set -eu
 pid=$(cat "/run/hosts/${1#root@}/pid")
 shift
-cat | nsenter --target "$pid" --mount --net env -i -C /root HOME=/root PATH=/usr/sbin:/usr/bin bash -c "$*"
+cat | nsenter --target "$pid" --mount --net --uts env -i -C /root HOME=/root PATH=/usr/sbin:/usr/bin bash -c "$*"

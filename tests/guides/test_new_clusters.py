@@ -1,25 +1,16 @@
-"""Starts a cluster as docs/cluster.md says, and with the commands of compose.yaml. A host is a container."""
+"""Starts a cluster as docs/manual-cluster.md says, and with the commands of compose.yaml. A host is a container."""
 
-import functools
 import shlex
 
 import pytest
 import yaml  # Debian's python3-yaml
 from guides.hosts import Hosts
-from guides.pages import ROOT, blocks, section
+from guides.pages import ROOT, section
 
 # Each test has a class, and so a network of its own.
 pytestmark = pytest.mark.isolated
 MEMBERS = "a", "b", "c"
 REFUSED = """retry sh -c "cfgctl get greeting 2>&1 | grep 'cfgctl auth init'" """
-# What the page says in words under "Return to the single host".
-RETURN = """
-    systemctl stop cfgstored; systemctl stop cfgstore-agent
-    rm /etc/cfgstore/{member.env,agent.env,client.conf}
-    sed -i '/^cfgstore\\./d' /etc/php/8.2/mods-available/cfgstore.ini
-    mv /var/lib/cfgstore{,.member}; mv /var/lib/cfgstore{.single,}; systemctl start cfgstored
-    runuser -u www-data -- php -d cfgstore.timeout=60 -r 'echo cfgstore_get("/shop/old");'
-"""
 
 
 @pytest.fixture
@@ -36,8 +27,9 @@ def start(hosts: Hosts, member: str, commands: str) -> None:
 
 class TestPage:
     def test_page(self, hosts: Hosts) -> None:
-        write, run, init = section("docs/cluster.md", "Start three members")
-        hosts.run(f"cd; {write}")
+        write = section("docs/manual-cluster.md", "Start three members")[0]
+        run, init = section("docs/manual-cluster.md", "Without the packages")
+        hosts.run(f"cd; ({write})")
         for member in MEMBERS:
             hosts.run("mkdir -p /etc/cfgstore/tls", on=member)
             hosts.run(f"send_tls {member} root {member}.env {{.,peer}}/{{ca.crt,{member}.crt,{member}.key}}")
@@ -45,43 +37,9 @@ class TestPage:
         hosts.run(f"(. tls/cfgctl.sh; {REFUSED})")
         hosts.run(init, on="b")
         hosts.run("cfgctl --timeout 60 put greeting 1")
-        hosts.run(section("docs/cluster.md", "Move a host")[0])
+        hosts.run(section("docs/manual-cluster.md", "Move a host")[0])
         hosts.run(". tls/cfgctl.sh; cfgctl --timeout 60 get greeting", "1")
         hosts.run("cfgctl --timeout 60 doctor | grep -e 'member a answers' -e --secure", "ok … member a answers …")
-
-
-def add_a_second_host(world, *, edits=()) -> None:
-    """Follows the numbered steps. `edits` are the replacements that the page asks for without a third machine."""
-    hosts = Hosts(world, MEMBERS)
-    for member in MEMBERS:
-        hosts.run(f"apt install -y {hosts.scratch}/source/dist/*.deb; systemctl restart php8.2-fpm", on=member)
-    # The administrator may work on `a`, so the steps must not confuse their own files with those of that host.
-    for host in None, "a":
-        hosts.run(f"mkdir -p {hosts.scratch}/home; mount --bind {hosts.scratch}/home /root", on=host)
-    hosts.run("cd; ssh root@a cfgctl --timeout 60 put /shop/old 7")
-    hosts.run("""cfgctl schema bind /shop/old - <<<'{"type": "integer"}'""", on="a")
-    *steps, check, output = (text for heading, _, text in blocks("docs/cluster.md") if heading[0].isdigit())
-    # The remedy for lost settings repeats the last step.
-    for step in [*steps, steps[-1]]:
-        hosts.run(functools.reduce(lambda text, pair: text.replace(*pair), edits, step))
-    # The check counts the hosts, and an agent reports a moment after its start.
-    hosts.run("retry sh -c 'cfgctl hosts | grep -c current | grep -x 2'")
-    hosts.run(check, output)
-    hosts.run("""runuser -u www-data php <<<'<?php echo cfgstore_get("/shop/old");'""", "7", on="b")
-    hosts.run("cfgctl history /shop/old | grep -c ^revision; cfgctl put /shop/old true 2>&1 | grep -c schema", "1\n1")
-    hosts.run(RETURN, "7", on="a")
-
-
-class TestSecondHost:
-    def test_three_members(self, world) -> None:
-        add_a_second_host(world)
-
-
-class TestSecondHostOfTwo:
-    def test_one_member(self, world) -> None:
-        others = " --member b=10.0.0.2 --member c=10.0.0.3", ",https://10.0.0.2:2379,https://10.0.0.3:2379"
-        edits = [("in a b c", "in a"), *((text, "") for text in others)]
-        add_a_second_host(world, edits=edits)
 
 
 def compose(hosts: Hosts, *settings: str) -> None:

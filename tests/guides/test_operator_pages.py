@@ -1,15 +1,14 @@
-"""Follows the deployment guide on new hosts, and then the other pages for operators on the guide's cluster."""
+"""Follows the guide to a manual cluster on new hosts, and then the other pages for operators on that cluster."""
 
 import collections
-import re
 
 import pytest
 from guides.hosts import NAMES, Hosts
-from guides.pages import Failed, blocks, inline, section
+from guides.pages import Failed, inline, section, steps
 from harness import eventually, fpm
 
 pytestmark = pytest.mark.isolated
-GUIDE = "deploy/guide.md"
+GUIDE = "docs/manual-cluster.md"
 MEMBERS = A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 SPARE, WEB1, WEB2, SINGLE = "10.0.0.4", "10.0.0.11", "10.0.0.12", "10.0.0.13"
 READ = '<?php echo (new Cfgstore\\Client())->get("/shop/currency");'
@@ -39,9 +38,7 @@ BEFORE = {
     ("Start three members", 2): """retry sh -c "cfgctl get /shop/currency 2>&1 | grep 'cfgctl auth init'" """,
     ("Connect PHP", 0): "cfgctl --cert ~/tls/shop.crt --key ~/tls/shop.key get other 2>&1 | grep 'permission denied'",
     ("Renew certificates", 1): 'warnings=$(/etc/cron.daily/cfgstore-warnings); [ -z "$warnings" ]',
-    ("Upgrade", 0): 'pid=$(ssh root@c cat /run/units/cfgstored.pid)',
     ("Replace a failed member", 0): """
-        [ ! -e "/proc/$pid" ]
         ssh root@c 'systemctl disable --now cfgstored && rm -r /var/lib/cfgstore'
         retry cfgctl put while-c-is-away 1""",
     ("Recover from a wiped disk", 0): f"""
@@ -49,25 +46,29 @@ BEFORE = {
         serving "$D"
         ssh root@d 'systemctl stop cfgstored && rm -r /var/lib/cfgstore && systemctl start cfgstored'
         retry ssh root@d "journalctl -u cfgstored -o cat | grep '{inline(GUIDE, "has already been")}'" """,
-    ("Grow and shrink a cluster", 0): 'serving "$D"; cfgctl --endpoints "https://$D:2379" get while-c-is-away',
-    ("Grow and shrink a cluster", 1): loop_for("c") + 'serving "$C"',
 }
+# The page gives these steps in prose. The repaired machine of c returns, and d leaves.
+GROW_AND_SHRINK = f"""
+    serving "$D"; cfgctl --endpoints "https://$D:2379" get while-c-is-away
+    cfgctl member add c --peer-urls=https://10.0.0.3:2380 | grep ^ETCD_ >>~/tls/c.env
+    {loop_for("c")}
+    serving "$C"
+    cfgctl member remove "$(cfgctl member list | grep ', d,' | cut -d, -f1)"
+    ssh root@d 'systemctl disable --now cfgstored && rm -r /var/lib/cfgstore'"""
 
 
 def guide(hosts: Hosts) -> None:
-    """Runs every sh block, on the hosts that its first line names. A text block is the output of the one before."""
-    found, before, counts = blocks(GUIDE), dict(BEFORE), collections.Counter()
-    for (heading, language, text), (_, next_language, next_text) in zip(found, [*found[1:], ("", "", "")], strict=True):
-        if language == "text":
-            continue
-        if language != "sh":
-            raise Failed(f"a block below {heading!r} is neither sh nor text, so it would not be tested")
+    """Runs every block before the rare cases, which test_new_clusters.py follows."""
+    before, counts = dict(BEFORE), collections.Counter()
+    for heading, names, text, output in steps(GUIDE):
+        if heading == "Without the packages":
+            break
         if commands := before.pop((heading, counts[heading]), None):
             hosts.run(commands)
         counts[heading] += 1
-        names = re.match("# on (.*)", text)
-        for host in re.split(", | and ", names[1]) if names else [None]:
-            hosts.run(text, next_text if next_language == "text" else None, on=host)
+        for host in names or [None]:
+            hosts.run(text, output, on=host)
+    hosts.run(GROW_AND_SHRINK)
     if before:
         raise Failed(f"the guide lacks the blocks {list(before)}")
     hosts.run('serving "$A" "$B" "$C"; cfgctl member list | wc -l', "3")

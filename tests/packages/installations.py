@@ -1,5 +1,6 @@
 """Each function installs artefacts on a new machine, and returns a line for the report."""
 
+import contextlib
 import functools
 import subprocess
 import tempfile
@@ -7,9 +8,11 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from guides import second_host
+from guides.hosts import HOSTS
 from guides.pages import ROOT, Failed, section
 from packages import usage
-from packages.machine import Machine
+from packages.machine import Machine, connect
 from packages.usage import CLIENT, DATABASE
 
 SERVER_PID = "pgrep -xf '.*cfgstored --data-dir /var/lib/cfgstore'"
@@ -170,6 +173,28 @@ def systemd(artefacts: Artefacts) -> str:
             zsh/vendor-completions/_cfgctl doc/cfgstore/{guide.md,html/index.html,examples/{member,agent}.env}""")
         machine.run("ls /etc/cfgstore; systemctl is-enabled cfgstore-agent || true", "client.conf\ndisabled")
         return f"{timing}; {life_cycle(artefacts, machine)}"
+
+
+def cluster(artefacts: Artefacts) -> str:
+    """Four machines become a cluster under traffic, and return to it after a power failure."""
+    with contextlib.ExitStack() as stack:
+        machines = {name: stack.enter_context(artefacts.machine(systemd=True)) for name in second_host.NAMES}
+        addresses = {HOSTS[name]: machine for name, machine in machines.items()}
+        connect(addresses)
+        for name, machine in machines.items():
+            machine.run(f"hostname {name}")
+            artefacts.install(machine, "/packages/cfgstore_*.deb /packages/php8.2-cfgstore_*.deb php8.2-fpm")
+        report = second_host.add_a_second_host(machines)
+        for machine in machines.values():
+            machine.run("systemctl show -P NRestarts cfgstored", "0")
+            machine.power_off()
+        for machine in machines.values():
+            machine.boot(systemd=True)
+        connect(addresses)
+        machines["web1"].wait("cfgctl put /shop/limit 8")
+        for machine in machines.values():
+            second_host.wait_for(machine, "read", "8")
+        return report
 
 
 def autostart(artefacts: Artefacts) -> str:
@@ -420,5 +445,5 @@ def destdir(build: Path) -> str:
     return "pkg-config and CMake find a moved tree"
 
 
-FULL = [systemd, autostart, image, policy, by_hand, rules, undisturbed]
+FULL = [systemd, cluster, autostart, image, policy, by_hand, rules, undisturbed]
 FULL += [debian_13, archive, wheel, rpm, messages, symbols, lintian]

@@ -174,3 +174,18 @@ class Machine:
             eventually(lambda: self.attempt(commands)[0] == 0)
         except AssertionError:
             self.run(commands)
+
+
+def connect(machines: dict[str, Machine]) -> None:
+    """Gives each machine its address, on a network of their own. The bridge is in the first machine."""
+    hub = next(iter(machines.values()))
+
+    def ip(machine: Machine, *commands: str) -> None:
+        run("nsenter", f"--target={machine.pid}", "--net", "ip", "-batch", "-", stdin="\n".join(commands))
+
+    ip(hub, "link add hub up type bridge")
+    for address, machine in machines.items():
+        device = "hub" if machine is hub else "eth0"
+        if machine is not hub:
+            ip(hub, f"link add to{machine.pid} up master hub type veth peer name eth0 netns {machine.pid}")
+        ip(machine, f"address add {address}/24 dev {device}", f"link set {device} up")

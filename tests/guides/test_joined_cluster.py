@@ -1,0 +1,75 @@
+"""Follows "Add a second host" with the packages' scripts, and then the deployment guide on that cluster."""
+
+import pytest
+from guides.hosts import Host, Hosts
+from guides.pages import steps
+from guides.second_host import NAMES, PAGE, TOKEN, add_a_second_host, wait_for
+from harness import World, eventually
+
+pytestmark = pytest.mark.isolated
+
+
+def follow_guide(hosts: Hosts) -> None:
+    remaining, web1, web2 = steps("deploy/guide.md"), Host(hosts, "web1"), Host(hosts, "web2")
+
+    def follow(heading: str, typed: str = "") -> None:
+        assert remaining[0].heading == heading
+        token = ""
+        while remaining and remaining[0].heading == heading:
+            step = remaining.pop(0)
+            for name in step.hosts:
+                printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=name, typed=typed)
+                token = "".join(TOKEN.findall(printed))
+
+    follow("Add a host")
+    wait_for(web2, "read", "7")
+    web2.run("cfgctl put /other 1 2>/dev/null || echo $?", "5")
+    follow("Remove a host")
+    wait_for(web2, "read", "Cfgstore\\Exception\\AccessDeniedException")
+
+    certificate = "cfgctl tls init --member web=a; install -o cfgstore tls/web.* /etc/cfgstore/"
+    hosts.run(certificate, on="a")
+    follow("Serve the console", typed="secret\n")
+    hosts.run("retry ssh root@a curl -sS --cacert tls/ca.crt https://a:2390/")
+    follow("Upgrade")
+
+    hosts.run("systemctl stop cfgstored", on="c")
+    follow("Replace a failed member")
+    eventually(lambda: hosts.run("cfgctl member list", on="d").count(", false") == 3, "three voters", pause=0.5)
+    follow("Rotate the CA")
+
+    for name in "b", "d":
+        hosts.run("systemctl stop cfgstored; rm -r /var/lib/cfgstore", on=name)
+    follow("Recover from a disaster")
+    hosts.run("cfgctl --timeout 60 put /shop/limit 8", on="a")
+    wait_for(web1, "read", "8")
+    eventually(lambda: "host:b" not in hosts.run("cfgctl user list", on="a"), "the lost members to be forgotten")
+    assert not remaining
+
+
+def join_with_own_keys(hosts: Hosts) -> None:
+    """`b` has lost its data directory, and so starts a store of its own."""
+    hosts.run("systemctl start cfgstored; cfgctl --timeout 60 put /blog/title 1", on="b")
+    (token,) = TOKEN.findall(hosts.run("cfgctl token create member", on="a"))
+    (step,) = (step for step in steps(PAGE) if step.heading == "A host with keys of its own")
+    hosts.run(step.commands.replace("TOKEN", token), on="b")
+    wait_for(Host(hosts, "b"), "read", "8")
+
+
+def use_etcdctl(hosts: Hosts) -> None:
+    etcdctl = "runuser -u www-data -- etcdctl --endpoints unix:///var/lib/cfgstore/cfgstore.sock"
+    hosts.run(f"{etcdctl} get /blog/title --print-value-only", "1", on="web1")
+    etcdctl = "etcdctl --endpoints https://10.0.0.1:2379 --cacert /var/lib/cfgstore/cluster/ca.crt --user admin:secret"
+    hosts.run(f"{etcdctl} --dial-timeout 60s --command-timeout 60s get /blog/title --print-value-only", "1", on="b")
+
+
+def test_pages(world: World) -> None:
+    names = *NAMES, "d", "web2"
+    hosts = Hosts(world, names)
+    for name in names:
+        install = f"ln -s {hosts.scratch}/source/dist .; apt install -y dist/*.deb; systemctl start php8.2-fpm"
+        hosts.run(f"hostname {name}; {install}", on=name)
+    print(add_a_second_host({name: Host(hosts, name) for name in NAMES}))
+    follow_guide(hosts)
+    join_with_own_keys(hosts)
+    use_etcdctl(hosts)
