@@ -107,7 +107,7 @@ pub enum BootstrapError {
     #[error(
         "member {member_id:016x} ({name:?}) has already been bootstrapped, but its data directory is empty. It must not come \
          back under its old id, since it could vote twice: remove it with `cfgctl member remove {member_id:016x}`, add it \
-         again with `cfgctl member add`, and start it with the initial cluster state `existing` (see the deploy guide)"
+         again with `cfgctl member add`, and start it with the initial cluster state `existing` (see docs/manual-cluster.md)"
     )]
     AlreadyBootstrapped {
         /// Member id.

@@ -14,7 +14,7 @@ const START_MEMBERS: &str =
 const INIT_AUTH: &str =
     "run it there as root and without --endpoints, and then add the users of your programs";
 const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
-    existing cluster\" in docs/cluster.md";
+    existing cluster\" in docs/manual-cluster.md";
 
 /// Returns the id of the cluster if it answers.
 pub async fn examine(program: &str, store: &str, mut options: Options, report: &mut Report) -> Option<u64> {
