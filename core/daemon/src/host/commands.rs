@@ -251,7 +251,7 @@ pub(super) async fn join(
         None if present.keys > 0 => {
             return Err(refused(format!(
                 "this host's store has keys of its own ({}). To join without them, run `cfgctl join` with --set-aside. To copy \
-                 them into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db` after",
+                 them into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after",
                 present.keys
             )));
         }
