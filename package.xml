@@ -32,6 +32,9 @@
    <file name="LICENSE-MIT" role="src"/>
    <file name="bindings/python/Cargo.toml" role="src"/>
    <file name="bindings/python/src/lib.rs" role="src"/>
+   <file name="core/backup/Cargo.toml" role="src"/>
+   <file name="core/backup/src/archive.rs" role="src"/>
+   <file name="core/backup/src/lib.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
    <file name="core/cli/src/arguments/backup.rs" role="src"/>
@@ -43,6 +46,7 @@
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
    <file name="core/cli/src/arguments/flags.rs" role="src"/>
    <file name="core/cli/src/arguments/history.rs" role="src"/>
+   <file name="core/cli/src/arguments/join.rs" role="src"/>
    <file name="core/cli/src/arguments/keyring.rs" role="src"/>
    <file name="core/cli/src/arguments/keys.rs" role="src"/>
    <file name="core/cli/src/arguments/notify.rs" role="src"/>
@@ -59,6 +63,8 @@
    <file name="core/cli/src/arguments/wait.rs" role="src"/>
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
    <file name="core/cli/src/clients.rs" role="src"/>
+   <file name="core/cli/src/commands/backup.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/first_member.rs" role="src"/>
    <file name="core/cli/src/commands/browse.rs" role="src"/>
    <file name="core/cli/src/commands/browse/list.rs" role="src"/>
    <file name="core/cli/src/commands/browse/search.rs" role="src"/>
@@ -74,6 +80,7 @@
    <file name="core/cli/src/commands/change/text.rs" role="src"/>
    <file name="core/cli/src/commands/change/variables.rs" role="src"/>
    <file name="core/cli/src/commands/change_sets.rs" role="src"/>
+   <file name="core/cli/src/commands/cluster_status.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/external.rs" role="src"/>
@@ -106,6 +113,7 @@
    <file name="core/cli/src/commands/history/log.rs" role="src"/>
    <file name="core/cli/src/commands/history/retention.rs" role="src"/>
    <file name="core/cli/src/commands/hosts.rs" role="src"/>
+   <file name="core/cli/src/commands/join.rs" role="src"/>
    <file name="core/cli/src/commands/keyring.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/file.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
@@ -114,6 +122,7 @@
    <file name="core/cli/src/commands/keys/check.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
+   <file name="core/cli/src/commands/login.rs" role="src"/>
    <file name="core/cli/src/commands/migrate.rs" role="src"/>
    <file name="core/cli/src/commands/migrate/leases.rs" role="src"/>
    <file name="core/cli/src/commands/migrate/source.rs" role="src"/>
@@ -141,6 +150,7 @@
    <file name="core/cli/src/commands/stop.rs" role="src"/>
    <file name="core/cli/src/commands/tls.rs" role="src"/>
    <file name="core/cli/src/commands/tls/cluster.rs" role="src"/>
+   <file name="core/cli/src/commands/token.rs" role="src"/>
    <file name="core/cli/src/commands/ui.rs" role="src"/>
    <file name="core/cli/src/commands/ui/browser.rs" role="src"/>
    <file name="core/cli/src/commands/users.rs" role="src"/>
@@ -161,9 +171,12 @@
    <file name="core/cli/src/completion/script.zsh" role="src"/>
    <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
+   <file name="core/cli/src/contexts.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
+   <file name="core/cli/src/joined.rs" role="src"/>
+   <file name="core/cli/src/login.rs" role="src"/>
    <file name="core/cli/src/main.rs" role="src"/>
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/prefixes.rs" role="src"/>
@@ -186,10 +199,12 @@
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
+   <file name="core/cli/src/views/local.rs" role="src"/>
    <file name="core/cli/src/views/mistakes.rs" role="src"/>
    <file name="core/cli/src/views/mod.rs" role="src"/>
    <file name="core/cli/src/views/paths.rs" role="src"/>
    <file name="core/cli/src/views/proposal.rs" role="src"/>
+   <file name="core/cli/src/views/restore.rs" role="src"/>
    <file name="core/cli/src/views/rules.rs" role="src"/>
    <file name="core/cli/src/views/sealed.rs" role="src"/>
    <file name="core/cli/src/views/secrets.rs" role="src"/>
@@ -229,6 +244,7 @@
    <file name="core/client/src/calls/fleet/report.rs" role="src"/>
    <file name="core/client/src/calls/follow.rs" role="src"/>
    <file name="core/client/src/calls/history.rs" role="src"/>
+   <file name="core/client/src/calls/join.rs" role="src"/>
    <file name="core/client/src/calls/json_call.rs" role="src"/>
    <file name="core/client/src/calls/keys.rs" role="src"/>
    <file name="core/client/src/calls/leases.rs" role="src"/>
@@ -291,6 +307,7 @@
    <file name="core/client/src/settings/host.rs" role="src"/>
    <file name="core/client/src/settings/host/denial.rs" role="src"/>
    <file name="core/client/src/settings/host/process.rs" role="src"/>
+   <file name="core/client/src/settings/join_token.rs" role="src"/>
    <file name="core/client/src/settings/mod.rs" role="src"/>
    <file name="core/client/src/settings/options.rs" role="src"/>
    <file name="core/client/src/settings/requirement.rs" role="src"/>
@@ -408,7 +425,9 @@
    <file name="core/console/web/src/screens/cluster/alarms.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/chart.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/cluster.css" role="src"/>
+   <file name="core/console/web/src/screens/cluster/commands.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/fleet.ts" role="src"/>
+   <file name="core/console/web/src/screens/cluster/health.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/hosts.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/leases.tsx" role="src"/>
@@ -573,8 +592,11 @@
    <file name="core/consul/src/stream.rs" role="src"/>
    <file name="core/daemon/Cargo.toml" role="src"/>
    <file name="core/daemon/src/allocator.rs" role="src"/>
+   <file name="core/daemon/src/backups/files.rs" role="src"/>
+   <file name="core/daemon/src/backups/mod.rs" role="src"/>
    <file name="core/daemon/src/flags/agent.rs" role="src"/>
    <file name="core/daemon/src/flags/auth.rs" role="src"/>
+   <file name="core/daemon/src/flags/backups.rs" role="src"/>
    <file name="core/daemon/src/flags/discovery.rs" role="src"/>
    <file name="core/daemon/src/flags/etcd_only.rs" role="src"/>
    <file name="core/daemon/src/flags/limits.rs" role="src"/>
@@ -594,6 +616,12 @@
    <file name="core/daemon/src/hooks/mod.rs" role="src"/>
    <file name="core/daemon/src/hooks/position.rs" role="src"/>
    <file name="core/daemon/src/hooks/runs.rs" role="src"/>
+   <file name="core/daemon/src/host/automatic.rs" role="src"/>
+   <file name="core/daemon/src/host/commands.rs" role="src"/>
+   <file name="core/daemon/src/host/mod.rs" role="src"/>
+   <file name="core/daemon/src/host/running.rs" role="src"/>
+   <file name="core/daemon/src/host/settings.rs" role="src"/>
+   <file name="core/daemon/src/host/switch.rs" role="src"/>
    <file name="core/daemon/src/lib.rs" role="src"/>
    <file name="core/daemon/src/listeners/console.rs" role="src"/>
    <file name="core/daemon/src/listeners/consul.rs" role="src"/>
@@ -723,6 +751,14 @@
    <file name="core/http/src/client.rs" role="src"/>
    <file name="core/http/src/lib.rs" role="src"/>
    <file name="core/http/src/observe.rs" role="src"/>
+   <file name="core/join/Cargo.toml" role="src"/>
+   <file name="core/join/src/address.rs" role="src"/>
+   <file name="core/join/src/enroll.rs" role="src"/>
+   <file name="core/join/src/folder.rs" role="src"/>
+   <file name="core/join/src/keychain.rs" role="src"/>
+   <file name="core/join/src/lib.rs" role="src"/>
+   <file name="core/join/src/local.rs" role="src"/>
+   <file name="core/join/src/token.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/breaker.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
@@ -854,6 +890,7 @@
    <file name="core/proto/proto/cfgstore/v1/change_sets.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/join.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/releases.proto" role="src"/>
@@ -1093,6 +1130,7 @@
    <file name="core/server/src/convert/mod.rs" role="src"/>
    <file name="core/server/src/convert/request.rs" role="src"/>
    <file name="core/server/src/convert/response.rs" role="src"/>
+   <file name="core/server/src/data_dir.rs" role="src"/>
    <file name="core/server/src/discovery/caller.rs" role="src"/>
    <file name="core/server/src/discovery/calls.rs" role="src"/>
    <file name="core/server/src/discovery/mod.rs" role="src"/>
@@ -1120,6 +1158,12 @@
    <file name="core/server/src/features/hosts/roster.rs" role="src"/>
    <file name="core/server/src/features/hosts/table.rs" role="src"/>
    <file name="core/server/src/features/hosts/traffic.rs" role="src"/>
+   <file name="core/server/src/features/join/authority.rs" role="src"/>
+   <file name="core/server/src/features/join/enrollment.rs" role="src"/>
+   <file name="core/server/src/features/join/mod.rs" role="src"/>
+   <file name="core/server/src/features/join/nodes.rs" role="src"/>
+   <file name="core/server/src/features/join/records.rs" role="src"/>
+   <file name="core/server/src/features/join/tokens.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
    <file name="core/server/src/features/monitoring/etcd/member.rs" role="src"/>
@@ -1146,6 +1190,10 @@
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
+   <file name="core/server/src/features/status/hosts.rs" role="src"/>
+   <file name="core/server/src/features/status/members.rs" role="src"/>
+   <file name="core/server/src/features/status/mod.rs" role="src"/>
+   <file name="core/server/src/features/status/probe.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -1154,7 +1202,6 @@
    <file name="core/server/src/grpc/request.rs" role="src"/>
    <file name="core/server/src/grpc/response.rs" role="src"/>
    <file name="core/server/src/grpc/unread.rs" role="src"/>
-   <file name="core/server/src/host/data_dir.rs" role="src"/>
    <file name="core/server/src/host/guard.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>
    <file name="core/server/src/host/last_copy.rs" role="src"/>
@@ -1164,7 +1211,6 @@
    <file name="core/server/src/host/mirror_writer.rs" role="src"/>
    <file name="core/server/src/host/mirrors.rs" role="src"/>
    <file name="core/server/src/host/mod.rs" role="src"/>
-   <file name="core/server/src/host/placed.rs" role="src"/>
    <file name="core/server/src/host/pools/metrics.rs" role="src"/>
    <file name="core/server/src/host/pools/mod.rs" role="src"/>
    <file name="core/server/src/host/pools/series.rs" role="src"/>
@@ -1175,6 +1221,7 @@
    <file name="core/server/src/http/access.rs" role="src"/>
    <file name="core/server/src/http/gateway.rs" role="src"/>
    <file name="core/server/src/http/health.rs" role="src"/>
+   <file name="core/server/src/http/local.rs" role="src"/>
    <file name="core/server/src/http/metrics.rs" role="src"/>
    <file name="core/server/src/http/mod.rs" role="src"/>
    <file name="core/server/src/http/vars.rs" role="src"/>
@@ -1231,6 +1278,7 @@
    <file name="core/server/src/otlp/messages.rs" role="src"/>
    <file name="core/server/src/otlp/mod.rs" role="src"/>
    <file name="core/server/src/otlp/transport.rs" role="src"/>
+   <file name="core/server/src/placed.rs" role="src"/>
    <file name="core/server/src/role.rs" role="src"/>
    <file name="core/server/src/runtime.rs" role="src"/>
    <file name="core/server/src/server.rs" role="src"/>
@@ -1256,6 +1304,7 @@
    <file name="core/server/src/service/snapshot.rs" role="src"/>
    <file name="core/server/src/start_error.rs" role="src"/>
    <file name="core/server/src/stop.rs" role="src"/>
+   <file name="core/server/src/supervisor.rs" role="src"/>
    <file name="core/server/src/sys.rs" role="src"/>
    <file name="core/server/src/tasks/compaction_hashes.rs" role="src"/>
    <file name="core/server/src/tasks/compactor.rs" role="src"/>
@@ -1397,12 +1446,14 @@
    <file name="core/tls/src/authority.rs" role="src"/>
    <file name="core/tls/src/certificate.rs" role="src"/>
    <file name="core/tls/src/client.rs" role="src"/>
+   <file name="core/tls/src/cluster.rs" role="src"/>
    <file name="core/tls/src/error.rs" role="src"/>
    <file name="core/tls/src/expiry.rs" role="src"/>
    <file name="core/tls/src/files.rs" role="src"/>
    <file name="core/tls/src/lib.rs" role="src"/>
    <file name="core/tls/src/protocol.rs" role="src"/>
    <file name="core/tls/src/refusals.rs" role="src"/>
+   <file name="core/tls/src/registered.rs" role="src"/>
    <file name="core/tls/src/reload.rs" role="src"/>
    <file name="core/tls/src/revocation.rs" role="src"/>
    <file name="core/tls/src/server.rs" role="src"/>

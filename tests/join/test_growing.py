@@ -1,6 +1,7 @@
 """A single host grows into a cluster, and shrinks again."""
 
-from harness import eventually
+import pytest
+from harness import ROOT, Cluster, eventually, run
 
 from join.joining import add_host, add_member, create, three_members, voters
 
@@ -48,3 +49,43 @@ def test_members_remove_themselves_down_to_one_and_join_again(world):
     eventually(lambda: other.ctl("user", "list").count("host:") == 1)
     eventually(lambda: all(host.call("local/role")["node"]["kind"] == "host" for host in (a, last)))
     exchange(add_member(other, a), add_host(other, last), 5)
+
+
+@pytest.mark.parametrize("add", [add_member, add_host])
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_removed_machine_serves_no_old_values(world, add, is_down):
+    a = create(world.store())
+    exchange(a, b := add(a, world.store()), 1)
+    if is_down:
+        b.kill()
+    a.ctl("cluster", "remove", b.name)
+    if is_down:
+        b.start()
+    read = 'try { echo cfgstore_get("/shop/n", 0); } catch (Exception) { echo "refused"; }'
+    eventually(lambda: b.php(read) == "refused")
+    eventually(lambda: "host:" + b.name not in a.ctl("user", "list"))
+    exchange(a, add(a, b), 2)
+
+
+def test_a_member_that_has_lost_its_log_follows_the_others(world):
+    a = create(world.store())
+    b = add_member(a, world.store())
+    assert b.request("GET", "/readyz").status == 200
+    b.kill()
+    run("rm", "-rf", "identity", "wal", "snapshot", "checkpoint", "progress", cwd=b.dir)
+    exchange(a, b.start(), 1)
+    assert f"member {b.name} is down" in a.try_ctl("cluster", "status").stdout
+
+
+# The stored cluster has the default ports.
+@pytest.mark.isolated
+def test_a_stored_cluster_opens(world):
+    """`a` was stopped, `b` was killed, and `web` has missed a rotation of the CA."""
+    run("tar", "-xf", ROOT / "tests/join/cluster-1.tar.gz", cwd=world.dir)
+    a, b, web = Cluster(world.host(name) for name in ("a", "b", "web")).start()
+    assert "stored" in b.ctl("history", "/shop/n")
+    eventually(lambda: web.try_ctl("get", "/shop/n").stdout == "1\n")
+    exchange(web, b, 2)
+    assert web.try_ctl("put", "/other", "1").returncode == 5
+    world.store().ctl("join", f"@{world.dir}/token")
+    a.ctl("cluster", "rotate-ca")

@@ -102,7 +102,7 @@ impl Login {
         let patience = patience.max(Duration::from_secs(if is_whole() { 0 } else { 60 }));
         let late = Error::new(ErrorKind::Timeout, "the cluster did not answer in time");
         if let Err(error) = timeout(patience, renew).await.unwrap_or(Err(late)) {
-            if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied) || !is_whole() {
+            if enroll::is_unregistered(&error) || !is_whole() {
                 return Err(self.explain(error));
             }
             // A member that hangs must not use up the time of every attempt.

@@ -71,6 +71,11 @@ pub fn is_transient(error: &Error) -> bool {
     )
 }
 
+/// Returns whether a renewal has failed because a member with a majority does not accept the key.
+pub fn is_unregistered(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied)
+}
+
 fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
     format!("cfgstore key proof {time} {token_id}").into_bytes()
 }
@@ -95,10 +100,13 @@ pub fn verify<'a>(proof: Option<&'a pb::KeyProof>, token_id: &str) -> Result<Pub
 
 fn check_clock(other: u64, limit_secs: u64) -> Result<()> {
     match now().abs_diff(other) {
-        secs if secs > limit_secs => Err(invalid(format!(
-            "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
+        secs if secs > limit_secs => Err(Error::new(
+            ErrorKind::Unavailable,
+            format!(
+                "the clocks of this host and the cluster differ by {secs} seconds; correct the wrong one, for example with \
              `timedatectl set-ntp true`"
-        ))),
+            ),
+        )),
         _ => Ok(()),
     }
 }
@@ -253,7 +261,9 @@ pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
 
 /// Like [`renew`], but saves nothing.
 pub async fn check(folder: &Folder, endpoints: &[String]) -> Result<pb::Enrolled> {
+    let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
     let request = &pb::RenewRequest {
+        cluster_id: permanent.map_or(0, |node| node.cluster_id),
         proof: Some(prove(folder, "")?),
         certificate: folder.certificate(),
     };

@@ -34,8 +34,10 @@ pub struct Node {
     pub is_ephemeral: bool,
     /// Set from `cluster create` or a restore until this member has registered itself.
     pub is_founding: bool,
-    /// The cluster id of the store that the host had before it joined, whose mirror it may still have.
-    pub former_store: u64,
+    /// Whether the host got its store by joining.
+    pub has_joined: bool,
+    /// As of the last contact. A restore changes it.
+    pub cluster_id: u64,
 }
 
 impl Node {
@@ -142,6 +144,8 @@ impl Folder {
             name: enrolled.name,
             members: enrolled.members.into_iter().map(Address::from).collect(),
             ends: enrolled.ends,
+            cluster_id: enrolled.cluster_id,
+            has_joined: true,
             ..node
         };
         self.write("node.crt", &enrolled.certificate)?;

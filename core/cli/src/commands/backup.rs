@@ -153,7 +153,7 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     if let Some(member) = &member {
         text.push_str(&format!(
             "\nThis host is the cluster's only member, {member}. Add the others with `cfgctl token create member` and \
-             `cfgctl join`.\nStart and join old members one at a time, or they revive the old cluster."
+             `cfgctl join`."
         ));
     }
     let json = json!({ "file": path.to_string_lossy(), "revision": revision, "serving": server.is_some() });

@@ -97,12 +97,16 @@ fn warn_of_rights(role: &Role, output: &mut Output) {
 }
 
 pub async fn remove(client: &Client, name: String, output: &mut Output) -> Result<(), Failure> {
+    let members = client.members().await?.members.len();
     let removed = client
         .remove_node(&pb::RemoveNodeRequest { name: name.clone() })
         .await?;
-    let mut text = format!("Removed {name}.");
+    let mut text = format!("Removed {name}. Its programs can no longer read or write.");
     if removed.was_member {
         text.push_str("\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.");
+    }
+    if removed.was_member && members == 3 {
+        text.push_str("\nOnly one of the two remaining members votes, so add a third soon.");
     }
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(

@@ -16,6 +16,17 @@ use crate::failure::Failure;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
 
+/// The socket and the method would only hide the cause.
+fn without_preamble(Error { kind, message, .. }: Error) -> Error {
+    let cause = match message.split_once(".sock: ") {
+        _ if kind == ErrorKind::Unsupported => "the running cfgstored is too old; upgrade and restart it",
+        Some((_, cause)) if message.starts_with("call of") => cause,
+        _ => &message,
+    };
+    let for_writes = "it may have happened: read before you write again";
+    Error::new(kind, cause.replace(for_writes, "then repeat the command"))
+}
+
 /// The server of this host.
 pub struct LocalServer(pub Client);
 
@@ -46,42 +57,22 @@ impl LocalServer {
     /// Every such call is safe to repeat.
     pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
         let body = serde_json::json!(request).to_string();
-        let answer = self
-            .0
-            .call_json(format!("local/{name}").as_bytes(), body.into())
-            .await
-            .map_err(|error| {
-                if error.kind == ErrorKind::Unsupported {
-                    return Error::new(
-                        error.kind,
-                        "the running cfgstored is too old for this command; upgrade and restart it",
-                    );
+        let (method, body) = (format!("local/{name}"), bytes::Bytes::from(body));
+        let answer = loop {
+            match self.0.call_json(method.as_bytes(), body.clone()).await {
+                // An earlier command has finished meanwhile, and the server restarts.
+                Err(error) if error.message.contains(".sock: etcdserver: server stopped") => {
+                    sleep(POLL).await
                 }
-                // The socket and the method would only hide the cause.
-                let cause = error
-                    .message
-                    .split_once(".sock: ")
-                    .filter(|_| error.message.starts_with("call of"));
-                let cause = cause.map_or(error.message.as_str(), |(_, cause)| cause);
-                Error::new(
-                    error.kind,
-                    cause.replace(
-                        "; it may have happened: read before you write again",
-                        "; then repeat the command",
-                    ),
-                )
-            })?;
+                result => break result.map_err(without_preamble)?,
+            }
+        };
         serde_json::from_slice(&answer).map_err(|error| Error::new(ErrorKind::Internal, error.to_string()))
     }
 
     /// Makes a call, and waits until the server works in its new role.
     pub async fn switch(&self, name: &str, request: &impl Serialize) -> Result<Role, Failure> {
-        let call = || self.call::<serde_json::Value>(name, request);
-        match call().await {
-            // An earlier attempt has finished meanwhile, and the server restarts.
-            Err(error) if error.message.starts_with("etcdserver: server stopped") => call().await,
-            other => other,
-        }?;
+        self.call::<serde_json::Value>(name, request).await?;
         let deadline = Instant::now() + self.0.options().call_timeout;
         while Instant::now() < deadline {
             match self.call::<Role>("role", &serde_json::Map::new()).await {

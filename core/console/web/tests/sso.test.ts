@@ -437,7 +437,7 @@ test("cfgctl logs in as the person, until the session ends", OWN, async (task) =
   const start = Date.parse(JSON.parse(await cfgctl("login", token, "--json")).ends) - HOURS_8;
   assert.ok(began - 1000 <= start && start <= signedOn + 1000);
   await cfgctl("put", "/shop/a", "1");
-  assert.match(await member.cfgctl("history", "/shop/a"), /oidc:a1/);
+  assert.match(await member.cfgctl("history", "/shop/a"), /Alice Example \(oidc:a1\)/);
   await assert.rejects(cfgctl("put", "/other", "1"), /permission denied/);
   await assert.rejects(cfgctl("token", "create", "user", "other", "--role=authors"), /exited with 5/);
   await member.admin("auth/user/delete", { name: "oidc:a1" });

@@ -38,7 +38,7 @@ impl Files {
     /// Returns the newest backup of another store, unless a join or a restore has replaced that on purpose.
     pub fn orphan(&self) -> Option<Backup> {
         let (member, node) = (&self.ctx.member, self.ctx.config.node.as_ref());
-        let has_joined = node.is_some_and(|node| node.former_store != 0 || node.members.len() > 1);
+        let has_joined = node.is_some_and(|node| node.has_joined || node.members.len() > 1);
         let is_new = !has_joined && member.state().ancestors().is_empty();
         let mut backups = list(&self.dir).ok()?.into_iter();
         backups.find(|it| is_new && it.store != self.store())

@@ -5,12 +5,13 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result};
-use cfgstore_join::{Kind, Token, enroll, is_half_over, local};
+use cfgstore_join::{Folder, Kind, Node, Token, enroll, is_half_over, local};
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
-use tokio::time::{Instant, sleep};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::commands::{Present, join, refused};
+use super::commands::{join, own_keys, refused};
 use super::settings::is_autostarted;
 use super::{Host, LOG, Outcome, switch};
 
@@ -26,17 +27,12 @@ fn token_of_environment() -> Result<Option<Token>> {
         .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
 }
 
-async fn join_by_itself(host: &Host, token: &Token, present: Present) -> Result<()> {
-    join(
-        host,
-        local::Join {
-            token: token.expose(),
-            ..Default::default()
-        },
-        present,
-        true,
-    )
-    .await
+async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
+    let request = local::Join {
+        token: token.expose(),
+        ..Default::default()
+    };
+    join(host, request, 0, true).await
 }
 
 /// Nothing is served before the host has joined, because a private store would give wrong answers.
@@ -46,20 +42,23 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
     };
     host.flags.check_for_joining()?;
     host.lock()?;
-    let mut present = Present::default();
     if host.data_dir.join("identity").exists() {
         let mut config = MemberConfig::new(&host.data_dir);
         config.refuse_cluster = true;
         let member = Member::open(config).await?;
-        present = Present::of(&member);
+        let keys = own_keys(&member);
         member.shutdown().await?;
-        if present.keys == 0 {
-            // Programs would read the empty store until the cluster's first copy arrives.
-            remove_mirrors(&HostPaths::new(&host.data_dir), host.flags.mirror_dir.as_deref())?;
+        if keys > 0 {
+            let advice = "start cfgstored without it, and run `cfgctl join`";
+            return Err(
+                format!("{TOKEN_VARIABLE} is set, but this host has keys of its own; {advice}").into(),
+            );
         }
+        // Programs would read the empty store until the cluster's first copy arrives.
+        remove_mirrors(&HostPaths::new(&host.data_dir), host.flags.mirror_dir.as_deref())?;
     }
     let mut delay = TICK;
-    while let Err(error) = join_by_itself(host, &token, present).await {
+    while let Err(error) = join_by_itself(host, &token).await {
         // A client shows the reason only if its server exits, and then tries again.
         if !enroll::is_transient(&error) || is_autostarted() {
             return Err(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message).into());
@@ -71,41 +70,40 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
     Ok(())
 }
 
+/// Returns whether another member says that this one was removed while it was down, or that a restore has replaced it.
+pub(super) async fn was_removed(folder: &Folder, node: &Node) -> bool {
+    let others = node
+        .members
+        .iter()
+        .filter(|it| Some(*it) != node.address.as_ref());
+    let ask = |other| async move { timeout(TICK, enroll::check(folder, &[other])).await };
+    let answers = join_all(others.map(|other| ask(other.endpoint()))).await;
+    answers
+        .iter()
+        .any(|it| matches!(it, Ok(Err(error)) if enroll::is_unregistered(error)))
+}
+
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
 pub(super) async fn renew(host: &Host, agent: &Agent) {
     let (folder, mut logged, mut delay) = (host.folder(), String::new(), TICK);
     loop {
-        let mut result = match enroll::renew(&folder).await {
+        let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
+        let result = match (enroll::renew(&folder).await, token_of_environment()) {
             // After a restore, the cluster may be at an address that the agent never used.
-            Ok(node)
-                if !agent.is_following()
-                    && !agent
-                        .endpoints()
-                        .iter()
-                        .any(|url| node.urls().split(',').any(|it| it == url)) =>
+            (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return,
+            (Err(error), _) if error.kind == ErrorKind::Denied => {
+                agent.withdraw(error.message.clone());
+                Err(error)
+            }
+            (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
+                if error.kind == ErrorKind::NotFound && folder.node().is_ok_and(|it| it.is_ephemeral) =>
             {
-                return;
+                join_by_itself(host, &token).await
             }
-            result => result.map(drop),
+            (result, _) => result.map(drop),
         };
-        if result
-            .as_ref()
-            .is_err_and(|error| error.kind == ErrorKind::NotFound)
-            && let Ok(Some(token @ Token { kind: Kind::Host, .. })) = token_of_environment()
-            && folder.node().is_ok_and(|node| node.is_ephemeral)
-        {
-            result = join_by_itself(
-                host,
-                &token,
-                Present {
-                    cluster_id: agent.cluster_id(),
-                    keys: 0,
-                },
-            )
-            .await;
-            if switch::is_pending(&host.data_dir) {
-                return;
-            }
+        if switch::is_pending(&host.data_dir) {
+            return;
         }
         delay = if result.is_ok() && agent.is_following() {
             TICK

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_common::namespace::is_reserved;
-use cfgstore_join::{Address, Folder, Keychain, Kind, Node, Token, check_name, enroll, local};
+use cfgstore_join::{Folder, Keychain, Kind, Node, Token, check_name, enroll, local};
 use cfgstore_replica::Member;
 use cfgstore_server::{LocalCall, host_name, status_of};
-use cfgstore_store::Range;
+use cfgstore_store::{Range, Record};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -66,14 +66,18 @@ async fn answer(
         "restore" => restore(host, running).await?,
         "create" => create(host, running, parse(call)?).await?,
         "join" => {
-            let present = match (running, running.context()) {
-                (Running::Agent(agent), _) => Present {
-                    cluster_id: agent.cluster_id(),
-                    keys: 0,
-                },
-                (_, ctx) => ctx.map(|ctx| Present::of(&ctx.member)).unwrap_or_default(),
-            };
-            join(host, parse(call)?, present, false).await?;
+            check_clients(running)?;
+            let member = running.context().map(|ctx| &ctx.member);
+            let is_needed = member.is_some_and(|it| it.is_current() && it.members().len() > 1);
+            let request: local::Join = parse(call)?;
+            let set_aside = request.set_aside && !is_needed;
+            join(
+                host,
+                local::Join { set_aside, ..request },
+                member.map_or(0, own_keys),
+                false,
+            )
+            .await?;
         }
         _ => {
             return Err(refused(
@@ -141,7 +145,7 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
     switch::commit(&staged)
 }
 
-/// Fails if the store could not become a cluster, or if authentication would lock its clients out.
+/// Fails if the store could not become a cluster.
 fn check_single_host(running: &Running) -> Result<()> {
     let ctx = running.context().filter(|ctx| {
         ctx.member
@@ -154,17 +158,24 @@ fn check_single_host(running: &Running) -> Result<()> {
     if !state.alarms().is_empty() {
         return Err(refused("the store accepts no writes; see `cfgctl alarm list`"));
     }
+    check_clients(running)
+}
+
+/// Fails if authentication would lock out the clients of other protocols.
+fn check_clients(running: &Running) -> Result<()> {
+    let Some(ctx) = running
+        .context()
+        .filter(|ctx| !ctx.member.state().auth().is_enabled())
+    else {
+        return Ok(());
+    };
     let (role, user) = (&ctx.config.services.role, &ctx.config.zookeeper.user);
     for (protocol, flag, value) in [
         ("consul", "--service-role", role),
         ("dns", "--service-role", role),
         ("zookeeper", "--zookeeper-user", user),
     ] {
-        if let (Some(url), None, false) = (
-            running.listening(protocol).first(),
-            value,
-            state.auth().is_enabled(),
-        ) {
+        if let (Some(url), None) = (running.listening(protocol).first(), value) {
             return Err(refused(format!(
                 "a cluster requires authentication, which would lock out the clients of {url}; start cfgstored with {flag} first"
             )));
@@ -173,46 +184,21 @@ fn check_single_host(running: &Running) -> Result<()> {
     Ok(())
 }
 
-/// The store that a host has before it joins.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Present {
-    pub cluster_id: u64,
-    pub keys: usize,
-}
-
-impl Present {
-    pub fn of(member: &Member) -> Present {
-        let all = Range {
-            key: "\0".into(),
-            range_end: "\0".into(),
-            ..Range::default()
-        };
-        let records = member
-            .state()
-            .range(&all)
-            .map(|found| found.records)
-            .unwrap_or_default();
-        // The host registers its services again.
-        let is_instance =
-            |key: &[u8], lease| lease != 0 && key.starts_with(cfgstore_client::services::PREFIX.as_bytes());
-        let keys = records
-            .iter()
-            .filter(|it| !is_reserved(it.key()) && !is_instance(it.key(), it.lease()))
-            .count();
-        Present {
-            cluster_id: member.cluster_id(),
-            keys,
-        }
-    }
+/// Counts the keys that joining would set aside. The host registers its services again.
+pub(super) fn own_keys(member: &Member) -> usize {
+    let all = Range {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        ..Range::default()
+    };
+    let services = cfgstore_client::services::PREFIX.as_bytes();
+    let is_own = |it: &&Record| !(is_reserved(it.key()) || it.lease() != 0 && it.key().starts_with(services));
+    let found = member.state().range(&all);
+    found.map_or(0, |found| found.records.iter().filter(is_own).count())
 }
 
 /// Commits the switch to the token's cluster, unless this host belongs to it already.
-pub(super) async fn join(
-    host: &Host,
-    request: local::Join,
-    present: Present,
-    is_ephemeral: bool,
-) -> Result<()> {
+pub(super) async fn join(host: &Host, request: local::Join, keys: usize, is_ephemeral: bool) -> Result<()> {
     let token = Token::parse(request.token.as_bytes())?;
     if token.kind == Kind::User {
         return Err(refused(
@@ -238,21 +224,21 @@ pub(super) async fn join(
                         node.name
                     )));
                 }
-                Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Denied) => {}
+                Err(error) if enroll::is_unregistered(&error) => {}
                 Err(error) => return Err(error),
             }
         }
         _ if request.set_aside => {}
         Some(_) => {
             return Err(refused(
-                "the token is for another cluster than this host's; to switch to it, add --set-aside",
+                "the token is for another cluster than this host's; to switch to it, run `cfgctl cluster remove` in \
+                 the present one, and add --set-aside",
             ));
         }
-        None if present.keys > 0 => {
+        None if keys > 0 => {
             return Err(refused(format!(
-                "this host's store has keys of its own ({}). To join without them, run `cfgctl join` with --set-aside. To copy \
-                 them into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after",
-                present.keys
+                "this host's store has keys of its own ({keys}). To join without them, run `cfgctl join` with --set-aside. To copy \
+                 them into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after"
             )));
         }
         None => {}
@@ -268,18 +254,12 @@ pub(super) async fn join(
         members: vec![address.clone()],
         address: (token.kind == Kind::Member).then_some(address),
         is_ephemeral: is_ephemeral && token.kind == Kind::Host,
-        former_store: present.cluster_id,
         ..Node::default()
     };
     check_name(&wish.name)?;
     host.settings(Some(&wish)).map_err(refused)?;
     // A member that the cluster no longer knows still has its ports, which therefore cannot be checked.
-    let holds_ports = host
-        .node()?
-        .and_then(|node| node.address)
-        .as_ref()
-        .map(Address::ports)
-        == wish.address.as_ref().map(Address::ports);
+    let holds_ports = host.node()?.and_then(|node| node.address) == wish.address;
     let staged = switch::stage_join(&host.data_dir);
     cluster
         .join(&Folder::of_host(&staged), wish, !holds_ports)

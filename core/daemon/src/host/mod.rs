@@ -16,7 +16,9 @@ use std::sync::Arc;
 use cfgstore_client::host::HostPaths;
 use cfgstore_join::{Folder, Kind, Node};
 use cfgstore_process::{Termination, TerminationSignals};
-use cfgstore_server::{LocalCall, Supervisor};
+use cfgstore_replica::BootstrapError::{AlreadyBootstrapped, NotAdded};
+use cfgstore_replica::OpenError;
+use cfgstore_server::{LocalCall, StartError, Supervisor};
 use tokio::sync::mpsc;
 
 use crate::backups::Backups;
@@ -122,14 +124,32 @@ impl Host {
         }
         let (node, folder) = (self.node()?, self.folder());
         let settings = self.settings(node.as_ref())?;
-        if let Some(node) = node.filter(|node| node.kind == Kind::Member) {
-            self.lock()?;
-            // The certificate may have expired. If the disk is full, the member still starts, and tries again.
-            if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
-                tracing::warn!(target: LOG, %error, "cannot renew the certificate");
+        let Some(node) = node.filter(|node| node.kind == Kind::Member) else {
+            return Ok(settings.start().await?);
+        };
+        self.lock()?;
+        // The certificate may have expired. If the disk is full, the member still starts, and tries again.
+        if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
+            tracing::warn!(target: LOG, %error, "cannot renew the certificate");
+        }
+        if !automatic::was_removed(&folder, &node).await {
+            match settings.start().await {
+                Err(StartError::Member(OpenError::Bootstrap(
+                    NotAdded { .. } | AlreadyBootstrapped { .. },
+                ))) => {}
+                started => return Ok(started?),
             }
         }
-        Ok(settings.start().await?)
+        self.become_agent(node)?;
+        Box::pin(self.start()).await
+    }
+
+    /// As an agent, a former member starts no private store, and can take `cfgctl join`.
+    fn become_agent(&self, node: Node) -> Outcome<()> {
+        tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
+        let staged = switch::stage_empty(&self.data_dir)?;
+        self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
+        Ok(switch::commit(&staged)?)
     }
 
     fn backups(&self, running: &Running) -> Option<Arc<Backups>> {
@@ -171,11 +191,7 @@ impl Host {
             );
             return Ok(End::Exit);
         };
-        // As an agent that the cluster refuses, it starts no private store, and can take `cfgctl join`.
-        tracing::warn!(target: LOG, "this member was removed from its cluster; `cfgctl join` adds it again");
-        let staged = switch::stage_empty(&self.data_dir)?;
-        self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
-        switch::commit(&staged)?;
+        self.become_agent(node)?;
         Ok(End::Restart)
     }
 }

@@ -40,6 +40,7 @@ impl Host {
                 let mut config =
                     flags.complete_agent(AgentConfig::new(&self.data_dir, members), self.folder().tls())?;
                 config.node = Some(node.clone());
+                config.metrics.prefixes.clear();
                 Some(config)
             }
             _ => flags.agent_config()?,

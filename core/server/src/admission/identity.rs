@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_common::person::USER_PREFIX;
 use cfgstore_os::now_unix_ms;
 use cfgstore_store::{Auth, AuthError, Caller};
 use tonic::Status;
@@ -31,6 +32,9 @@ pub(crate) const TOKEN: HeaderName = HeaderName::from_static("token");
 pub(crate) const ROLES: HeaderName = HeaderName::from_static("cfgstore-roles");
 /// Metadata key that names the local process for which an agent makes a call (percent-encoded).
 pub(crate) const LOCAL_USER: HeaderName = HeaderName::from_static("cfgstore-local-user");
+
+/// Followed by an SSO user, it holds the display name. These keys belong to no namespace, so they need no feature level.
+pub(crate) const NAME_PREFIX: &str = "/_cfgstore/name/";
 
 /// Limits on the metadata above, which is written to the log with every command.
 const MAX_ROLES: usize = 64;
@@ -124,6 +128,13 @@ fn identify(
         .and_then(|name| caller::text(name.as_bytes(), MAX_NAME_BYTES));
     let Some(token) = auth.is_enabled().then(|| token(headers)).flatten() else {
         caller.user = peer.common_name.as_deref().map(str::to_owned);
+        if let Some(user) = caller.user.as_ref().filter(|it| it.starts_with(USER_PREFIX))
+            && ctx.config.node.is_some()
+        {
+            let (state, key) = (ctx.member.state(), format!("{NAME_PREFIX}{user}"));
+            let name = state.get(key.as_bytes());
+            caller.local_user = name.and_then(|name| caller::text(name.value(), MAX_NAME_BYTES));
+        }
         match &peer.local {
             // An owner that sends a token wants that user's permissions once authentication is enabled.
             Some(LocalAccess::Owner) => caller.internal = token(headers).is_none(),

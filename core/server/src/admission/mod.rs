@@ -20,7 +20,7 @@ mod identity;
 mod login;
 
 pub(crate) use guard::Guard;
-pub(crate) use identity::{LOCAL_USER, ROLES, TOKEN, admit, admit_at_once, token};
+pub(crate) use identity::{LOCAL_USER, NAME_PREFIX, ROLES, TOKEN, admit, admit_at_once, token};
 pub(crate) use login::{log_in, log_in_without_token, prepare_tokens};
 
 use crate::auth::Call;

@@ -238,11 +238,14 @@ impl Agent {
         })
     }
 
-    /// Returns the id of the store that the agent follows, or 0.
-    pub fn cluster_id(&self) -> u64 {
-        self.running
-            .as_ref()
-            .map_or(0, |running| running.monitor.shared.cluster.id())
+    /// Empties the mirrors of a host that the cluster has removed. A refused handshake alone could be a lagging member.
+    pub fn withdraw(&self, reason: String) {
+        if let Some(Running { monitor, .. }) = &self.running {
+            monitor
+                .shared
+                .standing
+                .send_replace(rights::Standing::Refused(reason));
+        }
     }
 
     /// Returns whether the mirror follows the members.

@@ -119,11 +119,12 @@ pub(super) async fn start(
     let client = config.client(&shared.cluster)?;
     let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
-    let former_store = config.node.as_ref().map(|node| node.former_store);
+    // The mirror of a host that has just joined is still that of its own store.
+    shared
+        .cluster
+        .learn(config.node.as_ref().map_or(0, |node| node.cluster_id));
     let new_source = move |mirrors: &mut Mirrors| {
-        if let Some(id) =
-            known_cluster(&mirrors.main, stored.last_copy.path()).filter(|id| Some(*id) != former_store)
-        {
+        if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
             shared.cluster.learn(id);
         }
         let saved = rights::load(&rights_path);

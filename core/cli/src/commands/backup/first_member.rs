@@ -3,7 +3,6 @@
 use std::net::TcpListener;
 
 use cfgstore_backup::{Manifest, Overview, STAGED};
-use cfgstore_client::ErrorKind;
 use cfgstore_join::{Address, Folder, Keychain, Node, enroll};
 use tokio::task::JoinSet;
 
@@ -82,7 +81,7 @@ async fn check_majority(
             let (key, other) = (key.clone(), other.clone());
             calls.spawn(async move {
                 let error = enroll::check(&key, &[other.endpoint()]).await.err();
-                let has_answered = error.is_none_or(|it| it.kind == ErrorKind::NotFound);
+                let has_answered = error.as_ref().is_none_or(enroll::is_unregistered);
                 has_answered.then_some(other)
             });
         }

@@ -61,7 +61,7 @@ impl Join {
             ..node.clone()
         };
         if self.ctx.member.is_current() {
-            current.members = self.members();
+            (current.members, current.cluster_id) = (self.members(), self.ctx.cluster_id());
         }
         let (key, certificate);
         (key, certificate, *node) = on_disk(move || {

@@ -274,7 +274,11 @@ impl Join {
 
     pub async fn renew(&self, request: Request<pb::RenewRequest>) -> Reply<pb::Enrolled> {
         self.node()?;
-        let pb::RenewRequest { proof, certificate } = request.get_ref();
+        let pb::RenewRequest {
+            proof,
+            certificate,
+            cluster_id,
+        } = request.get_ref();
         let claimed = PublicKey(proof.as_ref().map_or(&[], |proof| &proof.public_key)).fingerprint();
         let from = request.call.caller.address.as_deref().unwrap_or_default();
         // A removed host keeps asking, so each unknown key counts once, and each wrong signature.
@@ -284,6 +288,10 @@ impl Join {
         self.ctx.linearizable().await?;
         let key = known().and_then(|_| enroll::verify(proof.as_ref(), "").map_err(status_of));
         attempt.finish(key.is_ok());
+        if *cluster_id == self.ctx.cluster_id() && known().is_err_and(|it| it.code() == tonic::Code::NotFound)
+        {
+            return Err(records::removed());
+        }
         let (identity, enrolled) = self.enrolled(key?, certificate)?;
         let life_secs = self.keychain()?.authorities.certificate_secs;
         let is_renewed =
@@ -327,6 +335,7 @@ impl Join {
                 .collect(),
             members: self.members().into_iter().map(Into::into).collect(),
             keychain: String::new(),
+            cluster_id: self.ctx.cluster_id(),
             ends: records::token(&state, &identity.token)
                 .and_then(|token| token.logins_end)
                 .unwrap_or(0),

@@ -134,6 +134,10 @@ pub(super) fn token(state: &State, id: &str) -> Option<TokenRecord> {
     read(state, &key_of("token/", id))
 }
 
+pub(super) fn removed() -> Status {
+    Status::permission_denied("this host was removed from the cluster; run `cfgctl join` with a new token")
+}
+
 /// Returns the owner of a key, if it may connect.
 pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Status> {
     let identity: Identity = read(state, &key_of("key/", key)).ok_or_else(|| {
@@ -142,9 +146,7 @@ pub(super) fn valid_identity(state: &State, key: &str) -> Result<Identity, Statu
         )
     })?;
     if identity.stage != Stage::Joined {
-        return Err(Status::permission_denied(
-            "this host was removed from the cluster; join with a new token",
-        ));
+        return Err(removed());
     }
     if identity.kind == Kind::User && !token(state, &identity.token).is_some_and(|it| it.admits_logins(state))
     {

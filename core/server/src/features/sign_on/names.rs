@@ -4,10 +4,9 @@ use cfgstore_common::person::USER_PREFIX;
 use cfgstore_store::{Caller, Command, DeleteRange, Put};
 use unicode_normalization::char::is_combining_mark;
 
+use crate::admission::NAME_PREFIX;
 use crate::context::Context;
 
-/// Followed by a user. The console reads these keys. They belong to no namespace, so they need no feature level.
-const KEY_PREFIX: &str = "/_cfgstore/name/";
 const MAX_NAME_CHARS: usize = 64;
 /// A taller stack would cover the neighbouring lines.
 const MAX_MARKS_PER_LETTER: usize = 6;
@@ -43,7 +42,7 @@ pub(super) fn plain(name: &str) -> String {
 
 /// Stores the name of a user from single sign-on if it has changed. `None` deletes it.
 pub(crate) async fn store(ctx: &Context, user: &str, name: Option<&str>) {
-    let key = format!("{KEY_PREFIX}{user}");
+    let key = format!("{NAME_PREFIX}{user}");
     let is_stored = ctx
         .member
         .state()
