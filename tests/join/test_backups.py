@@ -90,6 +90,15 @@ def test_a_survivor_restores_its_own_data_and_old_members_join_again(world: Worl
     assert not any("LOST" in member.log() for member in (a, b, c))
 
 
+def test_a_learner_that_runs_through_a_restore_gives_up_its_store(world: World) -> None:
+    a = create(world.store())
+    b = add_member(a, world.store())
+    assert "out of its cluster" in b.try_ctl("backup", "restore", FIXTURE, "--yes").stderr
+    a.ctl("backup", "restore", a.ctl("backup", "create").strip(), "--yes")
+    eventually(lambda: "was removed" in b.try_ctl("cluster", "status").stdout)
+    add_member(a, b).ctl("put", "/shop/n", "1")
+
+
 def test_a_restore_in_place_keeps_a_newer_ca(world: World) -> None:
     a = create(world.store())
     file = a.ctl("backup", "create").strip()
@@ -139,7 +148,8 @@ def test_the_backups_of_lost_data_are_reported_and_kept(world: World) -> None:
     eventually(lambda: not first.exists())
     assert all("DATA MAY BE LOST" in text for text in (warnings(a), a.log(), a.try_ctl("doctor").stdout))
     assert str(saved) in a.ctl("backup", "list")
-    a.ctl("backup", "restore", "--yes")
+    assert str(saved) in a.try_ctl("backup", "restore", "--yes").stderr
+    a.ctl("backup", "restore", saved, "--yes")
     reads(a, "1")
     assert not warnings(a)
 

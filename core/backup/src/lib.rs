@@ -68,6 +68,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
         let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
         let mut parts = name.strip_suffix(".tar.gz")?.splitn(3, '-');
         let time = NaiveDateTime::parse_from_str(parts.next()?, TIME_FORMAT).ok()?;
+        cfgstore_client::trust::check(&file).ok()?;
         Some(Backup {
             time_ms: time.and_utc().timestamp_millis(),
             store: parts.next()?.to_owned(),
@@ -78,7 +79,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     if !dir.try_exists()? {
         return Ok(Vec::new());
     }
-    // Below /tmp, a stranger could have prepared the directory.
+    // Below /tmp, a stranger could have prepared the directory or a file.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
     let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| parse(entry.ok()?.path())));
     backups.sort_by_key(|backup| -backup.time_ms);

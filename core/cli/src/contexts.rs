@@ -73,8 +73,10 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
         | [
             "service",
             "register" | "deregister" | "heartbeat" | "maintain" | "local",
-        ] => match is_remote {
-            true => refuse("this command concerns this host; remove --context and $CFGSTORE_CONTEXT"),
+        ] => match is_remote || token.is_some() && ["backup", "service", "mirror"].contains(&command[0]) {
+            true => refuse(
+                "this command concerns this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
+            ),
             false => Ok(None),
         },
         _ if (has_store && (is_remote || token.is_some())) || (has_endpoints && named.is_some()) => refuse(

@@ -115,8 +115,6 @@ fn check_clock(other: u64, limit_secs: u64) -> Result<()> {
 pub struct Cluster {
     token: Token,
     authority: String,
-    /// Anybody could have sent these.
-    unverified: Vec<String>,
     /// This host's address towards the member that answered.
     pub own_ip: IpAddr,
 }
@@ -150,18 +148,18 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
         Ok(Cluster {
             token,
             authority,
-            unverified: found.authorities,
             own_ip,
         })
     }))
 }
 
 impl Cluster {
-    /// Returns whether the identity in `folder` seems to be from this cluster.
-    pub fn has_issued(&self, folder: &Folder) -> bool {
-        folder
-            .read("ca.crt")
-            .is_ok_and(|own| self.unverified.iter().any(|pem| own.contains(pem)))
+    /// Returns whether a member that the identity in `folder` trusts has the token's CA.
+    pub async fn has_issued(&self, folder: &Folder) -> bool {
+        let request = &pb::DiscoverRequest {};
+        let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
+        let found = ask_any(&self.token.endpoints, ask).await;
+        found.is_ok_and(|found| found.authorities.contains(&self.authority))
     }
 
     /// Creates the identity in `folder`, or completes an interrupted attempt. `wish` has the kind, name and address.

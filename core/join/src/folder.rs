@@ -8,6 +8,7 @@
 //! | `keychain.json`, `clients.crt` | On a member: the [`Keychain`], and all of its CAs. |
 
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
@@ -201,7 +202,16 @@ impl Folder {
     }
 
     pub(crate) fn read(&self, name: &str) -> Result<String> {
-        std::fs::read_to_string(self.0.join(name)).map_err(|error| self.failed("read", name, error))
+        let read = std::fs::File::open(self.0.join(name)).and_then(|file| {
+            // Root must not follow a link of the server's user, because a renewal sends the certificate's file.
+            match [0, file.metadata()?.uid()].contains(&self.0.symlink_metadata()?.uid()) {
+                true => io::read_to_string(file),
+                false => Err(io::Error::other(
+                    "it has another owner than its folder; use chown",
+                )),
+            }
+        });
+        read.map_err(|error| self.failed("read", name, error))
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {

@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use cfgstore_backup::{Backup, Overview, STAGED, default_dir, list, unpack};
-use cfgstore_client::{Address, host::HostPaths};
+use cfgstore_client::{Address, host::HostPaths, trust};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_replica::MemberConfig;
 use serde_json::json;
@@ -59,6 +59,7 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
     let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
     if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
+        trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
         let account = Account::with_id(owner);
         account.assume().map_err(failed(paths.data_dir()))?;
     }
@@ -97,7 +98,14 @@ fn next_revision(known: i64) -> i64 {
 fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;
     let newest = list(dir).map_err(failed(dir))?.into_iter().next();
-    let file = present.orphan.clone().or(newest.map(|it| it.file));
+    let file = newest.map(|it| it.file);
+    if let (Some(earlier), Some(own)) = (&present.orphan, &file)
+        && earlier != own
+    {
+        return Err(Failure::invalid(format!(
+            "name the backup to restore: {earlier:?} is from before this store started empty, and {own:?} from after"
+        )));
+    }
     file.ok_or_else(|| Failure::invalid(format!("{} has no backups; name a file", dir.display())))
 }
 

@@ -24,6 +24,8 @@ pub async fn run(
 ) -> Result<(), Failure> {
     match command {
         SnapshotCommand::Save { file } => {
+            // A host saves its own keys before it joins.
+            cfgstore_client::join_token::ignore();
             save(&connect_running(connection)?, &file, output).await?;
             let text = format!("Snapshot saved at {}", file.display());
             output.print(text, json!({ "saved": file.display().to_string() }))

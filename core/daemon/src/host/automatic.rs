@@ -7,7 +7,7 @@ use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result};
 use cfgstore_join::{Folder, Kind, Node, Token, enroll, is_half_over, local};
 use cfgstore_replica::{Member, MemberConfig};
-use cfgstore_server::{Agent, remove_mirrors};
+use cfgstore_server::{Agent, Server, remove_mirrors};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -83,6 +83,19 @@ pub(super) async fn was_removed(folder: &Folder, node: &Node) -> bool {
         .any(|it| matches!(it, Ok(Err(error)) if enroll::is_unregistered(error)))
 }
 
+/// Waits until a member without a leader [`was_removed`]. One with a leader may have newer data than a restore.
+pub(super) async fn replaced(host: &Host, server: &Server) {
+    loop {
+        sleep(MAX_RETRY_DELAY).await;
+        if server.context().is_some_and(|ctx| ctx.is_cut_off())
+            && let Ok(Some(node)) = host.node()
+            && was_removed(&host.folder(), &node).await
+        {
+            return;
+        }
+    }
+}
+
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
 pub(super) async fn renew(host: &Host, agent: &Agent) {
     let (folder, mut logged, mut delay) = (host.folder(), String::new(), TICK);
@@ -91,10 +104,6 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         let result = match (enroll::renew(&folder).await, token_of_environment()) {
             // After a restore, the cluster may be at an address that the agent never used.
             (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return,
-            (Err(error), _) if error.kind == ErrorKind::Denied => {
-                agent.withdraw(error.message.clone());
-                Err(error)
-            }
             (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
                 if error.kind == ErrorKind::NotFound && folder.node().is_ok_and(|it| it.is_ephemeral) =>
             {
@@ -102,6 +111,11 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
             }
             (result, _) => result.map(drop),
         };
+        if let Err(error) = &result
+            && error.kind == ErrorKind::Denied
+        {
+            agent.withdraw(error.message.clone());
+        }
         if switch::is_pending(&host.data_dir) {
             return;
         }

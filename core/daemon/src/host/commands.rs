@@ -214,7 +214,7 @@ pub(super) async fn join(host: &Host, request: local::Join, keys: usize, is_ephe
     host.flags.check_for_joining().map_err(refused)?;
     let cluster = enroll::discover(&token).await?;
     match host.node()? {
-        Some(node) if cluster.has_issued(&host.folder()) => {
+        Some(node) if cluster.has_issued(&host.folder()).await => {
             match enroll::check(&host.folder(), &token.endpoints).await {
                 Ok(_) if node.kind == token.kind => return Ok(()),
                 Ok(_) => {

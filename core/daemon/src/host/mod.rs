@@ -181,6 +181,7 @@ impl Host {
         tokio::select! {
             reason = server.displaced() => return Err(reason.into()),
             () = server.removed() => {}
+            () = automatic::replaced(self, server), if node.is_some() => {}
         }
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.

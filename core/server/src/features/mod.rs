@@ -48,7 +48,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         releases,
         change_sets,
         history: history::start(ctx, mirror),
-        status: status::start(ctx, &hosts, tasks),
+        status: status::start(ctx, mirror, &hosts, tasks),
         hosts,
         join: join::start(ctx, tasks),
         keys: keys::start(ctx),

@@ -28,14 +28,18 @@ pub async fn prepare(
     let is_newer = |own: &Keychain| match saved_ca {
         Some(saved) => own.authorities.certificates().any(|it| it == saved),
         // The backup is from before `cluster create`.
-        None => cluster_id == present.cluster_id,
+        None => [present.cluster_id, node.cluster_id].contains(&cluster_id),
     };
     let Some(keychain) = own.keychain().ok().filter(is_newer).or(backup.keychain.clone()) else {
         if wish.member_address().is_some() {
             let text = "a single host's backup takes no address; run `cfgctl cluster create` afterwards";
             return Err(Failure::invalid(text.to_owned()));
         }
-        return check_majority(&own, backup, &node, present).await.map(|()| None);
+        if own.has_node() {
+            let text = "this backup of a single host would take this host out of its cluster; restore one of the cluster";
+            return Err(Failure::invalid(text.to_owned()));
+        }
+        return Ok(None);
     };
     let (name, address) = place(backup, &node, wish)?;
     let staged = Folder::of_host(&present.data_dir.join(STAGED));

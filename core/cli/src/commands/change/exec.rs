@@ -57,7 +57,9 @@ pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Resu
                 .iter()
                 .map(|(name, variable)| (name, OsStr::from_bytes(&variable.value)));
             let mut command = Command::new(program);
-            command.env_remove(crate::login::TOKEN_VARIABLE);
+            // With an empty token, a nested cfgctl fails instead of using another store.
+            let token = crate::login::TOKEN_VARIABLE;
+            command.envs(std::env::var_os(token).map(|_| (token, "")));
             let error = command.args(rest).envs(values).exec();
             if error.kind() == io::ErrorKind::ArgumentListTooLong {
                 return Err(too_large(&variables));

@@ -74,7 +74,7 @@ fn has_variable(server: &Process, name: &str) -> std::io::Result<bool> {
 
 /// Repeats the warning that the server has logged, if the client that started it asked for that.
 pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report) {
-    let has_joined = cfgstore_join::Folder::of_host(data_dir).0.is_dir();
+    let has_joined = cfgstore_client::host::HostPaths::new(data_dir).has_joined();
     if matches!(has_variable(server, PRIVATE_BY_DEFAULT), Ok(true)) && !has_joined {
         let message = format!(
             "a client has started the store in {}: {}",
@@ -82,7 +82,7 @@ pub fn examine_endpoints(server: &Process, data_dir: &Path, report: &mut Report)
             RequireEndpoints::WARNING
         );
         let remedy = format!(
-            "run `cfgctl join` with a token from `cfgctl cluster create`, or {}; then run `cfgctl stop --data-dir {}`",
+            "{}; then run `cfgctl stop --data-dir {}`",
             RequireEndpoints::REMEDY,
             quoted(data_dir)
         );

@@ -27,9 +27,13 @@ impl Join {
     pub(super) async fn maintain(self: Arc<Self>, mut node: Node) {
         let (mut ticks, mut logged) = (ticks(TICK), String::new());
         let (mut followed_at, mut cleaned) = (Instant::now(), (Instant::now(), 0));
+        let mut was_rotating = self.keychain().is_ok_and(|it| it.authorities.is_rotating);
         loop {
             ticks.tick().await;
-            let mut result = self.refresh(&mut node).await;
+            let mut result = self
+                .refresh(&mut node)
+                .await
+                .and(self.shut_out(&mut was_rotating).await);
             let members = self.ctx.member.members().len();
             if self.ctx.member.mandate().is_none() || !self.ctx.member.has_leader() {
                 followed_at = Instant::now();
@@ -90,25 +94,29 @@ impl Join {
                 true => None,
                 false => Some(self.fetch_key(agreed.newest()).await?),
             };
-            let has_ended = keychain.authorities.is_rotating && !agreed.is_rotating;
             let follow = |keychain: &mut Keychain| {
                 fetched.map(|key| keychain.add_key(&key)).transpose()?;
                 keychain.follow(agreed);
                 Ok(())
             };
-            self.change_keychain(follow).await?;
-            return if has_ended { self.shut_out().await } else { Ok(()) };
+            return self.change_keychain(follow).await;
         }
         self.report(&key, keychain.authorities.newest(), &certificate)
             .await
     }
 
-    /// Ends the connections and sign-ins that a removed member could have made while the previous CA was trusted.
-    async fn shut_out(&self) -> Result<(), Status> {
-        if let (Some(peers), Some(clients)) = (&self.ctx.certificates.peer, &self.ctx.certificates.client) {
+    /// Ends the connections of removed members. After a rotation, it also ends the sign-ins that they could have forged.
+    async fn shut_out(&self, was_rotating: &mut bool) -> Result<(), Status> {
+        let (tls, is_rotating) = (&self.ctx.certificates, self.keychain()?.authorities.is_rotating);
+        *was_rotating |= is_rotating;
+        // A member that lags does not know the newest members.
+        if let (Some(peers), Some(clients), true) = (&tls.peer, &tls.client, self.ctx.member.is_current()) {
             peers.close_unless(|holder| holder.and_then(|it| kind_of(&self.ctx, it)) == Some(Kind::Member));
-            self.change_auth(AuthCommand::ResetTokenSecret).await?;
-            clients.close_unless(|holder| holder.is_some());
+            if *was_rotating && !is_rotating {
+                self.change_auth(AuthCommand::ResetTokenSecret).await?;
+                clients.close_unless(|holder| holder.is_some());
+                *was_rotating = false;
+            }
         }
         Ok(())
     }

@@ -244,8 +244,12 @@ impl Join {
                 Bytes::from_static(b"\0"),
             ),
         };
-        let state = self.ctx.member.state();
-        if !state.auth().users().any(|(_, user)| user.roles.contains(&role)) {
+        let (records, state) = self.records().await?;
+        let users = state.auth().users().map(|(_, user)| &user.roles);
+        let is_used = users
+            .chain(records.tokens.values().map(|it| &it.roles))
+            .any(|it| it.contains(&role));
+        if !is_used || state.auth().role(&role).is_none() {
             let permission = Permission {
                 kind: PermissionKind::ReadWrite,
                 key,

@@ -65,7 +65,7 @@ pub(super) fn judge(ctx: &Context, records: &Records, known: &Hosts, status: &mu
         let remove = format!("or remove it with `cfgctl cluster remove {name}`");
         let (level, remedy) = match state {
             "behind" => (PROBLEM, "run `cfgctl doctor` there".to_owned()),
-            "gone" => (WARNING, format!("run `cfgctl doctor` there, {remove}")),
+            "gone" => (PROBLEM, format!("run `cfgctl doctor` there, {remove}")),
             "joining" => (WARNING, format!("repeat `cfgctl join` there, {remove}")),
             _ => continue,
         };

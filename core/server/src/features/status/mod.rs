@@ -15,6 +15,7 @@ use super::hosts::Hosts;
 use super::join::records::Records;
 use crate::context::Context;
 use crate::grpc::{Reply, Request};
+use crate::host::mirror::Mirror;
 use crate::tasks::Tasks;
 
 const PROBLEM: &str = "problem";
@@ -25,12 +26,18 @@ const CA_WARNING_SECS: u64 = 180 * 24 * 3_600;
 pub(crate) struct StatusService {
     ctx: Arc<Context>,
     hosts: Arc<Hosts>,
+    mirror: Mirror,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, hosts: &Arc<Hosts>, tasks: &mut Tasks) -> StatusService {
-    tasks.spawn(probe::respond(ctx.clone()));
-    let (ctx, hosts) = (ctx.clone(), hosts.clone());
-    StatusService { ctx, hosts }
+pub(super) fn start(
+    ctx: &Arc<Context>,
+    mirror: &Mirror,
+    hosts: &Arc<Hosts>,
+    tasks: &mut Tasks,
+) -> StatusService {
+    tasks.spawn(probe::respond(ctx.clone(), mirror.clone()));
+    let (ctx, hosts, mirror) = (ctx.clone(), hosts.clone(), mirror.clone());
+    StatusService { ctx, hosts, mirror }
 }
 
 fn finding(level: &str, message: impl Into<String>, remedy: &str) -> pb::ClusterFinding {
@@ -46,7 +53,7 @@ impl StatusService {
         let (ctx, known) = (self.ctx.clone(), self.hosts.clone());
         let state = ctx.serializable_as_root(&request.caller()).await?;
         let members = ctx.member.members();
-        let reports = join_all(members.iter().map(|it| probe::ask(&ctx, it.id))).await;
+        let reports = join_all(members.iter().map(|it| probe::ask(&ctx, &self.mirror, it.id))).await;
         let judge = move || {
             let mut status = pb::ClusterStatus {
                 has_tokens: ctx.config.node.is_some(),

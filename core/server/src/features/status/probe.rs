@@ -11,6 +11,8 @@ use tokio::time::sleep;
 
 use super::{PROBLEM, WARNING, finding};
 use crate::context::Context;
+use crate::host::mirror::Mirror;
+use crate::host::rules::LocalAccess;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -23,7 +25,7 @@ struct Notice {
     report: Option<pb::MemberReport>,
 }
 
-fn own_report(ctx: &Context) -> pb::MemberReport {
+fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let (status, certificates) = (ctx.member.status(), &ctx.certificates);
     let backups = ctx.config.supervisor.as_ref().map(|it| &it.backups);
     let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
@@ -32,6 +34,10 @@ fn own_report(ctx: &Context) -> pb::MemberReport {
         Some(ErrorCode::CertificateExpired) => finding(PROBLEM, it.message, ""),
         _ => finding(WARNING, it.message, ""),
     }));
+    let shown = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
+    if shown.publish_failed {
+        findings.push(finding(PROBLEM, shown.last_error, "run `cfgctl doctor` there"));
+    }
     if ctx.is_closed() {
         findings.push(finding(PROBLEM, "it is closed", "run `cfgctl auth init`"));
     }
@@ -59,22 +65,22 @@ fn notice(ctx: &Context, report: Option<pb::MemberReport>) -> bytes::Bytes {
 }
 
 /// Never returns.
-pub(super) async fn respond(ctx: Arc<Context>) {
+pub(super) async fn respond(ctx: Arc<Context>, mirror: Mirror) {
     let mut notices = ctx.member.notices().subscribe();
     loop {
         if let Ok(Ok(Notice { sender, report: None })) = notices.recv().await.map(Notice::decode)
             && ctx.member.members().iter().any(|it| it.id == sender)
         {
-            let answer = notice(&ctx, Some(own_report(&ctx)));
+            let answer = notice(&ctx, Some(own_report(&ctx, &mirror)));
             ctx.member.notices().post_to(sender, answer);
         }
     }
 }
 
 /// Returns `None` if the member is unreachable, and an empty report if it ignores the question, as older ones do.
-pub(super) async fn ask(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
+pub(super) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::MemberReport> {
     if id == ctx.member_id {
-        return Some(own_report(ctx));
+        return Some(own_report(ctx, mirror));
     }
     let (mut notices, mut is_reached) = (ctx.member.notices().subscribe(), false);
     let asking = async {
