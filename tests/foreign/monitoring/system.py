@@ -51,7 +51,7 @@ def start_member(world, number, *flags):
         world, number,
         f"--name=m{number}", f"--initial-cluster={cluster}", f"--listen-peer-urls=http://127.0.0.{number}:2380",
         f"--listen-client-urls=http://127.0.0.{number}:2379", "--heartbeat-interval=500", "--election-timeout=4000",
-        "--quota-backend-bytes=700000000", "--metrics-prefixes=app/", *flags,
+        "--quota-backend-bytes=700000000", "--metrics-prefixes=app/", f"--backup-dir={world.dir}/backups{number}", *flags,
     )
 
 

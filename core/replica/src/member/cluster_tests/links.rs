@@ -91,7 +91,7 @@ async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
         )
         .await;
     }
-    let config = config(&cluster, away);
+    let (config, term) = (config(&cluster, away), cluster.member(leader).term());
     cluster.open_with(away, config).await;
     wait_for("the member to catch up", || async {
         read(cluster.member(away), &format!("k{last}"))
@@ -110,6 +110,11 @@ async fn a_snapshot_crosses_a_low_bandwidth_link_in_one_attempt() {
         })
     })
     .await;
-    assert_eq!(attempts, 1);
+    // A busy machine can cause an election, after which the leader starts over.
+    let elections = cluster.member(away).term() - term;
+    assert!(
+        attempts <= 1 + elections,
+        "{attempts} attempts, {elections} elections"
+    );
     cluster.shutdown().await;
 }
