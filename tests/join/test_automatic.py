@@ -173,7 +173,7 @@ def test_an_unusable_token_starts_no_store(world: World, member: Host) -> None:
 
 @pytest.mark.isolated
 def test_a_private_store_is_refused_until_the_host_joins(world: World, member: Host) -> None:
-    web = container(world, "")
+    web = container(world, "", FILE)
     assert ctl(web, "put", "/shop/n", "1").returncode == 0
     assert read(web) == "1"
     web.variables[TOKEN] = reusable(member)
@@ -188,7 +188,7 @@ def test_a_private_store_is_refused_until_the_host_joins(world: World, member: H
 
 
 def test_the_empty_store_of_an_image_is_never_read(world: World, member: Host) -> None:
-    web = container(world, "")
+    web = container(world, "", FILE)
     assert read(web) == "none"
     ctl(web, "stop")
     web.variables[TOKEN] = reusable(member)
@@ -290,3 +290,9 @@ def test_a_host_that_is_gone_is_forgotten_and_joins_again(world: World, member: 
     eventually(lambda: ctl(gone, "put", "/shop/n", "8").returncode == 0)
     eventually(lambda: read(gone) == read(staying) == "8")
     assert name_of(gone) != forgotten
+
+
+def test_an_empty_token_starts_no_private_store(world: World) -> None:
+    web = container(world, "")
+    assert "is empty" in read(web)
+    assert not (web.dir / "identity").exists()

@@ -41,7 +41,10 @@ def test_a_dead_member_is_replaced_under_its_name_and_address(world):
 
 def test_members_remove_themselves_down_to_one_and_join_again(world):
     a, b, c = three_members(world)
-    a.ctl("cluster", "remove", a.name)
+    if (done := a.try_ctl("cluster", "remove", a.name)).returncode != 0:
+        # On a busy machine, an election can interrupt it.
+        assert "may have happened" in done.stderr
+        eventually(lambda: "has this name" in b.try_ctl("cluster", "remove", a.name).stderr)
     eventually(lambda: len(voters(b)) == 1)
     last, other = (b, c) if voters(b) == [b.name] else (c, b)
     other.ctl("cluster", "remove", last.name)

@@ -4,7 +4,7 @@ import json
 
 from harness import PATIENCE_SECS, eventually, free_port
 
-from join.joining import add_host, add_member, create, three_members
+from join.joining import add_host, add_member, create, placement, three_members, token
 
 
 def status(host):
@@ -110,3 +110,31 @@ def test_commands_work_through_the_socket_of_each_kind_of_host(world):
         eventually(lambda host=host: host.call("agent/status").get("last_error", ""))
         eventually(lambda host=host: "was removed" in screen(host))
         eventually(lambda host=host: "was removed" in complaints(host))
+
+
+def test_nothing_waits_for_a_removed_machine(world):
+    a, b, c = three_members(world)
+    web = add_host(a, world.store())
+    eventually(lambda: all(f"{host.name} " in a.try_ctl("hosts").stdout for host in (a, b, c, web)))
+    for lost in c, web:
+        lost.kill()
+        a.ctl("cluster", "remove", lost.name)
+    assert "2 of 2 live hosts" in a.try_ctl("put", "/a", "1", "--wait", f"--wait-timeout={PATIENCE_SECS}").stderr
+
+
+def test_a_reusable_token_that_lacks_the_new_members_is_reported(world):
+    a = create(world.store())
+    early = token(a, "host", "--reusable", "--ttl=1h")
+    assert "reusable tokens" not in screen(a)
+    add_member(a, world.store())
+    assert "reusable tokens" in screen(a)
+    token(a, "host", "--reusable", "--ttl=1h")
+    a.ctl("token", "revoke", early)
+    assert "reusable tokens" not in screen(a)
+
+
+def test_the_address_of_another_machine_creates_no_cluster(world):
+    host = world.store()
+    refused = host.try_ctl("cluster", "create", "--address=192.0.2.1", *placement(host)[1:])
+    assert "not an address of this host" in refused.stderr
+    assert "in no cluster" in screen(host)

@@ -50,6 +50,11 @@ impl Address {
         Ok(())
     }
 
+    /// Returns whether one of this machine's interfaces has it. This may wait for DNS.
+    pub fn is_local(&self) -> bool {
+        TcpListener::bind((self.host.as_str(), 0)).is_ok()
+    }
+
     /// Returns the client port and the peer port.
     pub fn ports(&self) -> [u16; 2] {
         [self.client_port, self.peer_port]

@@ -45,6 +45,9 @@ pub enum ClusterCommand {
 
 #[derive(Debug, Args)]
 pub struct ClusterCreate {
+    /// Accept an address that is not this host's own, but is forwarded to it
+    #[arg(long)]
+    pub nat: bool,
     #[command(flatten)]
     pub placement: super::join::Placement,
     /// How long certificates last. They renew themselves after half of that time

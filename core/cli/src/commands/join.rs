@@ -26,6 +26,13 @@ pub async fn create(
         name: create.placement.name,
         certificate_secs: create.certificate_ttl,
     };
+    // No other member can check it yet.
+    if request.address.check().is_ok() && !create.nat && !request.address.is_local() {
+        return Err(Failure::invalid(format!(
+            "{} is not an address of this host; correct --address, or add --nat if it is forwarded here",
+            request.address.host
+        )));
+    }
     let server = LocalServer::connect(connection).await?;
     let users = server.0.users().await?.join(", ");
     let role = server.switch("create", &request).await?;

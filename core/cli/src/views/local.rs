@@ -15,6 +15,12 @@ use crate::failure::Failure;
 /// A new member may have to receive a large store.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(50);
+const MAX_RETRIES: usize = 200;
+
+fn is_restart(error: &Error) -> bool {
+    let causes = [".sock: etcdserver: server stopped", ".sock: the connection broke"];
+    causes.iter().any(|cause| error.message.contains(cause))
+}
 
 /// The socket and the method would only hide the cause.
 fn without_preamble(Error { kind, message, .. }: Error) -> Error {
@@ -58,12 +64,11 @@ impl LocalServer {
     pub async fn call<T: DeserializeOwned>(&self, name: &str, request: &impl Serialize) -> Result<T, Error> {
         let body = serde_json::json!(request).to_string();
         let (method, body) = (format!("local/{name}"), bytes::Bytes::from(body));
+        let mut retries = 0..MAX_RETRIES;
         let answer = loop {
             match self.0.call_json(method.as_bytes(), body.clone()).await {
                 // An earlier command has finished meanwhile, and the server restarts.
-                Err(error) if error.message.contains(".sock: etcdserver: server stopped") => {
-                    sleep(POLL).await
-                }
+                Err(error) if is_restart(&error) && retries.next().is_some() => sleep(POLL).await,
                 result => break result.map_err(without_preamble)?,
             }
         };

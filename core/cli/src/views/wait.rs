@@ -95,11 +95,16 @@ impl Waiter {
                 }
                 return printed.map_err(Failure::from);
             }
+            let is_any_silent = live.iter().any(|host| host.is_silent());
             let reasons = Vec::from_iter(
                 live.iter()
                     .map(|host| describe(host, revision))
                     .chain(are_all_gone.then(|| "all known hosts are lost or stopped".to_owned()))
-                    .chain(survey.gaps),
+                    .chain(survey.gaps)
+                    .chain(
+                        is_any_silent
+                            .then(|| "a silent host is awaited until --lost-after has passed".to_owned()),
+                    ),
             );
             return Err(Failure::unconfirmed(&format!(
                 "the change is stored, but not confirmed everywhere: {count}\n  {}",

@@ -34,7 +34,7 @@ pub fn ignore() {
 pub fn is_set() -> bool {
     let is_captured = matches!(CAPTURED.get(), Some(Some(_)));
     IGNORED.get().is_none()
-        && (is_captured || path_variable(VARIABLE).or(path_variable(FILE_VARIABLE)).is_some())
+        && (is_captured || variable(VARIABLE).is_some() || path_variable(FILE_VARIABLE).is_some())
 }
 
 /// Returns the token. A file is read again, because its token may have been replaced.
@@ -52,9 +52,12 @@ pub fn read() -> Option<Result<Secret>> {
 }
 
 fn of_environment() -> Option<(Result<Secret>, Option<PathBuf>)> {
-    match variable(VARIABLE).filter(|token| !token.is_empty()) {
-        Some(token) => Some((Ok(Secret::new(token.to_string_lossy())), None)),
-        None => path_variable(FILE_VARIABLE).map(|file| (read_file(&file), Some(file))),
+    // A container that lacks its secret must not start a private store.
+    let empty = || Error::invalid(format!("{VARIABLE} is empty; set it to a token, or remove it"));
+    match (variable(VARIABLE), path_variable(FILE_VARIABLE)) {
+        (Some(token), _) if !token.is_empty() => Some((Ok(Secret::new(token.to_string_lossy())), None)),
+        (_, Some(file)) => Some((read_file(&file), Some(file))),
+        (token, None) => token.map(|_| (Err(empty()), None)),
     }
 }
 

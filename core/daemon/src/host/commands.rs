@@ -106,7 +106,8 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
         return match node.address == Some(request.address) {
             true => Ok(()),
             false => Err(refused(
-                "this host already belongs to a cluster; add others to it with `cfgctl token create`",
+                "this host already belongs to a cluster; add others to it with `cfgctl token create`. To change the \
+                 address of its only member, run `cfgctl backup create` and `cfgctl backup restore --address ADDRESS --name NAME`",
             )),
         };
     }

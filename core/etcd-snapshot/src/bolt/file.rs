@@ -43,7 +43,9 @@ impl Meta {
         let [magic, version, page_bytes, _flags] = std::array::from_fn(|_| take_u32(&mut rest));
         let [root, _sequence, _freelist, pages, transaction, checksum] =
             std::array::from_fn(|_| take_u64(&mut rest));
-        if magic != MAGIC || PageHeader::decode(&header).flags & FLAG_META == 0 {
+        if bytes.starts_with(b"\x1f\x8b") {
+            Err("it is compressed; unpack it, or use `cfgctl backup restore` for an automatic backup")
+        } else if magic != MAGIC || PageHeader::decode(&header).flags & FLAG_META == 0 {
             Err("it does not begin with a bbolt meta page")
         } else if version != VERSION {
             Err("its format version is not 2")

@@ -172,7 +172,7 @@ pub(super) async fn start(
     let (client, shared) = for_reports;
     let reporter = Reporter {
         client,
-        identity: HostIdentity::new(&config.data_dir),
+        identity: HostIdentity::new(&config.data_dir, config.node.as_ref()),
         mirror: thread.mirror().clone(),
         shared,
     };

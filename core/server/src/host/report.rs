@@ -36,10 +36,10 @@ pub(crate) struct HostIdentity {
 }
 
 impl HostIdentity {
-    pub fn new(data_dir: &Path) -> HostIdentity {
+    pub fn new(data_dir: &Path, node: Option<&cfgstore_join::Node>) -> HostIdentity {
         HostIdentity {
             instance: rand::random(),
-            name: host_name(),
+            name: node.map_or_else(host_name, |node| node.name.clone()),
             data_dir: data_dir_name(data_dir),
             started_boot_ms: boot_ms(),
         }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_join::HOST_USER_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{AuthError, Caller, KeyRange, State};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -57,7 +58,7 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     let hosts = Arc::new(Hosts {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
-        own: HostIdentity::new(&ctx.config.data_dir),
+        own: HostIdentity::new(&ctx.config.data_dir, ctx.config.node.as_ref()),
         table: Mutex::default(),
         traffic: Mutex::new(Traffic::new(last_step())),
         urgent: Urgent::default(),
@@ -139,6 +140,14 @@ impl Hosts {
     /// Returns the last report of each host, including this member's own.
     pub(super) fn entries(&self, now: Instant) -> Vec<Arc<Entry>> {
         let mut entries = self.table.lock().ignore_poison().entries(now);
+        if self.ctx.config.node.is_some() {
+            // Nothing should wait for a machine after `cluster remove`.
+            let (state, members) = (self.ctx.member.state(), self.ctx.member.members());
+            entries.retain(|entry| match &entry.user {
+                Some(user) => !user.starts_with(HOST_USER_PREFIX) || state.auth().user(user).is_some(),
+                None => !state.auth().is_enabled() || members.iter().any(|it| it.name == entry.report.name),
+            });
+        }
         entries.extend(self.own_entry(now).map(Arc::new));
         entries
     }

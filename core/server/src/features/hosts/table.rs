@@ -20,7 +20,7 @@ use crate::host::report::{MAX_REPORT_BYTES, MAX_REPORTED_POOLS};
 
 pub(super) const MAX_HOSTS: usize = 10_000;
 /// Longer texts are cut, which bounds the roster.
-const MAX_NAME_BYTES: usize = 64;
+const MAX_NAME_BYTES: usize = 80;
 const MAX_PATH_BYTES: usize = 256;
 /// How long a report is kept.
 const RETENTION: Duration = Duration::from_secs(24 * 3600);

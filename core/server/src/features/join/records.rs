@@ -32,6 +32,9 @@ pub(crate) struct TokenRecord {
     pub logins_end: Option<u64>,
     /// For a token that a person has created for themselves: the auth revision of their sign-in.
     pub signed_in_at: Option<u64>,
+    /// The members' addresses that the token contains.
+    #[serde(default)]
+    pub endpoints: Vec<String>,
 }
 
 impl TokenRecord {

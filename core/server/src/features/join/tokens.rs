@@ -178,6 +178,7 @@ impl Join {
                 token.id(),
                 TokenRecord {
                     secret_hash,
+                    endpoints: token.endpoints.clone(),
                     ..record.clone()
                 },
             );

@@ -30,12 +30,18 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
         };
         status.findings.push(finding(PROBLEM, message, &remedy));
     } else if members.len() < 3 {
-        let remedy = match (status.has_tokens, ctx.config.listen.is_empty()) {
-            (true, _) => "`cfgctl token create member` prints the command that adds one",
-            (false, true) => "begin with `cfgctl cluster create --address ADDRESS`",
-            (false, false) => "see docs/manual-cluster.md",
+        let too_few = "it takes three members to survive the loss of any one";
+        let (message, remedy) = match (status.has_tokens, ctx.config.listen.is_empty()) {
+            (true, _) => (
+                too_few,
+                "`cfgctl token create member` prints the command that adds one",
+            ),
+            (false, true) => (
+                "this host is in no cluster, and has a store of its own",
+                "run `cfgctl join TOKEN`, or begin a cluster with `cfgctl cluster create --address ADDRESS`",
+            ),
+            (false, false) => (too_few, "see docs/manual-cluster.md"),
         };
-        let message = "it takes three members to survive the loss of any one";
         status.findings.push(finding(ADVICE, message, remedy));
     }
     (leader, total / 2 + 1)

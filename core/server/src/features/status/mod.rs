@@ -74,6 +74,7 @@ impl StatusService {
                 status.findings.push(finding(PROBLEM, message, remedy));
             }
             status.findings.extend(judge_ca(&records, &status));
+            status.findings.extend(judge_tokens(&records));
             let rank = |it: &pb::ClusterFinding| (it.level != PROBLEM, it.level != WARNING);
             status.findings.sort_by_key(rank);
             status.healthy = status.findings.iter().all(|it| it.level != PROBLEM);
@@ -92,4 +93,20 @@ fn judge_ca(records: &Records, status: &pb::ClusterStatus) -> Option<pb::Cluster
     }
     (status.has_tokens && status.ca_expires < now() + CA_WARNING_SECS)
         .then(|| finding(WARNING, "the CA expires soon", "run `cfgctl cluster rotate-ca`"))
+}
+
+/// A token leads only to the members that existed when it was created.
+fn judge_tokens(records: &Records) -> Option<pb::ClusterFinding> {
+    let members = records
+        .nodes()
+        .filter_map(|it| Some(it.1.address.as_ref()?.endpoint()));
+    let members = Vec::from_iter(members);
+    let outdated = records.tokens.iter().filter(|(_, it)| {
+        let known = members.iter().filter(|at| it.endpoints.contains(at)).count();
+        it.max_uses.is_none() && it.check_usable().is_ok() && known <= members.len() / 2
+    });
+    let ids = Vec::from_iter(outdated.map(|it| it.0.as_str())).join(", ");
+    let message = format!("these reusable tokens have the addresses of too few of today's members: {ids}");
+    let remedy = "replace each with `cfgctl token create`, and then revoke it";
+    (!ids.is_empty()).then(|| finding(WARNING, message, remedy))
 }
