@@ -11,10 +11,10 @@
   <email>cfgstore@example.org</email>
   <active>yes</active>
  </lead>
- <date>2026-12-30</date>
+ <date>2026-12-31</date>
  <version>
-  <release>0.3.0</release>
-  <api>0.3.0</api>
+  <release>0.4.0</release>
+  <api>0.4.0</api>
  </version>
  <stability>
   <release>beta</release>
