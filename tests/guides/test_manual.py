@@ -1,4 +1,4 @@
-"""Keeps the pages for users and operators short, and their rare cases last. Words are counted as by `wc -w`."""
+"""Keeps a newcomer's pages short, and every page's rare cases last. Words are counted as by `wc -w`."""
 
 import re
 
@@ -19,7 +19,7 @@ def words(*pages):
 
 
 def test_words():
-    assert words(*PAGES) <= 53_080
+    assert words("README.md", *(f"docs/{name}.md" for name in ("install", "tutorial", "laravel", "cluster"))) <= 5_100
     assert words("docs/tutorial.md") <= 1_500
     assert len((ROOT / "docs/cluster.md").read_text().partition("## Rare cases")[0].split()) <= 400
     for framework in "laravel", "symfony", "wordpress":
