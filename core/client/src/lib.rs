@@ -66,7 +66,8 @@ pub use calls::blame::{Blame, BlamedLeaf};
 pub use calls::by_path::PathOptions;
 pub use calls::change_sets::{
     ChangeSet, ChangeSetState, Period, ProposedChange, ReleasePlan, ReleaseProgress, ReleaseStep,
-    ReleaseVerdict, RequestCounts, Requirement, Review, Schedule,
+    ReleaseVerdict, RequestCounts, Requirement, Review, Schedule, Timeline, TimelineOutcome, TimelineStep,
+    TimelineStepKind,
 };
 pub use calls::cluster::{Member, Members};
 pub use calls::difference::Diff;

@@ -12,6 +12,7 @@ mod plan;
 mod replay;
 mod rows;
 mod sides;
+mod undo;
 
 pub use error::Error;
 pub use merge::{merge, mixes_flags};
@@ -20,6 +21,7 @@ pub use plan::{Key, Plan, Request};
 pub use replay::{Change, Replayed, loses_edit, overlap, replay};
 pub use rows::{Reason, Row, is_flag};
 pub use sides::{Entry, Side, check_prefixes};
+pub use undo::{is_off, is_same, keep_off, undo};
 
 /// Lets a server bound the work. It is called before each step, with roughly the bytes that the step keeps in memory.
 pub type Budget<'a> = &'a dyn Fn(usize) -> Result<(), Error>;

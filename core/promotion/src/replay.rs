@@ -127,7 +127,7 @@ fn share_field(sides: [Option<&Value>; 4]) -> bool {
     names.any(|name| share_field([&a, &b, &c, &d].map(|side| side.get(name).copied())))
 }
 
-fn document(value: &Option<Bytes>) -> Option<Value> {
+pub(crate) fn document(value: &Option<Bytes>) -> Option<Value> {
     Value::of_stored(value.as_ref()?)
         .ok()
         .filter(|it| !it.is_sealed())

@@ -72,6 +72,8 @@ pub struct Publication {
     pub compares_responses: bool,
     /// Whether it stores something that needs [`FeatureLevel::Periods`](crate::FeatureLevel::Periods).
     pub sets_period: bool,
+    /// Whether it stores something that needs [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments).
+    pub amends: bool,
 }
 
 /// The users behind a publication. The store decides which approvals count, with the roles and rules that it has when

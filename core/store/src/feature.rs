@@ -23,6 +23,7 @@
 //! 8. `cfgctl cluster create`.
 //! 9. The first release, scheduled release or protection rule with `--compare-responses`.
 //! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
+//! 11. The first `change amend` or `change extend`.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -84,11 +85,13 @@ pub enum FeatureLevel {
     Responses = 9,
     /// Change sets with a period, whose end an older leader would skip.
     Periods = 10,
+    /// Change sets that replace a running one, which an older member would publish beside it.
+    Amendments = 11,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 11] = [
+    pub(crate) const ALL: [FeatureLevel; 12] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -100,6 +103,7 @@ impl FeatureLevel {
         FeatureLevel::Join,
         FeatureLevel::Responses,
         FeatureLevel::Periods,
+        FeatureLevel::Amendments,
     ];
 
     /// The highest level that this program supports.
@@ -175,6 +179,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
+        Command::Publish(publication) | Command::Release(publication) if publication.amends => {
+            FeatureLevel::Amendments
+        }
         Command::Publish(publication) | Command::Release(publication) if publication.sets_period => {
             FeatureLevel::Periods
         }

@@ -81,6 +81,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 sets_time,
                 compares_responses,
                 sets_period,
+                amends,
             } = publication;
             let is_release = matches!(command, Command::Release(_));
             encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
@@ -95,6 +96,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 *sets_time,
                 *compares_responses,
                 *sets_period,
+                *amends,
             ]));
         }
         Command::Compact(compact) => {
@@ -317,7 +319,14 @@ impl Decoder<'_> {
     fn publication(&mut self) -> Result<Publication, DecodeError> {
         let (txn, author) = (self.txn(1)?, self.input.string()?);
         let approvers = self.list(|decoder| decoder.input.string())?;
-        let [emergency, is_sticky, sets_time, compares_responses, sets_period] = self.input.flags()?;
+        let [
+            emergency,
+            is_sticky,
+            sets_time,
+            compares_responses,
+            sets_period,
+            amends,
+        ] = self.input.flags()?;
         let consent = Box::new(Consent {
             author,
             approvers,
@@ -330,6 +339,7 @@ impl Decoder<'_> {
             sets_time,
             compares_responses,
             sets_period,
+            amends,
         })
     }
 

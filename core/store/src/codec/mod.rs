@@ -41,7 +41,8 @@
 //! which needs [`FeatureLevel::Sticky`](crate::FeatureLevel::Sticky); bit 2 set time, which needs
 //! [`FeatureLevel::Schedules`](crate::FeatureLevel::Schedules); bit 3 comparison of responses, which needs
 //! [`FeatureLevel::Responses`](crate::FeatureLevel::Responses); bit 4 period, which needs
-//! [`FeatureLevel::Periods`](crate::FeatureLevel::Periods)).
+//! [`FeatureLevel::Periods`](crate::FeatureLevel::Periods); bit 5 amendment, which needs
+//! [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments)).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

@@ -168,7 +168,7 @@ fn each_step_happens_once_and_is_notified() {
         id,
         verdict,
         comment: "checked".into(),
-        period: None,
+        ..Default::default()
     };
     under_fire(&mut cluster, "lead", review, async |to, review| {
         ChangeSets::new(to).review(review).await

@@ -2,6 +2,7 @@
 //! extensions, and fail with [`Unsupported`](crate::ErrorKind::Unsupported) against etcd.
 
 mod releases;
+mod timelines;
 mod types;
 
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -16,7 +17,16 @@ use crate::data::txn::Txn;
 use crate::error::{Error, Result};
 use crate::transport::call::{Call, send};
 pub use releases::{ReleasePlan, ReleaseProgress, ReleaseStep, ReleaseVerdict, RequestCounts};
+pub use timelines::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 pub use types::{ChangeSet, ChangeSetState, Period, ProposedChange, Requirement, Review, Schedule};
+
+fn listing(states: &[ChangeSetState], scheduled: bool) -> pb::ListChangeSetsRequest {
+    pb::ListChangeSetsRequest {
+        states: states.iter().map(|&state| state.into()).collect(),
+        scheduled,
+        ..Default::default()
+    }
+}
 
 impl Client {
     /// Proposes the writes of a transaction, with values sealed as for a put. Its conditions are checked now. The
@@ -79,30 +89,58 @@ impl Client {
     /// Lists the change sets of the whole store, newest first, without their differences and violations. Empty
     /// `states` selects all states, and a `limit` of 0 means no limit.
     pub async fn change_sets(&self, states: &[ChangeSetState], limit: usize) -> Result<Vec<ChangeSet>> {
-        self.list_change_sets(states, limit, false).await
+        self.list_change_sets(listing(states, false), limit).await
     }
 
     /// Lists the change sets that wait for their time or for their end, like [`Client::change_sets`].
     pub async fn scheduled_change_sets(&self) -> Result<Vec<ChangeSet>> {
         // An older member lists all that are open.
-        let mut found = self.list_change_sets(&[ChangeSetState::Open], 0, true).await?;
+        let mut found = self
+            .list_change_sets(listing(&[ChangeSetState::Open], true), 0)
+            .await?;
         found.retain(|set| set.schedule.is_some() || set.awaits_end);
+        Ok(found)
+    }
+
+    /// Like [`Client::change_sets`], for those that have a key in a range. With `running_at`, it lists the temporary ones
+    /// that were in effect at that revision instead, of which an older member knows only those that still are.
+    pub async fn change_sets_of(
+        &self,
+        range: &Range,
+        states: &[ChangeSetState],
+        running_at: Option<i64>,
+    ) -> Result<Vec<ChangeSet>> {
+        let span = range.span(self.keyspace())?;
+        let request = pb::ListChangeSetsRequest {
+            key: span.key.clone(),
+            range_end: span.range_end.clone(),
+            running_at_revision: running_at.unwrap_or(0),
+            ..listing(states, running_at.is_some())
+        };
+        let mut found = self.list_change_sets(request, 0).await?;
+        // An older member ignores both filters, and then only the common prefix of a change set's keys tells.
+        let contains = |key: &[u8]| {
+            key == span.key || key > &span.key[..] && (span.range_end[..] == [0] || key < &span.range_end[..])
+        };
+        found.retain(|it| contains(&it.prefix) || it.keys > 1 && span.key.starts_with(&it.prefix));
+        found.retain(|it| {
+            running_at.is_none_or(|at| {
+                it.period.is_some() && it.state == ChangeSetState::Published && it.revision <= at
+            })
+        });
         Ok(found)
     }
 
     async fn list_change_sets(
         &self,
-        states: &[ChangeSetState],
+        filter: pb::ListChangeSetsRequest,
         limit: usize,
-        scheduled: bool,
     ) -> Result<Vec<ChangeSet>> {
         let mut found: Vec<ChangeSet> = Vec::new();
         loop {
             let request = pb::ListChangeSetsRequest {
-                states: states.iter().map(|&state| state.into()).collect(),
                 before_id: found.last().map_or(0, |last| last.id),
-                limit: 0,
-                scheduled,
+                ..filter.clone()
             };
             let call = Call::read("listing the change sets", b"");
             let page = send!(self, call, ChangeSetsClient, list, request).await?;
@@ -126,12 +164,25 @@ impl Client {
 
     /// Approves a change set, unless its period differs from the one that the reviewer has seen.
     pub async fn approve_period(&self, id: i64, seen: Option<Period>, comment: &str) -> Result<ChangeSet> {
-        self.review("approval", id, Verdict::Approve, seen, comment).await
+        self.approve_values(id, seen, "", comment).await
+    }
+
+    /// Like [`Client::approve_period`], and covers the values over time with this [`ChangeSet::timelines_digest`].
+    pub async fn approve_values(
+        &self,
+        id: i64,
+        seen: Option<Period>,
+        digest: &str,
+        comment: &str,
+    ) -> Result<ChangeSet> {
+        self.review("approval", id, Verdict::Approve, (seen, digest), comment)
+            .await
     }
 
     /// Rejects a change set, which closes it.
     pub async fn reject(&self, id: i64, comment: &str) -> Result<ChangeSet> {
-        self.review("rejection", id, Verdict::Reject, None, comment).await
+        self.review("rejection", id, Verdict::Reject, (None, ""), comment)
+            .await
     }
 
     async fn review(
@@ -139,13 +190,14 @@ impl Client {
         name: &str,
         id: i64,
         verdict: Verdict,
-        period: Option<Period>,
+        (period, digest): (Option<Period>, &str),
         comment: &str,
     ) -> Result<ChangeSet> {
         let request = pb::ReviewChangeSetRequest {
             id,
             verdict: verdict.into(),
             period,
+            timelines_digest: digest.to_owned(),
             comment: checked_comment(comment.as_bytes())?.to_owned(),
         };
         let call = Call::write(name, b"");
@@ -206,8 +258,30 @@ impl Client {
 
     /// Schedules one's own change set with a period, also before it is approved. A new period voids earlier approvals.
     pub async fn set_period(&self, id: i64, period: Period, grace_ms: u64) -> Result<ChangeSet> {
+        self.set_period_from(id, period, grace_ms, false).await
+    }
+
+    /// Like [`Client::set_period`]. With `from_permanent`, the change set also sets the fields that had their proposed
+    /// values only because of a temporary change.
+    pub async fn set_period_from(
+        &self,
+        id: i64,
+        period: Period,
+        grace_ms: u64,
+        from_permanent: bool,
+    ) -> Result<ChangeSet> {
+        if from_permanent {
+            // An older member would ignore the option, but refuses this call.
+            self.send_timelines(Vec::new(), self.change_set(id).await?.prefix)
+                .await?;
+        }
         let period = Some(period);
-        let request = pb::SetPeriodRequest { id, period, grace_ms };
+        let request = pb::SetPeriodRequest {
+            id,
+            period,
+            grace_ms,
+            from_permanent,
+        };
         let call = Call::write("scheduling the change set", b"");
         self.change_set_of(send!(self, call, ChangeSetsClient, set_period, request).await)
     }
@@ -228,6 +302,28 @@ impl Client {
             Call::write(name, b"")
         };
         self.change_set_of(send!(self, call, ChangeSetsClient, revert, request).await)
+    }
+
+    /// Returns a new change set that replaces a running temporary one. It takes the values of one's own open change set
+    /// `values_from`, and 0 keeps the values or the end. It stays open with `propose`, or if a key is protected.
+    pub async fn amend(
+        &self,
+        id: i64,
+        values_from: i64,
+        end_unix_ms: i64,
+        comment: &str,
+        propose: bool,
+    ) -> Result<ChangeSet> {
+        let comment = checked_comment(comment.as_bytes())?.to_owned();
+        let request = pb::AmendChangeSetRequest {
+            id,
+            values_from,
+            end_unix_ms,
+            comment,
+            propose,
+        };
+        let call = Call::write("amending the change set", b"");
+        self.change_set_of(send!(self, call, ChangeSetsClient, amend, request).await)
     }
 
     /// Removes the schedule of an open change set, if it has one.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
 
-use super::ReleaseProgress;
+use super::{ReleaseProgress, Timeline};
 use crate::calls::history::Author;
 use crate::calls::notification_kind::NotificationKind;
 use crate::calls::protection::ProtectionRule;
@@ -56,6 +56,14 @@ pub struct ChangeSet {
     pub awaits_end: bool,
     /// Sentences about collisions with scheduled change sets. Empty in a listing.
     pub warnings: Vec<String>,
+    /// The values over time of each key for which they do not follow from `differences` and `period`. Never decrypted.
+    pub timelines: Vec<Timeline>,
+    /// Identifies those values for an approval. Empty in a listing, and from an older member.
+    pub timelines_digest: String,
+    /// The proposal, for each key whose published difference is another one because it was merged.
+    pub as_proposed: Vec<ProposedChange>,
+    /// The temporary change set that this one replaces, or 0.
+    pub amends: i64,
 }
 
 /// An approval, a step of a release, or the step that closed a change set.
@@ -136,6 +144,10 @@ impl ChangeSet {
             period: wire.period,
             awaits_end: wire.awaits_end,
             warnings: wire.warnings,
+            timelines: wire.timelines,
+            timelines_digest: wire.timelines_digest,
+            as_proposed: wire.as_proposed.into_iter().map(change).collect(),
+            amends: wire.amends,
         })
     }
 }

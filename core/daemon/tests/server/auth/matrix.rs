@@ -125,6 +125,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/Unschedule", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/SetPeriod", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Revert", "'id':1,'dry_run':true", change_set(HIDDEN_1, None), OK),
+    ("ChangeSets/Amend", "'id':1", change_set(HIDDEN_1, None), "FailedPrecondition: change set 1 is not a running temporary change"),
+    ("ChangeSets/Timelines", "'writes':[{'key':<a/c>}]", ANY_USER, OK),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
     ("Enrollment/Discover", "", OPEN, NO_TOKENS),

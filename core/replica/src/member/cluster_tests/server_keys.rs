@@ -53,6 +53,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
         (FeatureLevel::Sticky, FeatureLevel::Schedules),
         (FeatureLevel::Join, FeatureLevel::Responses),
         (FeatureLevel::Responses, FeatureLevel::Periods),
+        (FeatureLevel::Periods, FeatureLevel::Amendments),
     ] {
         let member_id = add_older_member(member, older).await;
         let release = Command::Release(Publication {
@@ -60,6 +61,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
             sets_time: level == FeatureLevel::Schedules,
             compares_responses: level == FeatureLevel::Responses,
             sets_period: level == FeatureLevel::Periods,
+            amends: level == FeatureLevel::Amendments,
             ..Publication::default()
         });
         let refused = member.propose(Caller::internal(), release.clone()).await;

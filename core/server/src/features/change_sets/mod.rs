@@ -2,14 +2,18 @@
 //!
 //! Each step is one command, so a member can fail at any moment without leaving a step half done.
 
+pub(super) mod amend;
 mod approvals;
 pub(super) mod confidential;
+pub(super) mod forecast;
 pub(super) mod period;
-mod proposal;
+pub(super) mod proposal;
 pub(super) mod records;
-mod revert;
+pub(super) mod revert;
 mod room;
+mod seen;
 pub(super) mod steps;
+pub(super) mod timeline;
 pub(super) mod turn;
 pub(super) mod view;
 
@@ -134,13 +138,46 @@ impl ChangeSets {
     }
 
     pub async fn review(&self, request: Request<pb::ReviewChangeSetRequest>) -> Reply {
-        let review = request.get_ref();
-        let kind = match review.verdict() {
-            Verdict::Approve => Kind::Approved,
-            Verdict::Reject => Kind::Rejected,
-            Verdict::Unspecified => Kind::Unspecified,
+        let (caller, review) = (request.caller(), request.get_ref().clone());
+        match review.verdict() {
+            Verdict::Reject => {
+                self.step(&request, review.id, Kind::Rejected, &review.comment)
+                    .await
+            }
+            Verdict::Unspecified => self.step(&request, review.id, Kind::Unspecified, "").await,
+            Verdict::Approve => {
+                request.describe(|_| format!("change set {}, step approved", review.id));
+                let plan = move |state: &State, caller: &Caller| {
+                    steps::approve(&View::find(state, caller, review.id)?, &review)
+                };
+                let stored = self.run(&caller, plan).await?;
+                Ok(self.confirm(caller, stored).await)
+            }
+        }
+    }
+
+    pub async fn timelines(
+        &self,
+        request: Request<pb::TimelinesRequest>,
+    ) -> Result<Response<pb::TimelinesResponse>, Status> {
+        self.ctx.linearizable().await?;
+        let (state, caller) = (self.ctx.member.state(), request.caller());
+        let preview = move || {
+            let access = state.auth().access(&caller).map_err(crate::errors::of_auth)?;
+            bounded(timeline::of_writes(&state, access, request.get_ref()), true)
         };
-        self.step(&request, review.id, kind, &review.comment, review.period)
+        self.ctx.short_work.run(preview).await?
+    }
+
+    pub async fn amend(&self, request: Request<pb::AmendChangeSetRequest>) -> Reply {
+        let (caller, asked) = (request.caller(), request.get_ref().clone());
+        let (id, max_bytes) = (asked.id, 2 * self.ctx.config.max_request_bytes);
+        request.describe(|_| format!("change set {id}, amendment"));
+        let plan = move |state: &State, caller: &Caller| {
+            amend::plan(&View::find(state, caller, id)?, &asked, max_bytes)
+        };
+        let stored = self.run_in_turn(&caller, plan).await?;
+        self.wait_for_mirror(&request, self.confirm(caller, stored).await)
             .await
     }
 
@@ -151,7 +188,7 @@ impl ChangeSets {
         } else {
             Kind::Emergency
         };
-        let response = self.step(&request, *id, kind, emergency_reason, None).await?;
+        let response = self.step(&request, *id, kind, emergency_reason).await?;
         self.wait_for_mirror(&request, response).await
     }
 
@@ -166,7 +203,7 @@ impl ChangeSets {
                 let reverted = View::find(&state, &caller, id)?;
                 let (draft, kept) = revert::draft(&reverted, &asked.comment, max_bytes)?;
                 let view = revert::view_of(&draft, &reverted);
-                let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default());
+                let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), true);
                 set.id = 0;
                 set.warnings.extend(kept);
                 bounded(response(&ctx, &state, set), true)
@@ -183,7 +220,7 @@ impl ChangeSets {
 
     pub async fn discard(&self, request: Request<pb::DiscardChangeSetRequest>) -> Reply {
         let pb::DiscardChangeSetRequest { id, comment } = request.get_ref();
-        self.step(&request, *id, Kind::Discarded, comment, None).await
+        self.step(&request, *id, Kind::Discarded, comment).await
     }
 
     /// The key with the steps stays, so that its id is not used again.
@@ -237,25 +274,11 @@ impl ChangeSets {
         Ok(response)
     }
 
-    /// `seen` is the period to which an approval applies.
-    async fn step<T>(
-        &self,
-        request: &Request<T>,
-        id: i64,
-        kind: Kind,
-        comment: &str,
-        seen: Option<pb::Period>,
-    ) -> Reply {
+    async fn step<T>(&self, request: &Request<T>, id: i64, kind: Kind, comment: &str) -> Reply {
         request.describe(|_| format!("change set {id}, step {}", kind.as_str_name().to_lowercase()));
         let (caller, comment) = (request.caller(), comment.to_owned());
         let plan = move |state: &State, caller: &Caller| {
-            let plan = steps::plan(&View::find(state, caller, id)?, kind, &comment)?;
-            if kind == Kind::Approved && plan.set.period != seen {
-                return Err(Status::failed_precondition(format!(
-                    "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
-                )));
-            }
-            Ok(plan)
+            steps::plan(&View::find(state, caller, id)?, kind, &comment)
         };
         let stored = self.run(&caller, plan).await?;
         Ok(self.confirm(caller, stored).await)
@@ -314,8 +337,9 @@ impl ChangeSets {
     pub(super) async fn confirm(
         &self,
         caller: Caller,
-        stored: pb::ChangeSet,
+        mut stored: pb::ChangeSet,
     ) -> Response<pb::ChangeSetResponse> {
+        stored.steps.iter_mut().for_each(|step| step.seen.clear());
         let request = pb::GetChangeSetRequest {
             id: stored.id,
             ..Default::default()
@@ -337,7 +361,7 @@ impl ChangeSets {
     async fn respond(&self, caller: Caller, request: pb::GetChangeSetRequest, is_read: bool) -> Reply {
         let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
         let respond = move || {
-            let set = describe(&ctx, View::find(&state, &caller, request.id)?, request);
+            let set = describe(&ctx, View::find(&state, &caller, request.id)?, request, is_read);
             bounded(response(&ctx, &state, set), is_read)
         };
         match is_read {
@@ -348,9 +372,18 @@ impl ChangeSets {
 }
 
 /// Returns the whole message for the caller, who must be on a worker.
-fn describe(ctx: &Context, view: View<'_>, request: pb::GetChangeSetRequest) -> pb::ChangeSet {
+fn describe(ctx: &Context, view: View<'_>, request: pb::GetChangeSetRequest, is_read: bool) -> pb::ChangeSet {
+    let is_publication = !is_read && view.set.state() == pb::change_set::State::Published;
+    let timelines = match is_publication || !records::is_finished(&view.set) {
+        true => timeline::of_change_set(&view, request.at_unix_ms),
+        false => timeline::Timelines::default(),
+    };
     if view.set.state() != pb::change_set::State::Open {
-        return view.into_message();
+        return pb::ChangeSet {
+            as_proposed: records::as_proposed(view.state, view.set.id),
+            timelines: timelines.keys,
+            ..view.into_message()
+        };
     }
     let at_unix_ms = match request.at_unix_ms {
         0 => view.set.schedule.as_ref().map_or(0, |it| it.at_unix_ms),
@@ -361,6 +394,9 @@ fn describe(ctx: &Context, view: View<'_>, request: pb::GetChangeSetRequest) -> 
     pb::ChangeSet {
         warnings,
         violations,
+        may_approve: view.check_approver().is_ok() && !view.has_approved(&timelines.unseen),
+        timelines_digest: timelines.digest(),
+        timelines: timelines.keys,
         ..view.into_message()
     }
 }

@@ -1,44 +1,26 @@
-//! Change sets with a period. They are merged field by field, so steps can follow each other, and an end can undo
-//! exactly what its start changed.
-
-use std::cmp::Reverse;
+//! The checks of change sets with a period, and of those that collide with them.
 
 use bytes::Bytes;
 use cfgstore_notify::{one_line, rfc3339};
-use cfgstore_os::now_unix_ms;
-use cfgstore_promotion::{loses_edit, overlap, replay};
+use cfgstore_promotion::loses_edit;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{KeyRange, Record, State};
-use pb::change_set::State::Published;
+use cfgstore_store::KeyRange;
 use tonic::Status;
 
-use super::records;
+use super::forecast::{Forecast, are_neighbours, have_same_author, left_by, shares_field};
 use super::view::View;
+use super::{records, seen};
 
-/// Bounds the work of a merge. A field that only an older step has set is then a conflict.
-const MAX_EARLIER_STEPS: usize = 16;
 const MAX_WARNINGS: usize = 10;
 const MAX_NAMED_FIELDS: usize = 5;
 
 /// Returns the other change sets that may have one of its keys.
 fn neighbours<'a>(view: &'a View<'_>) -> impl Iterator<Item = pb::ChangeSet> + 'a {
-    let (id, prefix) = (view.set.id, &view.set.prefix);
-    records::newest_first(view.state)
-        .filter(move |it| it.id != id && (it.prefix.starts_with(prefix) || prefix.starts_with(&it.prefix)))
+    records::newest_first(view.state).filter(|it| are_neighbours(&view.set, it))
 }
 
-/// Returns how another change set changes the common keys, with their indexes in the view.
 fn common(view: &View<'_>, other: &pb::ChangeSet) -> Vec<(usize, pb::Difference)> {
-    let differences = records::differences(view.state, other.id).unwrap_or_default();
-    let index = |theirs: &pb::Difference| {
-        view.differences
-            .binary_search_by(|it| it.key.cmp(&theirs.key))
-            .ok()
-    };
-    differences
-        .into_iter()
-        .filter_map(|it| Some((index(&it)?, it)))
-        .collect()
+    Forecast::of(view.state).common(&view.differences, other.id)
 }
 
 /// Returns the differences as proposed. A rebase drops a field that happens to have its new value already.
@@ -46,121 +28,19 @@ pub fn as_proposed(view: &View<'_>) -> Vec<pb::Difference> {
     records::differences(view.state, view.set.id).unwrap_or_else(|| view.differences.clone())
 }
 
-fn shares_field(proposed: &[pb::Difference], common: &[(usize, pb::Difference)]) -> bool {
-    common.iter().any(|(index, theirs)| {
-        let mine = &proposed[*index];
-        overlap(&mine.key, [mine, theirs].map(|it| [&it.base, &it.proposed]))
-    })
-}
-
-/// Without authentication, the local name is all that tells two authors apart.
-fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
-    let [one, other] = sets.map(|set| match &set.steps[0] {
-        step if step.user.is_empty() => step.author.as_ref().map(|it| &it.user),
-        step => Some(&step.user),
-    });
-    one == other
-}
-
-/// Returns what a change set with a period leaves of a value, once its end, if any, has come too.
-fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
-    match records::end_unix_ms(set) {
-        0 => replay(&change.key, [&change.base, &change.proposed], value, true).value,
-        _ => replay(&change.key, [&change.proposed, &change.base], value, false).value,
-    }
-}
-
-/// Restates the differences of an open change set against the present values. One that cannot be merged keeps its old
-/// base, so the publication refuses it. It is marked as a conflict, unless a pending end will resolve that in time.
-/// Returns roughly how many bytes it has examined.
+/// Merges an open change set with the present values. Returns roughly how many bytes it has examined.
 pub fn rebase(view: &mut View<'_>) -> usize {
-    let (state, is_open) = (view.state, view.set.state() == pb::change_set::State::Open);
-    let has_changed = |difference: &pb::Difference| View::has_changed(state, difference);
-    let Some(period) = view
-        .set
-        .period
-        .filter(|_| is_open && view.differences.iter().any(has_changed))
-    else {
-        return 0;
-    };
-    let entries = |id| state.get(&records::entries_key(id));
-    let size = |id| entries(id).map_or(0, |it| it.value().len());
-    let proposed_at = entries(view.set.id).map_or(0, Record::mod_revision);
-    let comes_first = |other: &pb::ChangeSet| match other.period.filter(|_| other.state() == Published) {
-        None => false,
-        Some(it) if other.awaits_end => it.end_unix_ms <= period.start_unix_ms,
-        Some(it) if it.end_unix_ms != 0 => other.revision > proposed_at,
-        Some(it) => {
-            it.start_unix_ms <= period.start_unix_ms
-                && records::published_revision(other) > proposed_at
-                && have_same_author([other, &view.set])
-        }
-    };
-    let mut earlier = Vec::from_iter(neighbours(view).filter(comes_first));
-    earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
-    let (mut changes, mut examined) = (vec![Vec::new(); view.differences.len()], size(view.set.id));
-    let steps = earlier
-        .iter()
-        .inspect(|other| examined += size(other.id))
-        .map(|other| (other, common(view, other)))
-        .filter(|(_, common)| !common.is_empty());
-    for (other, common) in steps.take(MAX_EARLIER_STEPS) {
-        for (index, theirs) in common {
-            changes[index].insert(0, (other, theirs));
-        }
-    }
-    let changed = view.differences.iter_mut().zip(changes);
-    for (mine, changes) in changed.filter(|(mine, _)| has_changed(mine)) {
-        let (key, record) = (mine.key.clone(), state.get(&mine.key));
-        // What the key would hold if only the schedule had changed it. Every other edit of a field is a conflict.
-        let (mut expected, mut current) = (mine.base.clone(), record.map(Record::value_bytes));
-        let merged = |expected: &Option<Bytes>, current: &Option<Bytes>| {
-            let change = [&mine.base, &mine.proposed];
-            let wanted = replay(&key, change, expected, true).value;
-            let merged = replay(&key, [expected, &wanted], current, false);
-            // The end also restores a field to which somebody has given the new value ahead of the start.
-            let base = replay(&key, [&wanted, expected], current, false).value;
-            (merged.conflicts.is_empty() && !loses_edit(&key, change, expected))
-                .then_some((base, merged.value))
-        };
-        for (other, theirs) in changes.iter().filter(|(other, _)| !other.awaits_end) {
-            expected = left_by(other, theirs, &expected);
-        }
-        if let Some(merged) = merged(&expected, &current) {
-            (mine.base, mine.proposed) = merged;
-            mine.base_revision = record.map_or(0, Record::mod_revision);
-            continue;
-        }
-        for (other, theirs) in changes.iter().filter(|(other, _)| other.awaits_end) {
-            for value in [&mut expected, &mut current] {
-                *value = left_by(other, theirs, value);
-            }
-        }
-        mine.conflict = merged(&expected, &current).is_none();
-    }
-    examined
+    Forecast::of(view.state).merge(&view.set, &mut view.differences)
 }
 
-/// Returns the changes that undo published ones, and a sentence about the fields that keep a later value.
-pub fn undo(state: &State, published: &[pb::Difference]) -> (Vec<pb::Difference>, Option<String>) {
-    let (mut differences, mut kept) = (Vec::new(), Vec::new());
-    for pb::Difference {
-        key, base, proposed, ..
-    } in published
-    {
-        let record = state.get(key);
-        let current = record.map(Record::value_bytes);
-        let undone = replay(key, [proposed, base], &current, false);
-        kept.extend(undone.conflicts.into_iter().map(|path| (key, path)));
-        if undone.value != current {
-            differences.push(pb::Difference {
-                key: key.clone(),
-                base: current,
-                base_revision: record.map_or(0, Record::mod_revision),
-                proposed: undone.value,
-                ..pb::Difference::default()
-            });
-        }
+/// Returns the changes that undo a published change set, and a sentence about the fields that keep a later value.
+pub fn undo(view: &View<'_>) -> (Vec<pb::Difference>, Option<String>) {
+    let (forecast, mut differences, mut kept) = (Forecast::of(view.state), Vec::new(), Vec::new());
+    for published in &view.differences {
+        let (undone, _) = forecast.undo(&view.set, published);
+        kept.extend(undone.conflicts.into_iter().map(|path| (&published.key, path)));
+        let difference = forecast.difference(&published.key, undone.value);
+        differences.extend((difference.base != difference.proposed).then_some(difference));
     }
     let name = |(key, path): &(&Bytes, String)| {
         let dot = if path.is_empty() { "" } else { "." };
@@ -176,8 +56,12 @@ pub fn undo(state: &State, published: &[pb::Difference]) -> (Vec<pb::Difference>
 
 /// Fails if another change set for which `is_concurrent` holds sets one of its fields. The later of two ends would
 /// otherwise restore the temporary value of the other for good.
-pub fn check_alone(view: &View<'_>, is_concurrent: impl Fn(&pb::ChangeSet) -> bool) -> Result<(), Status> {
-    match overlapping(view, is_concurrent) {
+pub fn check_alone(
+    view: &View<'_>,
+    proposed: &[pb::Difference],
+    is_concurrent: impl Fn(&pb::ChangeSet) -> bool,
+) -> Result<(), Status> {
+    match Forecast::of(view.state).overlapping(&view.set, proposed, is_concurrent) {
         None => Ok(()),
         Some(id) => Err(Status::failed_precondition(format!(
             "cfgstore: change set {id} changes the same field during that time; choose another time, or unschedule or revert it first"
@@ -185,12 +69,14 @@ pub fn check_alone(view: &View<'_>, is_concurrent: impl Fn(&pb::ChangeSet) -> bo
     }
 }
 
-/// Returns another change set for which `is_wanted` holds, and that sets one of its fields.
-pub fn overlapping(view: &View<'_>, is_wanted: impl Fn(&pb::ChangeSet) -> bool) -> Option<i64> {
-    let proposed = as_proposed(view);
-    neighbours(view)
-        .find(|other| is_wanted(other) && shares_field(&proposed, &common(view, other)))
-        .map(|other| other.id)
+/// Returns whether another change set is scheduled to start during a period, or to run at its start.
+pub fn is_during(period: pb::Period, other: &pb::ChangeSet) -> bool {
+    let starts_in =
+        |one: pb::Period, two: pb::Period| (two.start_unix_ms..two.end_unix_ms).contains(&one.start_unix_ms);
+    records::is_scheduled(other)
+        && other
+            .period
+            .is_some_and(|it| starts_in(it, period) || starts_in(period, it))
 }
 
 /// A release freezes its keys, so it could hold off a pending end for good, even that of other, protected keys.
@@ -211,24 +97,31 @@ pub fn check_releasable(view: &View<'_>) -> Result<(), Status> {
 
 /// Checks that a change set with a period may be published now.
 pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Result<(), Status> {
-    let (id, now) = (view.set.id, now_unix_ms() as i64);
+    let (id, now) = (view.set.id, view.now_unix_ms);
     if (1..=now).contains(&period.end_unix_ms) {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the end of change set {id} has passed; schedule it again, or discard it"
         )));
     }
-    if now < period.start_unix_ms && view.needs_approval() && !emergency {
+    if now < period.start_unix_ms && view.needs_approval() && !emergency && view.set.amends == 0 {
         return Err(Status::failed_precondition(format!(
             "cfgstore: approvals of change set {id} hold from {} on; to start earlier, schedule it again and get new approvals",
             rfc3339(period.start_unix_ms)
         )));
     }
-    check_alone(view, |other| other.awaits_end)
+    check_alone(view, &as_proposed(view), |other| {
+        other.awaits_end || view.set.amends != 0 && is_during(period, other)
+    })?;
+    // Missing approvals have an error of their own.
+    match !emergency && seen::is_approved(view.state, &view.set, &view.differences) {
+        true => seen::check(view),
+        false => Ok(()),
+    }
 }
 
 /// Describes the collisions with scheduled change sets, if this one is published at `at_unix_ms`.
 pub fn warnings(view: &View<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
-    let (now, proposed) = (now_unix_ms() as i64, as_proposed(view));
+    let (now, proposed) = (view.now_unix_ms, as_proposed(view));
     let warning = |other: pb::ChangeSet| {
         let (id, common) = (other.id, common(view, &other));
         let is_hidden = |it: &pb::Difference| !view.access.may_read(KeyRange::Single(&it.key));
@@ -280,7 +173,7 @@ pub fn warnings(view: &View<'_>, at_unix_ms: i64, merges: bool) -> Vec<String> {
         }
     };
     neighbours(view)
-        .filter(records::is_scheduled)
+        .filter(|other| records::is_scheduled(other) && other.id != view.set.amends)
         .filter_map(warning)
         .take(MAX_WARNINGS)
         .collect()

@@ -12,6 +12,7 @@ use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
+use super::forecast::Forecast;
 use super::room::Author;
 use super::{Plan, confidential, records, room, steps};
 use crate::features::history::edit;
@@ -75,7 +76,7 @@ impl Draft {
         };
         check_sealed(state, &differences)?;
         confidential::check_proposal(state, id, &differences)?;
-        let entries = records::encode_entries(&differences);
+        let entries = records::encode_entries(&differences, &[]);
         if entries.len() > max_bytes {
             return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
             "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
@@ -241,20 +242,18 @@ fn differences(state: &State, request: &pb::ProposeChangeSetRequest) -> Result<V
         });
         result?;
     }
-    if proposed.len() == unchanged {
+    let forecast = Forecast::of(state);
+    let differences = Vec::from_iter(
+        proposed
+            .into_iter()
+            .map(|(key, value)| forecast.difference(&key, value)),
+    );
+    // A value that is only temporary can be proposed again, as a kill switch or for the next sale.
+    let is_held = |it: &pb::ChangeSet| it.awaits_end && !forecast.common(&differences, it.id).is_empty();
+    if differences.len() == unchanged && !forecast.sets().any(is_held) {
         return Ok(Vec::new());
     }
-    let difference = |(key, proposed): (Bytes, _)| {
-        let base = state.get(&key);
-        pb::Difference {
-            base: base.map(Record::value_bytes),
-            base_revision: base.map_or(0, Record::mod_revision),
-            key,
-            proposed,
-            ..pb::Difference::default()
-        }
-    };
-    Ok(proposed.into_iter().map(difference).collect())
+    Ok(differences)
 }
 
 /// Other violations wait for the publication, but a secret must not be stored in plain text even until then.

@@ -1,14 +1,17 @@
 //! The two keys of a change set.
 //!
 //! Both hold an encoded `ChangeSet` message. `/_cfgstore/change/ID/entries` has only the differences, and changes
-//! only when a change set with a period is published. `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it. ID has 19 digits, so
+//! only when a change set with a period is restated or published.
+//! `/_cfgstore/change/ID/state` has the other stored fields, and each step rewrites it. ID has 19 digits, so
 //! that the keys are in the order of the proposals.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Compare, CompareTarget, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp};
+use cfgstore_store::{
+    Compare, CompareTarget, Consent, DeleteRange, KeyRange, Put, Record, State, Txn, TxnOp,
+};
 use prost::Message;
 
 use crate::context::PUT_COST_BYTES;
@@ -64,6 +67,13 @@ pub fn is_finished(set: &pb::ChangeSet) -> bool {
     is_closed(set) && !set.awaits_end
 }
 
+/// Returns whether it is temporary, and was in effect at a revision.
+pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
+    end_unix_ms(set) != 0
+        && (1..=revision).contains(&set.published_revision)
+        && (set.awaits_end || revision < set.revision)
+}
+
 /// Returns 0 without an end.
 pub fn end_unix_ms(set: &pb::ChangeSet) -> i64 {
     set.period.map_or(0, |period| period.end_unix_ms)
@@ -74,6 +84,19 @@ pub fn published_revision(set: &pb::ChangeSet) -> i64 {
     match set.published_revision {
         0 => set.revision,
         revision => revision,
+    }
+}
+
+/// Returns the author, and the users of the approvals for which `counts` holds.
+pub fn consent(set: &pb::ChangeSet, counts: impl Fn(&pb::ChangeSetStep) -> bool) -> Consent {
+    let approvals = set
+        .steps
+        .iter()
+        .filter(|it| it.kind() == pb::change_set_step::Kind::Approved && counts(it));
+    Consent {
+        author: set.steps[0].user.clone(),
+        approvers: approvals.map(|step| step.user.clone()).collect(),
+        emergency: false,
     }
 }
 
@@ -110,8 +133,22 @@ pub fn differences(state: &State, id: i64) -> Option<Vec<pb::Difference>> {
     decode_entries(state.get(&entries_key(id))?)
 }
 
-pub fn encode_entries(differences: &[pb::Difference]) -> Bytes {
+/// Returns the proposed differences that a publication has replaced by merged ones.
+pub fn as_proposed(state: &State, id: i64) -> Vec<pb::Difference> {
+    let entries = state
+        .get(&entries_key(id))
+        .and_then(|it| pb::ChangeSet::decode(it.value_bytes()).ok());
+    entries.unwrap_or_default().as_proposed
+}
+
+/// Also keeps those of the `proposed` differences that have other values.
+pub fn encode_entries(differences: &[pb::Difference], proposed: &[pb::Difference]) -> Bytes {
+    let replaced = proposed
+        .iter()
+        .zip(differences)
+        .filter(|(old, new)| (&old.base, &old.proposed) != (&new.base, &new.proposed));
     let entries = pb::ChangeSet {
+        as_proposed: replaced.map(|(old, _)| old.clone()).collect(),
         differences: differences.to_vec(),
         ..pb::ChangeSet::default()
     };

@@ -2,10 +2,11 @@
 
 use cfgstore_notify::one_line;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::Command;
+use cfgstore_store::{Command, TxnOp};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
+use super::forecast::Forecast;
 use super::proposal::Draft;
 use super::view::View;
 use super::{Plan, period, records, steps};
@@ -28,10 +29,22 @@ pub fn draft(view: &View<'_>, comment: &str, max_bytes: usize) -> Result<(Draft,
             temporary.id
         )));
     }
-    let (differences, kept) = period::undo(view.state, &view.differences);
-    let kept = kept.map(|kept| match period::overlapping(view, |other| other.awaits_end) {
-        Some(other) => format!("{kept} Change set {other} is only temporary, so revert again after its end."),
-        None => kept,
+    if let Some(later) =
+        records::newest_first(view.state).find(|it| it.amends == id && it.state == view.set.state)
+    {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: change set {} has replaced change set {id}; revert that one",
+            later.id
+        )));
+    }
+    let (differences, kept) = period::undo(view);
+    let kept = kept.map(|kept| {
+        match Forecast::of(view.state).overlapping(&view.set, &view.differences, |other| other.awaits_end) {
+            Some(other) => {
+                format!("{kept} Change set {other} is only temporary, so revert again after its end.")
+            }
+            None => kept,
+        }
     });
     if differences.is_empty() {
         let cause = kept
@@ -41,16 +54,18 @@ pub fn draft(view: &View<'_>, comment: &str, max_bytes: usize) -> Result<(Draft,
             "cfgstore: nothing of change set {id} is left to revert. {cause}"
         )));
     }
-    let title = one_line(
-        view.set.description.trim().lines().next().unwrap_or_default(),
-        100,
-    );
-    let title = format!("Revert change set {id}: {title}");
+    let title = title("Revert", &view.set);
     let lines = [&title, comment.trim(), kept.as_deref().unwrap_or_default()];
     let description = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty())).join("\n");
     let mut draft = Draft::new(view.state, view.caller, &description, differences, max_bytes)?;
     draft.set.reverts = id;
     Ok((draft, kept))
+}
+
+/// Returns a line of a description that refers to another change set.
+pub fn title(action: &str, set: &pb::ChangeSet) -> String {
+    let line = set.description.trim().lines().next().unwrap_or_default();
+    format!("{action} change set {}: {}", set.id, one_line(line, 100))
 }
 
 /// Returns the view of a change set that is not stored yet.
@@ -62,14 +77,26 @@ pub fn view_of<'a>(draft: &Draft, reverted: &View<'a>) -> View<'a> {
     }
 }
 
-/// Unless a rule covers a key or the caller asks for a proposal, one command stores and publishes the change set.
 pub fn plan(view: &View<'_>, request: &pb::RevertChangeSetRequest, max_bytes: usize) -> Result<Plan, Status> {
     let (draft, _) = draft(view, &request.comment, max_bytes)?;
+    publish_or_propose(draft, view, request.propose)
+}
+
+/// Unless a rule covers a key or the caller asks for a proposal, one command stores and publishes the change set.
+pub fn publish_or_propose(mut draft: Draft, view: &View<'_>, proposes: bool) -> Result<Plan, Status> {
     let new = view_of(&draft, view);
-    if request.propose || !new.rules().is_empty() {
+    if proposes || !new.rules().is_empty() {
         return Ok(draft.into_plan());
     }
     let mut plan = steps::plan(&new, Kind::Published, "")?;
+    if new.set.period.is_some() {
+        // Such a publication stores the differences itself.
+        let entries = records::entries_key(new.set.id);
+        draft
+            .txn
+            .success
+            .retain(|it| !matches!(it, TxnOp::Put(put) if put.key == entries));
+    }
     if let Some(Command::Publish(publication)) = &mut plan.command {
         publication.txn.compare.extend(draft.txn.compare);
         publication.txn.success.extend(draft.txn.success);

@@ -1,5 +1,6 @@
 //! Plans the steps after a proposal. Each command requires the state that its plan has seen.
 
+use bytes::Bytes;
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -10,8 +11,10 @@ use pb::change_set_step::Kind;
 use prost::Message;
 use tonic::Status;
 
+use super::forecast::Forecast;
+use super::seen::MAX_DIGESTS;
 use super::view::View;
-use super::{Plan, period, records};
+use super::{Plan, period, records, timeline};
 use crate::context::{Context, PUT_COST_BYTES};
 use crate::features::history;
 use crate::{auth, errors};
@@ -28,6 +31,7 @@ pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
         time_unix_ms: now_unix_ms() as i64,
         comment: comment.to_owned(),
         user: caller.user.clone().unwrap_or_default(),
+        seen: Vec::new(),
     }
 }
 
@@ -135,7 +139,44 @@ pub fn bases(view: &View<'_>, effect_of_conflict: &str) -> Result<Vec<Compare>, 
     view.differences.iter().map(base).collect()
 }
 
+pub fn running(forecast: &Forecast<'_>, id: i64) -> Result<pb::ChangeSet, Status> {
+    forecast.running(id).cloned().ok_or_else(|| Status::failed_precondition(format!(
+        "cfgstore: change set {id} is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end"
+    )))
+}
+
+pub fn replaced_by(id: i64) -> String {
+    format!("Change set {id} replaces it.")
+}
+
+/// Plans an approval of the times and values that the reviewer has seen.
+pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<Plan, Status> {
+    let is_compared = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
+    let timelines = is_compared.then(|| timeline::of_change_set(view, 0));
+    let results = timelines.as_ref().map_or(&[][..], |it| &it.unseen);
+    let (plan, id) = (
+        plan_with(view, Kind::Approved, &review.comment, results)?,
+        view.set.id,
+    );
+    if view.set.period != review.period {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
+        )));
+    }
+    if timelines.is_some_and(|it| it.digest() != review.timelines_digest) {
+        return Err(Status::failed_precondition(format!(
+            "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
+        )));
+    }
+    Ok(plan)
+}
+
 pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> {
+    plan_with(view, kind, comment, &[])
+}
+
+/// An approval covers the results with the digests `seen`.
+fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Result<Plan, Status> {
     let next = check_caller(view, kind)?;
     check_comment(comment)?;
     if kind == Kind::Emergency && comment.trim().is_empty() {
@@ -149,7 +190,7 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
         comment: None,
     };
     let is_repeated = match kind {
-        Kind::Approved => view.has_approved(),
+        Kind::Approved => view.has_approved(seen),
         _ => set.state() == next,
     };
     if is_repeated {
@@ -166,12 +207,38 @@ pub fn plan(view: &View<'_>, kind: Kind, comment: &str) -> Result<Plan, Status> 
         (plan.set.schedule, plan.set.scheduler) = (None, None);
     }
     plan.set.awaits_end = next == State::Published && records::end_unix_ms(set) != 0;
-    plan.set.steps.push(step(kind, view.caller, comment));
+    let mut step = pb::ChangeSetStep {
+        seen: seen.to_vec(),
+        ..step(kind, view.caller, comment)
+    };
+    // A further approval takes the place of the user's earlier one.
+    let is_earlier =
+        |it: &&mut pb::ChangeSetStep| [kind, it.kind()] == [Kind::Approved; 2] && it.user == step.user;
+    if let Some(earlier) = plan.set.steps.iter_mut().find(is_earlier) {
+        earlier.user.clear();
+        step.seen.append(&mut earlier.seen);
+        step.seen.truncate(MAX_DIGESTS);
+    }
+    plan.set.steps.push(step);
     let mut txn = records::rewrite(plan.set.clone());
     if let Some(period) = set.period.filter(|_| next == State::Published) {
+        let forecast = Forecast::of(view.state);
+        if set.amends != 0 {
+            let mut amended = running(&forecast, set.amends)?;
+            amended.awaits_end = false;
+            amended
+                .steps
+                .push(self::step(Kind::Ended, view.caller, &replaced_by(id)));
+            let Txn { compare, success, .. } = records::rewrite(amended);
+            txn.compare.extend(compare);
+            txn.success.extend(success);
+        }
         period::check_start(view, period, kind == Kind::Emergency)?;
         // The end and a revert restore what the publication replaces, which may differ from what the author saw.
-        let entries = records::encode_entries(&view.differences);
+        let entries = records::encode_entries(
+            &forecast.without(set.amends, &view.differences),
+            &period::as_proposed(view),
+        );
         plan.cost_bytes += entries.len();
         txn.success
             .push(records::write(records::entries_key(id), Some(entries)));
@@ -234,10 +301,13 @@ fn publication(view: &View<'_>, mut txn: Txn, emergency: bool) -> Result<Command
         .keys()
         .try_for_each(|key| view.state.check_publishable(key, &consent));
     approved.map_err(|error| errors::of_command(error.into()))?;
-    txn.success.extend(writes(&view.differences));
+    txn.success.extend(writes(
+        &Forecast::of(view.state).to_write(&view.set, &view.differences),
+    ));
     Ok(Command::Publish(Publication {
         txn,
         consent: Box::new(consent),
+        amends: view.set.amends != 0,
         ..Publication::default()
     }))
 }

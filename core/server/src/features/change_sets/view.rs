@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Access, Caller, Consent, KeyRange, Protection, Record, State};
-use pb::change_set_step::Kind;
 use prost::Message;
 use tonic::Status;
 
@@ -25,6 +26,7 @@ pub struct View<'a> {
     /// The stored state, without the differences.
     pub set: pb::ChangeSet,
     pub differences: Vec<pb::Difference>,
+    pub now_unix_ms: i64,
 }
 
 pub fn not_found(id: i64) -> Status {
@@ -54,6 +56,7 @@ impl<'a> View<'a> {
             access,
             set,
             differences,
+            now_unix_ms: now_unix_ms() as i64,
         };
         let is_visible = view.keys().all(|key| access.may_read(KeyRange::Single(key)));
         is_visible.then_some(view)
@@ -78,12 +81,7 @@ impl<'a> View<'a> {
     }
 
     pub fn consent(&self) -> Consent {
-        let approvals = self.set.steps.iter().filter(|step| step.kind() == Kind::Approved);
-        Consent {
-            author: self.set.steps[0].user.clone(),
-            approvers: approvals.map(|step| step.user.clone()).collect(),
-            emergency: false,
-        }
+        records::consent(&self.set, |_| true)
     }
 
     fn user(&self) -> Option<&String> {
@@ -93,9 +91,10 @@ impl<'a> View<'a> {
             .filter(|_| self.state.auth().is_enabled())
     }
 
-    pub fn has_approved(&self) -> bool {
-        self.user()
-            .is_some_and(|user| self.consent().approvers.contains(user))
+    /// Returns whether the caller has given an approval that covers these results.
+    pub fn has_approved(&self, results: &[Bytes]) -> bool {
+        let consent = records::consent(&self.set, |step| results.iter().all(|it| step.seen.contains(it)));
+        self.user().is_some_and(|user| consent.approvers.contains(user))
     }
 
     pub fn check_writer(&self) -> Result<(), Status> {
@@ -179,6 +178,7 @@ impl<'a> View<'a> {
         let mut set = self.set.clone();
         (set.revision, set.published_revision) = (records::published_revision(&set), 0);
         set.scheduler = None;
+        set.steps.iter_mut().for_each(|step| step.seen.clear());
         set.may_release = !records::is_closed(&set) && self.check_writer().is_ok();
         set.may_reject = !records::is_closed(&set) && self.check_rejecter().is_ok();
         if set.state() == pb::change_set::State::Open {
@@ -192,7 +192,7 @@ impl<'a> View<'a> {
                     .collect(),
             };
             set.requirements = self.rules().into_iter().map(requirement).collect();
-            set.may_approve = self.check_approver().is_ok() && !self.has_approved();
+            set.may_approve = self.check_approver().is_ok() && !self.has_approved(&[]);
             set.may_publish = self.check_writer().is_ok();
             set.may_discard = self.check_discarder().is_ok();
             if set.period.is_some() {
@@ -231,13 +231,19 @@ pub fn list(
         0 => MAX_LISTED,
         limit => limit.min(MAX_LISTED),
     };
+    let (keys, revision) = (
+        KeyRange::new(&request.key, &request.range_end),
+        request.running_at_revision,
+    );
     let mut views = records::newest_first(state)
         .filter(|set| request.before_id == 0 || set.id < request.before_id)
         .filter(|set| match request.scheduled {
+            _ if revision != 0 => records::was_running(set, revision),
             true => records::is_scheduled(set),
             false => states.is_empty() || states.contains(&set.state),
         })
-        .filter_map(|set| View::of(state, caller, access, set));
+        .filter_map(|set| View::of(state, caller, access, set))
+        .filter(|view| request.key.is_empty() || view.keys().any(|key| keys.contains(key)));
     let size =
         |it: &pb::Difference| it.encoded_len() + state.get(&it.key).map_or(0, |record| record.value().len());
     // Writers and open key pages ask for all the scheduled ones again and again, and need no conflicts.

@@ -13,7 +13,7 @@ use crate::errors;
 use crate::features::change_sets::view::View;
 use crate::features::change_sets::{Plan, period, records, steps};
 
-/// Bounds the record of a change set whose end stays blocked for changing reasons.
+/// Bounds the record of a change set whose start or end stays blocked for changing reasons.
 const MAX_REPORTED_DELAYS: usize = 10;
 
 /// Returns the change set that a published one has reverted.
@@ -30,7 +30,7 @@ fn with_step(set: &pb::ChangeSet, step: pb::ChangeSetStep) -> pb::ChangeSet {
 /// Plans the end as the leader, and replaces the view's differences with those that it writes.
 pub fn plan(view: &mut View<'_>) -> Result<Plan, Status> {
     let (state, id) = (view.state, view.set.id);
-    let (differences, kept) = period::undo(state, &view.differences);
+    let (differences, kept) = period::undo(view);
     let revert = records::newest_first(state).find(|other| reverted_by(other) == Some(id));
     let (kind, comment, differences) = match (revert, kept) {
         (Some(revert), _) => (
@@ -92,9 +92,12 @@ fn check_rules(view: &View<'_>) -> Result<(), ProtectionError> {
         })
 }
 
-/// Records why the end has to wait, unless that is known already.
+/// Records why the start or the end has to wait, unless that is known already.
 pub fn delay(state: &State, set: pb::ChangeSet, leader: &Caller, reason: &str) -> Plan {
-    let comment = format!("The end is delayed, and follows as soon as possible. {reason}");
+    let comment = match set.awaits_end {
+        true => format!("The end is delayed, and follows as soon as possible. {reason}"),
+        false => format!("The start is held back, and follows as soon as possible. {reason}"),
+    };
     let reported = set
         .steps
         .iter()

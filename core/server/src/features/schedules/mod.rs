@@ -74,7 +74,9 @@ impl Schedules {
         let (asked, caller, own) = (*request.get_ref(), request.caller(), self.clone());
         request.describe(|_| format!("change set {}, step scheduled", asked.id));
         let plan = move |state: &State, caller: &Caller| {
-            own.plan_period(View::find(state, caller, asked.id)?, asked)
+            let (ctx, mut view) = (&own.ctx, View::find(state, caller, asked.id)?);
+            let plan = period::plan(&mut view, asked, ctx.config.max_request_bytes, ctx.cluster_id())?;
+            steps::check_schemas(ctx, &view).map(|()| plan)
         };
         let stored = self.change_sets.run(&caller, plan).await?;
         Ok(self.change_sets.confirm(caller, stored).await)
@@ -148,46 +150,46 @@ impl Schedules {
             "publication"
         };
         let comment = format!("{}: {action}", cfgstore_notify::rfc3339(schedule.at_unix_ms));
-        self.store(view, schedule, &comment)
+        store(view, schedule, &comment, self.ctx.cluster_id())
     }
+}
 
-    fn store(&self, view: &View<'_>, schedule: pb::Schedule, comment: &str) -> Result<Plan, Status> {
-        let scheduler = to_wire(view.caller, view.state, self.ctx.cluster_id());
-        // A repeated call comes from another port.
-        let identity = |scheduler: &pb::Scheduler| pb::Scheduler {
-            address: None,
-            ..scheduler.clone()
-        };
-        let mut set = view.set.clone();
-        if set.schedule.as_ref() == Some(&schedule)
-            && set.scheduler.as_ref().map(identity) == Some(identity(&scheduler))
-        {
-            return Ok(Plan::unchanged(set));
-        }
-        let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
-        if times.count() >= MAX_TIMES {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: a change set can be scheduled at most {MAX_TIMES} times; publish it, or propose a new one"
-            )));
-        }
-        set.steps.push(steps::step(Kind::Scheduled, view.caller, comment));
-        let compares_responses = schedule
-            .release
-            .as_ref()
-            .is_some_and(|plan| plan.compare_responses);
-        (set.schedule, set.scheduler) = (Some(schedule), Some(scheduler));
-        Ok(Plan {
-            cost_bytes: PUT_COST_BYTES + set.encoded_len(),
-            command: Some(Command::Publish(Publication {
-                txn: records::rewrite(set.clone()),
-                sets_time: true,
-                compares_responses,
-                sets_period: set.period.is_some(),
-                ..Publication::default()
-            })),
-            ..Plan::unchanged(set)
-        })
+fn store(view: &View<'_>, schedule: pb::Schedule, comment: &str, cluster_id: u64) -> Result<Plan, Status> {
+    let scheduler = to_wire(view.caller, view.state, cluster_id);
+    // A repeated call comes from another port.
+    let identity = |scheduler: &pb::Scheduler| pb::Scheduler {
+        address: None,
+        ..scheduler.clone()
+    };
+    let mut set = view.set.clone();
+    if set.schedule.as_ref() == Some(&schedule)
+        && set.scheduler.as_ref().map(identity) == Some(identity(&scheduler))
+    {
+        return Ok(Plan::unchanged(set));
     }
+    let times = set.steps.iter().filter(|step| step.kind() == Kind::Scheduled);
+    if times.count() >= MAX_TIMES {
+        return Err(Status::resource_exhausted(format!(
+            "cfgstore: a change set can be scheduled at most {MAX_TIMES} times; publish it, or propose a new one"
+        )));
+    }
+    set.steps.push(steps::step(Kind::Scheduled, view.caller, comment));
+    let compares_responses = schedule
+        .release
+        .as_ref()
+        .is_some_and(|plan| plan.compare_responses);
+    (set.schedule, set.scheduler) = (Some(schedule), Some(scheduler));
+    Ok(Plan {
+        cost_bytes: PUT_COST_BYTES + set.encoded_len(),
+        command: Some(Command::Publish(Publication {
+            txn: records::rewrite(set.clone()),
+            sets_time: true,
+            compares_responses,
+            sets_period: set.period.is_some(),
+            ..Publication::default()
+        })),
+        ..Plan::unchanged(set)
+    })
 }
 
 /// The leader could not tell later whether the host still has a local access rule.

@@ -8,7 +8,7 @@ use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1::{self as pb, change_set_step::Kind};
 use cfgstore_releases::{Moment, SetTime};
 use cfgstore_replica::Mandate;
-use cfgstore_store::{AlarmKind, Caller, FeatureLevel, State};
+use cfgstore_store::{AlarmKind, Caller, FeatureLevel, KeyRange, State};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -20,10 +20,11 @@ use crate::workers::Workers;
 
 /// It adds to the scheduled time.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after an end was refused.
-const END_RETRY: Duration = Duration::from_secs(3);
+/// The pause after a start or an end was refused.
+const RETRY: Duration = Duration::from_secs(3);
 const LATE: &str = "The cluster could not publish it within the grace period, for example during an outage. Schedule it again.";
 const OVER: &str = "The cluster was unavailable from its start to its end, so it never started.";
+const HELD: &str = "It was held back until its time ran out, so it never started. Schedule it again.";
 const RESTORED: &str =
     "The store was restored from a backup. Check that the change is still wanted, and schedule it again.";
 const NO_USER: &str =
@@ -38,19 +39,19 @@ const REFUSED: &str = "It cannot go ahead";
 
 /// A step that waits. At the same time, an end comes before a start, so that one sale can follow another directly.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Due {
-    at_unix_ms: i64,
-    is_start: bool,
-    id: i64,
+pub(super) struct Due {
+    pub at_unix_ms: i64,
+    pub is_start: bool,
+    pub id: i64,
     /// Whether the leader acts without waiting for the time.
-    is_void: bool,
+    pub is_void: bool,
 }
 
 pub(super) async fn run(schedules: Arc<Schedules>) {
     // Clients must not be able to delay a change by keeping the usual workers busy.
     let (ctx, worker) = (&schedules.ctx, Workers::new(1));
     let (mut listed_revision, mut waiting) = (0, Vec::new());
-    let (mut warned_about, mut delayed) = (None, HashMap::<i64, Instant>::new());
+    let (mut warned_about, mut delayed) = (None, HashMap::<(i64, bool), Instant>::new());
     loop {
         tokio::time::sleep(INTERVAL).await;
         let Some(mandate) = ctx.member.mandate() else {
@@ -68,16 +69,14 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
             (listed_revision, waiting) = (revision, listed);
         }
         let now = now_unix_ms() as i64;
-        delayed.retain(|_, since| since.elapsed() < END_RETRY);
+        delayed.retain(|_, since| since.elapsed() < RETRY);
         for &Due { id, is_start, .. } in waiting.iter().filter(|due| due.is_void || due.at_unix_ms <= now) {
-            let result = if is_start {
-                start(&schedules, &worker, mandate, id).await
-            } else if delayed.contains_key(&id) {
-                continue;
-            } else {
-                let has_ended = finish(&schedules, &worker, mandate, id).await;
-                has_ended.map(|has_ended| delayed.extend((!has_ended).then(|| (id, Instant::now()))))
+            let is_settled = match is_start {
+                _ if delayed.contains_key(&(id, is_start)) => continue,
+                true => start(&schedules, &worker, mandate, id).await,
+                false => finish(&schedules, &worker, mandate, id).await,
             };
+            let result = is_settled.map(|it| delayed.extend((!it).then(|| ((id, is_start), Instant::now()))));
             let Err(status) = result else {
                 continue;
             };
@@ -106,7 +105,7 @@ fn time_of(set: &pb::ChangeSet) -> Option<SetTime> {
 
 /// Returns the steps in the order in which they are due. An end is also due in a restored store, because the backup
 /// has the values that it undoes.
-fn list(state: &State, cluster_id: u64) -> Vec<Due> {
+pub(super) fn list(state: &State, cluster_id: u64) -> Vec<Due> {
     let (mut waiting, mut reverted) = (Vec::new(), HashSet::new());
     // A revert is newer than the change set that it undoes.
     for set in records::newest_first(state) {
@@ -167,48 +166,77 @@ fn log(id: i64, step: Option<pb::ChangeSetStep>) {
     }
 }
 
-/// An error leaves the time in place, because the step may have been taken, and may succeed in the next attempt.
+/// Returns false if the start is held back. An error leaves the time in place too, because the step may have been taken,
+/// and may succeed in the next attempt.
 async fn start(
     schedules: &Arc<Schedules>,
     worker: &Workers,
     mandate: Mandate,
     id: i64,
-) -> Result<(), Status> {
+) -> Result<bool, Status> {
     let ctx = &schedules.ctx;
     // A leader without a majority must not append a step that would take effect after the outage.
     ctx.linearizable().await?;
-    let step = async {
+    let step = Box::pin(async {
         let (own, state) = (schedules.clone(), ctx.member.state());
         let Some(set) = records::get(&state, id) else {
-            return Ok(None);
+            return Ok(true);
         };
         let caller = from_wire(set.scheduler.clone().unwrap_or_default());
         let planner = caller.clone();
-        let planned = match time_of(&set).map(|time| time.moment(ctx.cluster_id(), now_unix_ms() as i64)) {
-            None | Some(Moment::Early) => return Ok(None),
-            Some(Moment::Late) if records::end_unix_ms(&set) != 0 => Err(OVER.to_owned()),
-            Some(Moment::Late) => Err(LATE.to_owned()),
-            Some(Moment::Restored) => Err(RESTORED.to_owned()),
-            Some(Moment::Due) => {
-                worker
-                    .run_when_free(move || plan_start(&own, &state, &planner, id))
-                    .await?
-            }
-        };
+        let kinds = set.steps.iter().rev().map(|it| it.kind());
+        let was_held = kinds
+            .take_while(|it| *it != Kind::Scheduled)
+            .any(|it| it == Kind::Missed);
+        let give_up = |reason: &str| (Err(reason.to_owned()), false);
+        let (planned, waits) =
+            match time_of(&set).map(|time| time.moment(ctx.cluster_id(), now_unix_ms() as i64)) {
+                None | Some(Moment::Early) => return Ok(true),
+                Some(Moment::Late) if was_held => give_up(HELD),
+                Some(Moment::Late) if records::end_unix_ms(&set) != 0 => give_up(OVER),
+                Some(Moment::Late) => give_up(LATE),
+                Some(Moment::Restored) => give_up(RESTORED),
+                Some(Moment::Due) => {
+                    let plan = move || match View::find(&state, &planner, id) {
+                        Ok(view) => (plan_start(&own, &view), may_wait(&view)),
+                        Err(_) => give_up(planner.user.as_ref().map_or(NO_USER, |_| NO_CALLER)),
+                    };
+                    worker.run_when_free(plan).await?
+                }
+            };
         let reason = match attempt(ctx, mandate, caller, planned).await? {
-            Ok(step) => return Ok(step),
+            Ok(step) => {
+                log(id, step);
+                return Ok(true);
+            }
             Err(reason) => reason,
         };
-        let missed = remove_time(
-            &ctx.member.state(),
-            set,
-            steps::step(Kind::Missed, &leader(), &reason),
-        );
-        missed.enact(ctx, mandate, leader()).await
-    };
-    // The start of a release must not overlap with a change of a role.
-    log(id, turn::take(ctx, Box::pin(step)).await?);
-    Ok(())
+        let missed = match waits {
+            true => end::delay(&ctx.member.state(), set, &leader(), &reason),
+            false => remove_time(
+                &ctx.member.state(),
+                set,
+                steps::step(Kind::Missed, &leader(), &reason),
+            ),
+        };
+        log(id, missed.enact(ctx, mandate, leader()).await?);
+        Ok(!waits)
+    });
+    // The start of a release must not overlap with a change of a role. A change set with a period never has one.
+    match records::get(&ctx.member.state(), id).and_then(|set| set.period) {
+        Some(_) => step.await,
+        None => turn::take(ctx, step).await,
+    }
+}
+
+/// Returns whether a refused start keeps its time, because an approval or the end of a release can still let it pass.
+pub(super) fn may_wait(view: &View<'_>) -> bool {
+    let is_frozen = |key| view.state.check_not_frozen(KeyRange::Single(key)).is_err();
+    view.check_writer().is_ok()
+        && match view.set.period {
+            Some(_) => !view.differences.iter().any(|it| it.conflict),
+            None => view.keys().any(is_frozen),
+        }
 }
 
 /// Returns whether the change set has ended. Otherwise its end stays pending, however late it becomes.
@@ -239,11 +267,9 @@ async fn finish(
 }
 
 /// Returns the step, or the reason against it.
-fn plan_start(schedules: &Schedules, state: &State, caller: &Caller, id: i64) -> Result<Plan, String> {
-    let view =
-        View::find(state, caller, id).map_err(|_| caller.user.as_ref().map_or(NO_USER, |_| NO_CALLER))?;
-    steps::check_schemas(&schedules.ctx, &view).map_err(|_| INVALID)?;
-    let planned = schedules.go_ahead(&view, &view.set.schedule.clone().unwrap_or_default());
+fn plan_start(schedules: &Schedules, view: &View<'_>) -> Result<Plan, String> {
+    steps::check_schemas(&schedules.ctx, view).map_err(|_| INVALID)?;
+    let planned = schedules.go_ahead(view, &view.set.schedule.clone().unwrap_or_default());
     planned.map_err(|status| steps::because(REFUSED, &status))
 }
 

@@ -1,0 +1,323 @@
+//! What a start and an end make of the keys, without I/O and without a clock.
+//!
+//! The leader takes one step from the present state, and a [timeline](super::timeline) takes all that are pending. Both
+//! get their values here, so a preview cannot differ from what is published.
+
+use std::cell::OnceCell;
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::iter::successors;
+
+use bytes::Bytes;
+use cfgstore_promotion::{Replayed, is_off, is_same, keep_off, loses_edit, overlap, replay, undo};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Record, State};
+use pb::change_set::State::{Open, Published};
+use pb::timeline_step::Outcome;
+
+use super::records;
+
+/// Bounds the work of a merge. A field that only an older step has set is then a conflict.
+const MAX_EARLIER_STEPS: usize = 16;
+/// Bounds the search for a kill switch among the writes of a flag.
+const MAX_EXAMINED_WRITES: usize = 100;
+
+/// A value with its revision.
+type Version = (Option<Bytes>, i64);
+
+/// A state, with the steps that are assumed to follow it.
+pub struct Forecast<'a> {
+    pub state: &'a State,
+    revision: i64,
+    stored: OnceCell<Vec<pb::ChangeSet>>,
+    assumed: HashMap<i64, (pb::ChangeSet, Vec<pb::Difference>)>,
+    written: HashMap<Bytes, Vec<Version>>,
+}
+
+/// Returns whether two change sets may have a common key.
+pub fn are_neighbours(one: &pb::ChangeSet, other: &pb::ChangeSet) -> bool {
+    one.id != other.id && (one.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&one.prefix))
+}
+
+pub fn shares_field(proposed: &[pb::Difference], common: &[(usize, pb::Difference)]) -> bool {
+    common.iter().any(|(index, theirs)| {
+        let mine = &proposed[*index];
+        overlap(&mine.key, [mine, theirs].map(|it| [&it.base, &it.proposed]))
+    })
+}
+
+/// Without authentication, the local name is all that tells two authors apart.
+pub fn have_same_author(sets: [&pb::ChangeSet; 2]) -> bool {
+    let [one, other] = sets.map(|set| match &set.steps[0] {
+        step if step.user.is_empty() => step.author.as_ref().map(|it| &it.user),
+        step => Some(&step.user),
+    });
+    one == other
+}
+
+/// Returns what a change set with a period leaves of a value, once its end, if any, has come too.
+pub fn left_by(set: &pb::ChangeSet, change: &pb::Difference, value: &Option<Bytes>) -> Option<Bytes> {
+    match records::end_unix_ms(set) {
+        0 => replay(&change.key, [&change.base, &change.proposed], value, true).value,
+        _ => undo(&change.key, [&change.base, &change.proposed], value).value,
+    }
+}
+
+fn version(record: &Record) -> Version {
+    (Some(record.value_bytes()), record.mod_revision())
+}
+
+impl<'a> Forecast<'a> {
+    pub fn of(state: &'a State) -> Forecast<'a> {
+        Forecast {
+            state,
+            revision: state.revision(),
+            stored: OnceCell::new(),
+            assumed: HashMap::new(),
+            written: HashMap::new(),
+        }
+    }
+
+    /// Returns the change sets, newest first.
+    pub fn sets(&self) -> impl Iterator<Item = &pb::ChangeSet> {
+        let stored = self
+            .stored
+            .get_or_init(|| records::newest_first(self.state).collect());
+        stored
+            .iter()
+            .map(|set| self.assumed.get(&set.id).map_or(set, |it| &it.0))
+    }
+
+    /// Returns a change set whose end has yet to restore its fields. A revert or an amendment takes that task over.
+    pub fn running(&self, id: i64) -> Option<&pb::ChangeSet> {
+        let set = self.sets().find(|it| it.id == id && it.awaits_end)?;
+        let mut all = self.sets().chain(self.assumed.values().map(|it| &it.0));
+        (!all.any(|it| it.state() == Published && [it.reverts, it.amends].contains(&id))).then_some(set)
+    }
+
+    pub fn differences(&self, id: i64) -> Vec<pb::Difference> {
+        let assumed = self.assumed.get(&id).map(|it| it.1.clone());
+        assumed
+            .or_else(|| records::differences(self.state, id))
+            .unwrap_or_default()
+    }
+
+    pub fn get(&self, key: &[u8]) -> Version {
+        let written = self.written.get(key).and_then(|it| it.last().cloned());
+        written
+            .or_else(|| self.state.get(key).map(version))
+            .unwrap_or_default()
+    }
+
+    pub fn has_changed(&self, difference: &pb::Difference) -> bool {
+        self.get(&difference.key).1 != difference.base_revision
+    }
+
+    /// Returns the change from a key's value to `proposed`.
+    pub fn difference(&self, key: &Bytes, proposed: Option<Bytes>) -> pb::Difference {
+        let (base, base_revision) = self.get(key);
+        pb::Difference {
+            key: key.clone(),
+            base,
+            base_revision,
+            proposed,
+            ..pb::Difference::default()
+        }
+    }
+
+    /// Returns how another change set changes the common keys, with their indexes in `mine`.
+    pub fn common(&self, mine: &[pb::Difference], id: i64) -> Vec<(usize, pb::Difference)> {
+        let with_index = |theirs: pb::Difference| {
+            Some((mine.binary_search_by(|it| it.key.cmp(&theirs.key)).ok()?, theirs))
+        };
+        self.differences(id).into_iter().filter_map(with_index).collect()
+    }
+
+    /// Returns another change set for which `is_wanted` holds, and that sets one of the same fields.
+    pub fn overlapping(
+        &self,
+        set: &pb::ChangeSet,
+        proposed: &[pb::Difference],
+        is_wanted: impl Fn(&pb::ChangeSet) -> bool,
+    ) -> Option<i64> {
+        let held = self.without(set.amends, proposed);
+        let others = self
+            .sets()
+            .filter(|it| are_neighbours(set, it) && it.id != set.amends && is_wanted(it));
+        others
+            .map(|it| it.id)
+            .find(|id| shares_field(&held, &self.common(&held, *id)))
+    }
+
+    /// Restates differences against the values that their keys have without a running change set.
+    pub fn without(&self, id: i64, differences: &[pb::Difference]) -> Vec<pb::Difference> {
+        let mut restated = differences.to_vec();
+        if let Some(running) = self.running(id) {
+            for (index, theirs) in self.common(differences, id) {
+                restated[index].base = self.undo(running, &theirs).0.value;
+            }
+        }
+        restated
+    }
+
+    /// Assumes a revision with these writes.
+    pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w pb::Difference>) {
+        self.revision += 1;
+        for pb::Difference { key, proposed, .. } in writes {
+            let revision = proposed.as_ref().map_or(0, |_| self.revision);
+            self.written
+                .entry(key.clone())
+                .or_default()
+                .push((proposed.clone(), revision));
+        }
+    }
+
+    /// Returns the merged differences that a publication writes. An amendment leaves the values alone that it only
+    /// takes over, because writing a flag that is off counts as a kill switch.
+    pub fn to_write(&self, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<pb::Difference> {
+        let is_written = |it: &&pb::Difference| set.amends == 0 || self.get(&it.key).0 != it.proposed;
+        merged.iter().filter(is_written).cloned().collect()
+    }
+
+    /// Assumes the publication of a change set with its merged differences.
+    pub fn publish(&mut self, set: &pb::ChangeSet, merged: &[pb::Difference]) {
+        let (mut set, published) = (set.clone(), self.without(set.amends, merged));
+        self.write(self.to_write(&set, merged).iter());
+        self.close(set.amends);
+        self.close(set.reverts);
+        set.set_state(Published);
+        (set.schedule, set.awaits_end) = (None, records::end_unix_ms(&set) != 0);
+        (set.revision, set.published_revision) = (self.revision, self.revision);
+        self.assumed.insert(set.id, (set, published));
+    }
+
+    /// Assumes that a change set no longer waits for its end.
+    pub fn close(&mut self, id: i64) {
+        let found = self.sets().find(|it| it.id == id && it.awaits_end).cloned();
+        if let Some(mut set) = found {
+            (set.awaits_end, set.revision) = (false, self.revision);
+            self.assumed.insert(id, (set, self.differences(id)));
+        }
+    }
+
+    /// Restates the differences of an open change set with a period against the keys' values. One that cannot be merged
+    /// keeps its old base, so the publication refuses it. It is marked as a conflict, unless a pending end will resolve
+    /// that in time. Returns roughly how many bytes it has examined.
+    pub fn merge(&self, set: &pb::ChangeSet, differences: &mut [pb::Difference]) -> usize {
+        let Some(period) = set
+            .period
+            .filter(|_| set.state() == Open && differences.iter().any(|it| self.has_changed(it)))
+        else {
+            return 0;
+        };
+        let entries = |id| self.state.get(&records::entries_key(id));
+        let size = |id| entries(id).map_or(0, |it| it.value().len());
+        let proposed_at = entries(set.id).map_or(0, Record::create_revision);
+        let comes_first = |other: &pb::ChangeSet| match other.period.filter(|_| other.state() == Published) {
+            None => false,
+            Some(it) if other.awaits_end => it.end_unix_ms <= period.start_unix_ms,
+            Some(it) if it.end_unix_ms != 0 => other.revision > proposed_at,
+            Some(it) => {
+                it.start_unix_ms <= period.start_unix_ms
+                    && records::published_revision(other) > proposed_at
+                    && have_same_author([other, set])
+            }
+        };
+        let mut earlier = Vec::from_iter(
+            self.sets()
+                .filter(|it| are_neighbours(set, it) && comes_first(it)),
+        );
+        earlier.sort_by_key(|other| Reverse((other.awaits_end, other.revision)));
+        let (mut changes, mut examined) = (vec![Vec::new(); differences.len()], size(set.id));
+        let steps = earlier
+            .iter()
+            .inspect(|other| examined += size(other.id))
+            .map(|other| (other, self.common(differences, other.id)))
+            .filter(|(_, common)| !common.is_empty());
+        for (other, common) in steps.take(MAX_EARLIER_STEPS) {
+            for (index, theirs) in common {
+                changes[index].insert(0, (other, theirs));
+            }
+        }
+        for (mine, changes) in differences
+            .iter_mut()
+            .zip(changes)
+            .filter(|(mine, _)| self.has_changed(mine))
+        {
+            let (mut current, revision) = self.get(&mine.key);
+            // What the key would hold if only the schedule had changed it. Every other edit of a field is a conflict.
+            let (key, mut expected) = (mine.key.clone(), mine.base.clone());
+            let merged = |expected: &Option<Bytes>, current: &Option<Bytes>| {
+                let change = [&mine.base, &mine.proposed];
+                let wanted = replay(&key, change, expected, true).value;
+                let merged = replay(&key, [expected, &wanted], current, false);
+                // The end also restores a field to which somebody has given the new value ahead of the start, unless
+                // that was a kill switch.
+                let base = keep_off(
+                    &key,
+                    current,
+                    replay(&key, [&wanted, expected], current, false).value,
+                );
+                (merged.conflicts.is_empty() && !loses_edit(&key, change, expected))
+                    .then_some((base, merged.value))
+            };
+            for (other, theirs) in changes.iter().filter(|(other, _)| !other.awaits_end) {
+                expected = left_by(other, theirs, &expected);
+            }
+            if let Some(merged) = merged(&expected, &current) {
+                (mine.base, mine.proposed) = merged;
+                mine.base_revision = revision;
+                continue;
+            }
+            for (other, theirs) in changes.iter().filter(|(other, _)| other.awaits_end) {
+                for value in [&mut expected, &mut current] {
+                    *value = left_by(other, theirs, value);
+                }
+            }
+            mine.conflict = merged(&expected, &current).is_none();
+        }
+        examined
+    }
+
+    /// Returns what the end or the revert of a published change set makes of one of its keys.
+    pub fn undo(&self, set: &pb::ChangeSet, published: &pb::Difference) -> (Replayed, Outcome) {
+        let (key, (current, _)) = (&published.key, self.get(&published.key));
+        let mut undone = undo(key, [&published.base, &published.proposed], &current);
+        let turns_on = is_off(key, &current) && !is_off(key, &undone.value);
+        if turns_on
+            && records::end_unix_ms(set) != 0
+            && self.was_turned_off(key, records::published_revision(set))
+        {
+            undone.value = keep_off(key, &current, undone.value);
+            undone.conflicts.push("state".to_owned());
+            return (undone, Outcome::StaysOff);
+        }
+        match undone.conflicts.is_empty() {
+            true => (undone, Outcome::Applies),
+            false => (undone, Outcome::KeepsEdit),
+        }
+    }
+
+    /// Returns whether somebody has turned a flag off after a revision. If it was off already, the only trace is a write
+    /// that changes nothing. Where the history no longer tells, leaving the flag off does less harm.
+    fn was_turned_off(&self, key: &[u8], after: i64) -> bool {
+        let search = |stored: &mut dyn Iterator<Item = &Record>| {
+            let assumed = self.written.get(key).into_iter().flatten().rev().cloned();
+            let mut versions = assumed.chain(stored.map(version)).take(MAX_EXAMINED_WRITES);
+            let mut newer = versions.next()?;
+            while newer.1 > after {
+                let older = versions.next()?;
+                if !is_off(key, &older.0) || is_same(&older.0, &newer.0) {
+                    return Some(true);
+                }
+                newer = older;
+            }
+            Some(false)
+        };
+        let state = self.state;
+        let logged = successors(state.last_change(key), |it| state.change_before(it));
+        search(&mut successors(state.get(key), |it| state.previous(it)))
+            .or_else(|| search(&mut logged.map(|it| &it.record)))
+            .unwrap_or(true)
+    }
+}

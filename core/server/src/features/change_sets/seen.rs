@@ -1,0 +1,87 @@
+//! Which results of a start its reviewers have seen.
+//!
+//! A merged value may differ from the proposed one. An approval therefore stores a digest of each such result in the
+//! timelines that its reviewer saw, also for the starts of other change sets. An older member drops the digests when it
+//! rewrites the record, which can only hold a start back, so they need no feature level.
+
+use bytes::Bytes;
+use cfgstore_promotion::is_same;
+use cfgstore_proto::ErrorCode;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{KeyRange, State};
+use pb::change_set::State::Published;
+use ring::digest::{Context, SHA256};
+use tonic::Status;
+
+use super::forecast::{Forecast, are_neighbours};
+use super::records;
+use super::view::View;
+use crate::auth;
+
+/// Bounds the record of an approval. A start's own reviewers need only one digest for all its keys.
+pub const MAX_DIGESTS: usize = 256;
+
+/// Identifies keys with their values as a result of one change set.
+pub fn digest<'a>(id: i64, values: impl IntoIterator<Item = (&'a Bytes, &'a Option<Bytes>)>) -> Bytes {
+    let mut context = Context::new(&SHA256);
+    context.update(&id.to_be_bytes());
+    for part in values
+        .into_iter()
+        .flat_map(|(key, value)| [Some(key), value.as_ref()])
+    {
+        context.update(&part.map_or(u64::MAX, |it| it.len() as u64).to_be_bytes());
+        context.update(part.map_or(&[], |it| it));
+    }
+    Bytes::copy_from_slice(&context.finish().as_ref()[..16])
+}
+
+pub fn of_results(id: i64, merged: &[pb::Difference]) -> Bytes {
+    digest(id, merged.iter().map(|it| (&it.key, &it.proposed)))
+}
+
+pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Difference]) -> bool {
+    let consent = records::consent(set, |_| true);
+    differences
+        .iter()
+        .all(|it| state.check_approved(&it.key, &consent).is_ok())
+}
+
+/// Returns the keys whose merged values too few reviewers have seen, each with its digest. They may have reviewed this
+/// change set, or one that is published before it.
+pub fn unseen(
+    forecast: &Forecast<'_>,
+    set: &pb::ChangeSet,
+    merged: &[pb::Difference],
+) -> Vec<(Bytes, Bytes)> {
+    let (state, whole) = (forecast.state, of_results(set.id, merged));
+    let earlier = forecast
+        .sets()
+        .filter(|it| it.state() == Published && are_neighbours(set, it));
+    let earlier = earlier.filter(|it| it.steps.iter().any(|step| !step.seen.is_empty()));
+    let reviewed = Vec::from_iter([set].into_iter().chain(earlier));
+    let is_seen = |(key, digest): &(Bytes, Bytes)| {
+        let saw = |step: &pb::ChangeSetStep| step.seen.contains(&whole) || step.seen.contains(digest);
+        reviewed
+            .iter()
+            .any(|it| state.check_approved(key, &records::consent(it, saw)).is_ok())
+    };
+    merged
+        .iter()
+        .zip(forecast.differences(set.id))
+        .filter(|(merged, original)| !is_same(&merged.proposed, &original.proposed))
+        .map(|(it, _)| (it.key.clone(), digest(set.id, [(&it.key, &it.proposed)])))
+        .filter(|it| !is_seen(it))
+        .collect()
+}
+
+/// Fails if publishing now would write a value that lacks its approvals.
+pub fn check(view: &View<'_>) -> Result<(), Status> {
+    match unseen(&Forecast::of(view.state), &view.set, &view.differences).first() {
+        None => Ok(()),
+        Some((key, _)) => Err(ErrorCode::Protected.attach(Status::failed_precondition(format!(
+            "cfgstore: protected: reviewers have not seen the value that {} would get; ask them to approve change set {} again",
+            auth::keys_text(KeyRange::Single(key)),
+            view.set.id
+        )))),
+    }
+}
