@@ -1,5 +1,5 @@
 --TEST--
-With a document that cfgstore.env cannot use, no script runs, and the error has the cause but no value
+cfgstore.env fails for an unusable document and leaves out an unusable variable, with the cause but no value
 --FILE--
 <?php
 
@@ -19,6 +19,7 @@ $run(['A' => 'usual names', 'PHP_CLI_SERVER_WORKERS' => 4, 'REDIRECT_URI' => '/'
 $run(['A' => 'listed', 'DB_HOST' => 'db', 'HTTP_TIMEOUT' => 1], ['cfgstore.env_allow' => 'DB_*,HTTP_*']);
 $run(null, ['cfgstore.env_allow' => 'A, DB_*, HTTP_TIMEOUT']);
 $run(null, ['cfgstore.env_children' => 'perhaps']);
+$run(['A' => 'listed', 'LD_PRELOAD' => 'x'], ['cfgstore.env_allow' => 'A']);
 
 [$right, $wrong] = array_map(
     fn ($id) => write_keyring(getenv('CFGSTORE_TEST_DIR') . "/env-$id.json", [$id => str_repeat($id, 32)]),
@@ -31,20 +32,22 @@ foreach (['', $wrong, $right] as $keyring) {
 --EXPECTF--
 Fatal error: cfgstore.env: key "env" does not exist; store it with `cfgctl apply`, or name a full key such as /shop/env
 Fatal error: cfgstore.env: key "env" is not a JSON object with distinct names; store a .env file with `cfgctl apply`
-Fatal error: cfgstore.env: env.7 gives 7, which PHP would take for an array index; rename it
-  env.HTTP_HOST gives HTTP_HOST, which can control %s; remove it, or set cfgstore.env_allow="*,HTTP_HOST"
-  env.LD_PRELOAD gives LD_PRELOAD, which can control %s
-  env.PHP_VALUE gives PHP_VALUE, which can control %s
-  env.REMOTE_USER gives REMOTE_USER, which can control %s
-  env.argv gives argv, which can control %s
-  env.https_proxy gives https_proxy, which can control %s
-Fatal error: cfgstore.env: env.A contains a zero byte, which a variable cannot hold
-  env.B has 131072 bytes; %s
+cfgstore.env leaves out a variable: env.7 gives 7, which PHP would take for an array index; rename it
+cfgstore.env leaves out a variable: env.HTTP_HOST gives HTTP_HOST, which can control %s; remove it, or set cfgstore.env_allow="*,HTTP_HOST"
+cfgstore.env leaves out a variable: env.LD_PRELOAD gives LD_PRELOAD, which can control %s
+cfgstore.env leaves out a variable: env.PHP_VALUE gives PHP_VALUE, which can control %s
+cfgstore.env leaves out a variable: env.REMOTE_USER gives REMOTE_USER, which can control %s
+cfgstore.env leaves out a variable: env.argv gives argv, which can control %s
+cfgstore.env leaves out a variable: env.https_proxy gives https_proxy, which can control %s
+ran
+cfgstore.env leaves out a variable: env.A contains a zero byte, which a variable cannot hold
+cfgstore.env leaves out a variable: env.B has 131072 bytes; %s
+ran
 ran usual names
 Fatal error: cfgstore.env: env.A gives A, which is not allowed; remove it, or set cfgstore.env_allow="%s,A"
-  env.HTTP_TIMEOUT gives HTTP_TIMEOUT, which can control %s
 ran listed
 Fatal error: cfgstore.env: cfgstore.env_children must be on or off
+Fatal error: cfgstore.env: env.LD_PRELOAD gives LD_PRELOAD, which can control %s
 Fatal error: cfgstore.env: %s"env"%skeyring%s
 Fatal error: cfgstore.env: %s"env"%skeyring%s
 ran secret

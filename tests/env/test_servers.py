@@ -102,6 +102,25 @@ def test_a_missing_document_fails_requests_but_not_the_worker(world, host):
     assert "exited" not in pool.log_file.read_text()
 
 
+def test_unusable_variables_are_left_out_and_logged_once_for_all_workers(world, host):
+    unusable = {"CFGSTORE_PREFIX": "/shop/", "HTTP_X": "x", "7": "x", "": "x", "ZERO": "\0", "DB.HOST": "x"}
+    host.ctl("put", "/shop/env", json.dumps(unusable | {"DB_HOST": "db"}))
+    (script := world.dir / "all.php").write_text("<?php echo json_encode($_ENV);")
+    log = world.dir / "errors"
+    pool = start(world, host, f"error_log={log}", "variables_order=GPCS", config=SHOP + "pm.max_requests = 1")
+    assert [pool.respond(script)[1] for _ in range(3)] == ['{"DB_HOST":"db"}'] * 3
+    assert log.read_text().count("leaves out a variable") == len(unusable)
+
+
+def test_a_number_that_no_float_holds_arrives_as_written(world, host):
+    pool = start(world, host)
+    for number in "12e4567", "-1E+999", "9" * 400, "1e-999":
+        host.php(f"""(new Cfgstore\\Client())->putBytes('/shop/env', '{{"A": {number}}}');""")
+        assert pool.respond(PAGE)[1] == number
+        for source in "--env=/shop/env", "--prefix=/shop/":
+            assert host.ctl("exec", source, "--", "printenv", "A").strip() == number
+
+
 def release(host, change, **plan):
     code = f"echo (new Cfgstore\\Client())->transaction()->{change}->propose('A test');"
     target = {"id": host.php(code)}
@@ -120,7 +139,7 @@ def test_a_canary_has_its_variables_in_all_forms_and_reads(world, host):
 
 @pytest.mark.parametrize("change", ["delete('/shop/env')", "put('/shop/env', ['LD_PRELOAD' => 'x'])"])
 def test_an_unusable_canary_is_withdrawn(world, host, change):
-    pool = start(world, host)
+    pool = start(world, host, "cfgstore.env_allow=A")
     target = release(host, change, max_errors=1)
 
     def withdrawn():

@@ -133,13 +133,14 @@ def test_each_pool_has_its_own_store_user_and_files(store):
 def test_each_pool_is_shown_with_the_names_of_its_variables(store):
     with new_host(store) as host:
         host.sh(f"{WEB_STORE}; cfgctl --keyring ring keys new --pattern /secret; chown www-data ring")
-        for key, name in ("/env", "APP_NAME"), ("/secret", "DB_PASSWORD"):
+        for key, name in ("/env", "APP_NAME"), ("/secret", "DB_PASSWORD"), ("/reserved", "HTTP_X"):
             host.sh(f"""cfgctl --timeout 60 --keyring ring put {key} '{{"{name}": "hunter2"}}'""")
         pools = {
             "shop": {"env": "/env,/secret", "keyring": "/srv/ring"},
             "keyless": {"env": "/secret"},
             "command": {"env": "/secret", "keyring": "command:/bin/false"},
             "narrow": {"env": "/env", "env_allow": "DB_*"},
+            "reserved": {"env": "/env,/reserved"},
             "typo": {"env": "/nev"},
         }
         config = ""
@@ -154,6 +155,7 @@ def test_each_pool_is_shown_with_the_names_of_its_variables(store):
             "problem php every script of pool keyless .*keyring",
             "unexamined php pool command .* gets its variables from /secret",
             "problem php every script of pool narrow .*APP_NAME, which is not allowed",
+            "warning php pool reserved .* leaves out a variable: /reserved.HTTP_X",
             "problem php every script of pool typo .*/nev.* does not exist",
         )
         assert "hunter2" not in str(findings)

@@ -1,6 +1,7 @@
 //! Turns keys into environment variables, for `cfgctl exec` and the PHP extension.
 
 pub mod php;
+mod problem;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,7 @@ use cfgstore_documents::Value;
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, ErrorKind, Result};
+pub use problem::{Problem, Reason};
 
 /// The key that `apply` makes of a file `.env`. Its members are variables already.
 pub const DOTENV_KEY: &[u8] = b"env";
@@ -17,7 +19,6 @@ pub const DOTENV_KEY: &[u8] = b"env";
 const MAX_VARIABLE_BYTES: usize = 128 << 10;
 /// Linux takes no more, whatever the size of the stack. This also bounds the work for long names with many leaves.
 const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
-const MAX_LISTED_PROBLEMS: usize = 20;
 
 /// The variables by which the loader, a shell, an interpreter or a common tool finds code to run, or decides
 /// whom to trust. A `*` stands for any ending.
@@ -60,7 +61,7 @@ struct Rank {
 pub struct Variables {
     /// The candidates for each name.
     by_name: BTreeMap<String, Vec<Variable>>,
-    problems: Vec<String>,
+    problems: Vec<Problem>,
     size_bytes: usize,
 }
 
@@ -71,7 +72,8 @@ impl Variables {
         let is_derived = name != DOTENV_KEY;
         let rank = Rank { layer, is_derived };
         let Ok(text) = str::from_utf8(name) else {
-            self.problems.push(format!("the name of {key} is not UTF-8"));
+            self.problems
+                .push(Problem::of_document(format!("the name of {key} is not UTF-8")));
             return Ok(());
         };
         match Value::of_stored(value) {
@@ -86,8 +88,8 @@ impl Variables {
                 self.insert(rank, &key, &upper_case(text), value.into())
             }
             Err(error) => {
-                self.problems
-                    .push(format!("{key} is not a valid document: {error}"));
+                let message = format!("{key} is not a valid document: {error}");
+                self.problems.push(Problem::of_document(message));
                 Ok(())
             }
         }
@@ -102,9 +104,8 @@ impl Variables {
     ) -> Result<()> {
         let children: Vec<(String, &Value)> = match value {
             _ if value.is_sealed() && is_envelope(value.to_json().as_bytes()) => {
-                self.problems.push(format!(
-                    "{origin} is sealed, but only a whole key can be decrypted"
-                ));
+                let message = format!("{origin} is sealed, but only a whole key can be decrypted");
+                self.problems.push(Problem::new(name, Reason::Sealed, message));
                 return self.spend(origin, name.len());
             }
             Value::Object(members) if !members.is_empty() => members
@@ -160,44 +161,51 @@ impl Variables {
     /// Returns each name with the value of its first layer, or all reasons why that is no environment.
     /// `refusal` returns why a name is not accepted, as a clause that follows the name.
     pub fn checked(self, refusal: impl Fn(&str) -> Option<String>) -> Result<BTreeMap<String, Variable>> {
+        let (usable, problems) = self.choose(|name| Some((Reason::Reserved, refusal(name)?)));
+        Problem::refuse(&problems).map(|()| usable)
+    }
+
+    /// Returns the usable variables, and what is wrong with the others.
+    fn choose(
+        self,
+        refusal: impl Fn(&str) -> Option<(Reason, String)>,
+    ) -> (BTreeMap<String, Variable>, Vec<Problem>) {
         let (mut chosen, mut problems) = (BTreeMap::new(), self.problems);
         for (name, mut candidates) in self.by_name {
-            candidates.sort_by_key(|variable| variable.rank);
+            // A new `DB.HOST` must not displace the `DB_HOST` that is in use.
+            let as_written = format!(".{name}");
+            candidates.sort_by_key(|variable| (variable.rank, !variable.origin.ends_with(&as_written)));
             let variable = candidates.remove(0);
-            let origin = &variable.origin;
+            let (origin, mut is_usable) = (&variable.origin, true);
+            let mut report = |reason, text: &str| {
+                is_usable &= reason == Reason::Duplicate;
+                problems.push(Problem::new(&name, reason, format!("{origin} {text}")));
+            };
             if let Some(other) = candidates.first().filter(|other| other.rank == variable.rank) {
-                problems.push(format!(
-                    "{origin} and {} both give {name}; rename one",
-                    other.origin
-                ));
-            }
-            if name.is_empty() {
-                problems.push(format!("{origin} gives a variable without a name"));
+                let text = format!("and {} both give {name}; rename one", other.origin);
+                report(Reason::Duplicate, &text);
             }
             if variable.value.contains(&0) {
-                problems.push(format!(
-                    "{origin} contains a zero byte, which a variable cannot hold"
-                ));
+                let text = "contains a zero byte, which a variable cannot hold";
+                report(Reason::MalformedValue, text);
             }
             if name.len() + variable.value.len() + 2 > MAX_VARIABLE_BYTES {
-                problems.push(format!(
-                    "{origin} has {} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}",
+                let text = format!(
+                    "has {} bytes; the kernel's limit for a variable with its name is {MAX_VARIABLE_BYTES}",
                     variable.value.len()
-                ));
+                );
+                report(Reason::MalformedValue, &text);
             }
-            if let Some(reason) = refusal(&name) {
-                problems.push(format!("{origin} gives {name}, {reason}"));
+            if name.is_empty() {
+                report(Reason::MalformedName, "gives a variable without a name");
+            } else if let Some((reason, clause)) = refusal(&name) {
+                report(reason, &format!("gives {name}, {clause}"));
             }
-            chosen.insert(name, variable);
+            if is_usable {
+                chosen.insert(name, variable);
+            }
         }
-        if problems.is_empty() {
-            return Ok(chosen);
-        }
-        if let Some(more @ 1..) = problems.len().checked_sub(MAX_LISTED_PROBLEMS) {
-            problems.truncate(MAX_LISTED_PROBLEMS);
-            problems.push(format!("and {more} more"));
-        }
-        Err(Error::new(ErrorKind::InvalidArgument, problems.join("\n  ")))
+        (chosen, problems)
     }
 }
 

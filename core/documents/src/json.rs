@@ -14,7 +14,13 @@ pub(crate) fn is_json(text: &str) -> bool {
     serde_json::from_str::<&RawValue>(text).is_ok()
 }
 
+type ReadNumber = fn(&str) -> Option<Number>;
+
 pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
+    parse_with(text, Number::of_json)
+}
+
+pub(crate) fn parse_with(text: &str, number: ReadNumber) -> Result<Value, ParseError> {
     let mut scanner = Scanner::new(text);
     skip(&mut scanner);
     if scanner.peek().is_none() {
@@ -23,7 +29,7 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
             "not JSON: the file is empty; write {} or null",
         ));
     }
-    let value = value(&mut scanner, 0)?;
+    let value = value(&mut scanner, 0, number)?;
     skip(&mut scanner);
     match scanner.peek() {
         None => Ok(value),
@@ -36,30 +42,30 @@ fn skip(scanner: &mut Scanner) {
 }
 
 /// This function is recursive, so its stack frame must stay small.
-fn value(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+fn value(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
     match scanner.peek() {
         Some('[' | '{') if depth >= MAX_DEPTH => Err(too_deep(scanner.line())),
-        Some('[') => array(scanner, depth),
-        Some('{') => object(scanner, depth),
+        Some('[') => array(scanner, depth, number),
+        Some('{') => object(scanner, depth, number),
         Some('"') => string(scanner).map(Value::String),
-        _ => word(scanner),
+        _ => word(scanner, number),
     }
 }
 
-fn array(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+fn array(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
     let (open, mut items) = (Bracket::open(scanner, ']'), Vec::new());
     while has_more(scanner, open, items.is_empty())? {
-        items.push(value(scanner, depth + 1)?);
+        items.push(value(scanner, depth + 1, number)?);
     }
     items.shrink_to_fit();
     Ok(Value::Array(items))
 }
 
-fn object(scanner: &mut Scanner, depth: usize) -> Result<Value, ParseError> {
+fn object(scanner: &mut Scanner, depth: usize, number: ReadNumber) -> Result<Value, ParseError> {
     let (open, mut members, mut seen) = (Bracket::open(scanner, '}'), Vec::new(), HashSet::new());
     while has_more(scanner, open, members.is_empty())? {
         let name = name(scanner, open, &mut seen)?;
-        members.push((name, value(scanner, depth + 1)?));
+        members.push((name, value(scanner, depth + 1, number)?));
     }
     members.shrink_to_fit();
     Ok(Value::Object(members))
@@ -105,13 +111,13 @@ fn name(scanner: &mut Scanner, open: Bracket, seen: &mut HashSet<String>) -> Res
     }
 }
 
-fn word(scanner: &mut Scanner) -> Result<Value, ParseError> {
+fn word(scanner: &mut Scanner, number: ReadNumber) -> Result<Value, ParseError> {
     let word = scanner.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '+' | '-' | '.' | '_'));
     match word {
         "null" => Ok(Value::Null),
         "true" => Ok(Value::Bool(true)),
         "false" => Ok(Value::Bool(false)),
-        _ => Number::of_json(word)
+        _ => number(word)
             .map(Value::Number)
             .ok_or_else(|| json_error::no_value(scanner, word)),
     }

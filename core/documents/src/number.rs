@@ -26,6 +26,11 @@ impl Number {
         (is_json && fits()).then(|| Number(text.to_owned()))
     }
 
+    /// Keeps a number of valid JSON, whatever its size.
+    pub(crate) fn of_stored(text: &str) -> Number {
+        Number(text.to_owned())
+    }
+
     /// Like [`Number::of_json`], but also accepts `+5`, `.5` and `5.`. Leading zeros are rejected because
     /// formats disagree on their meaning.
     pub(crate) fn of_decimal(text: &str) -> Option<Number> {

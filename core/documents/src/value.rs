@@ -29,12 +29,13 @@ pub enum Value {
 
 impl Value {
     /// Decodes a stored value as the PHP extension does: as JSON if possible, and otherwise as a string.
-    /// Fails on invalid UTF-8, and on JSON with duplicate names or excessive nesting.
+    /// Fails on invalid UTF-8, and on JSON with duplicate names or excessive nesting. Any client can store a number
+    /// that no float holds, such as `12e4567`, and that keeps its digits too.
     pub fn of_stored(bytes: &[u8]) -> Result<Value, ParseError> {
         let text = std::str::from_utf8(bytes)
             .map_err(|_| ParseError::new(0, "neither JSON nor text: bytes that are not UTF-8"))?;
         if json::is_json(text) {
-            json::parse(text)
+            json::parse_with(text, |digits| Some(Number::of_stored(digits)))
         } else {
             Ok(Value::String(text.to_owned()))
         }

@@ -92,7 +92,8 @@ impl Converted {
             let add = |text: &[u8]| Ok(variables.add_for_php(position, key, text)?);
             with_document(reader, key, |entry| reader.with_plaintext(entry, add))?;
         }
-        let variables = variables.checked_for_php(allowed)?;
+        let (variables, left_out) = variables.checked_for_php(allowed)?;
+        super::left_out::log(&left_out)?;
         let texts: BTreeMap<_, _> = (variables.iter())
             .map(|(name, variable)| (name, String::from_utf8_lossy(&variable.value)))
             .collect();

@@ -73,6 +73,7 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// Threads copy the engine's tables, and the JIT puts a function's address into code that all pools share. So functions
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
+    super::left_out::startup();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
     ARE_FUNCTIONS_WRAPPED.store(is_early, Ordering::Relaxed);

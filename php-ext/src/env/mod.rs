@@ -9,6 +9,7 @@
 mod cache;
 mod children;
 mod hooks;
+mod left_out;
 mod sys;
 
 use std::cell::{Cell, RefCell};

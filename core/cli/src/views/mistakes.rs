@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use cfgstore_client::paths::json;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::variables::{DOTENV_KEY, Variables};
+use cfgstore_client::variables::{DOTENV_KEY, php};
 use cfgstore_client::{Client, KeyDifference, Range, Transfer, Transferred};
 use cfgstore_common::closest;
 use cfgstore_documents::{Value, join_path};
@@ -104,18 +104,19 @@ impl<'a> Write<'a> {
         if self.key.rsplit(|&byte| byte == b'/').next() != Some(DOTENV_KEY) {
             return Vec::new();
         }
-        let problems = |value: Option<&[u8]>| {
-            let mut variables = Variables::default();
-            variables.add_for_php(0, key, value?).ok()?;
-            Some(variables.checked_for_php("*").err()?.to_string())
-        };
-        let [old, new] = [before, Some(after)].map(|value| problems(value).unwrap_or_default());
+        let [old, new] = [before.unwrap_or(b"{}"), after].map(|value| php::problems(key, value, "*"));
         let hidden = "a new variable is reserved or invalid; `sudo cfgctl doctor` names it";
-        new.lines()
-            .map(str::trim)
-            .filter(|problem| !old.contains(problem))
-            .map(|problem| if self.is_secret { hidden } else { problem })
-            .map(|problem| format!("if cfgstore.env lists {key}, every PHP request fails: {problem}"))
+        new.iter()
+            .filter(|problem| problem.name.is_some() && !old.contains(problem))
+            .take(MAX_WARNINGS_PER_KEY)
+            .map(|problem| {
+                let result = match problem.fails_requests() {
+                    true => "every PHP request fails",
+                    false => "a variable is left out",
+                };
+                let cause = if self.is_secret { hidden } else { &problem.message };
+                format!("if cfgstore.env lists {key}, {result}: {cause}")
+            })
             .collect()
     }
 

@@ -6,7 +6,7 @@ use cfgstore_common::quoted_key;
 use cfgstore_documents::Value;
 use cfgstore_seal::is_envelope;
 
-use super::{DOTENV_KEY, Variable, Variables, matches, runs_code};
+use super::{DOTENV_KEY, Problem, Reason, Variable, Variables, matches, runs_code};
 use crate::error::{Error, ErrorKind, Result};
 
 /// The names by which a web server describes a request, and those that choose a proxy, trusted certificates or PHP
@@ -39,6 +39,15 @@ pub fn missing(key: &str) -> Error {
     Error::new(ErrorKind::NotFound, message)
 }
 
+/// Returns what is wrong with a decrypted document under this value of `cfgstore.env_allow`. No message has a value.
+pub fn problems(key: &str, value: &[u8], allowed: &str) -> Vec<Problem> {
+    let mut variables = Variables::default();
+    match variables.add_for_php(0, key, value) {
+        Ok(()) => variables.choose(|name| refusal(name, allowed)).1,
+        Err(error) => vec![Problem::of_document(error.message)],
+    }
+}
+
 impl Variables {
     /// Adds the members of the decrypted document at this position of `cfgstore.env`.
     pub fn add_for_php(&mut self, position: usize, key: &str, value: &[u8]) -> Result<()> {
@@ -57,23 +66,33 @@ impl Variables {
         self.add(position, key, DOTENV_KEY, value)
     }
 
-    /// Like [`Variables::checked`], with the names that this value of `cfgstore.env_allow` accepts.
-    pub fn checked_for_php(self, allowed: &str) -> Result<BTreeMap<String, Variable>> {
-        self.checked(|name| refusal(name, allowed))
+    /// Returns the variables under this value of `cfgstore.env_allow`, and why others are left out. Fails with the
+    /// problems that [fail requests](Problem::fails_requests).
+    pub fn checked_for_php(self, allowed: &str) -> Result<(BTreeMap<String, Variable>, Vec<Problem>)> {
+        let (usable, problems) = self.choose(|name| refusal(name, allowed));
+        let (fatal, left_out): (Vec<_>, _) = problems.into_iter().partition(Problem::fails_requests);
+        Problem::refuse(&fatal).map(|()| (usable, left_out))
     }
 }
 
-fn refusal(name: &str, allowed: &str) -> Option<String> {
-    let reason = if name.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Some("which PHP would take for an array index; rename it".to_owned());
+fn refusal(name: &str, allowed: &str) -> Option<(Reason, String)> {
+    let is_covered = matches(name, items(allowed));
+    let clause = if name.bytes().all(|byte| byte.is_ascii_digit()) {
+        let clause = "which PHP would take for an array index; rename it";
+        return Some((Reason::MalformedName, clause.to_owned()));
     } else if items(allowed).any(|item| item == name) {
         return None;
     } else if runs_code(name) || (name != HARMLESS && matches(&name.to_uppercase(), RESERVED.split(' '))) {
         "can control PHP, the web server or other programs"
     } else {
-        (!matches(name, items(allowed))).then_some("is not allowed")?
+        (!is_covered).then_some("is not allowed")?
     };
-    Some(format!(
-        "which {reason}; remove it, or set cfgstore.env_allow=\"{allowed},{name}\""
+    Some((
+        if is_covered {
+            Reason::Reserved
+        } else {
+            Reason::NotAllowed
+        },
+        format!("which {clause}; remove it, or set cfgstore.env_allow=\"{allowed},{name}\""),
     ))
 }

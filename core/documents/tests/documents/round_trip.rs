@@ -251,6 +251,7 @@ fn stored_non_json_is_a_string_as_in_php() {
         Ok(Value::String("not JSON".into()))
     );
     assert_eq!(Value::of_stored(b" [1.10] ").unwrap().to_json(), "[1.10]");
+    assert_eq!(Value::of_stored(b"[12e4567]").unwrap().to_json(), "[12e4567]");
     assert!(Value::of_stored(b"\xff").is_err());
     assert!(Value::of_stored(br#"{"a":1,"a":2}"#).is_err());
     assert_eq!(Format::Json.parse(b"\xef\xbb\xbf{}"), Ok(Value::Object(vec![])));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cfgstore_client::seal::Source;
-use cfgstore_client::variables::{Variables, php};
+use cfgstore_client::variables::{Problem, Variables, php};
 use cfgstore_client::{Address, Client, ErrorKind, LiveKeyring, Options, Result};
 
 use super::finding::{Check, Report};
@@ -37,10 +37,16 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
         .get("env_allow")
         .map_or("*", |setting| &setting.value);
     match names(options, keys, allowed).await {
-        Ok(names) => report.ok(
-            Check::Php,
-            format!("{name} gets from {keys}: {}", names.join(", ")),
-        ),
+        Ok((names, left_out)) => {
+            report.ok(
+                Check::Php,
+                format!("{name} gets from {keys}: {}", names.join(", ")),
+            );
+            for line in Problem::lines(&left_out) {
+                let message = format!("{name} leaves out a variable: {line}");
+                report.warning(Check::Php, message, "correct the stored document");
+            }
+        }
         Err(error)
             if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout)
                 || (error.kind == ErrorKind::Sealed && lacks_keyring) =>
@@ -62,11 +68,12 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
     }
 }
 
-async fn names(options: Options, keys: &str, allowed: &str) -> Result<Vec<String>> {
+async fn names(options: Options, keys: &str, allowed: &str) -> Result<(Vec<String>, Vec<Problem>)> {
     let (client, mut variables) = (Client::new(options)?, Variables::default());
     for (position, key) in php::items(keys).enumerate() {
         let found = client.get(key).await?.ok_or_else(|| php::missing(key))?;
         variables.add_for_php(position, key, &found.value)?;
     }
-    Ok(variables.checked_for_php(allowed)?.into_keys().collect())
+    let (usable, left_out) = variables.checked_for_php(allowed)?;
+    Ok((usable.into_keys().collect(), left_out))
 }
