@@ -3,7 +3,7 @@
 use std::ffi::{c_char, c_void};
 
 use bytes::Bytes;
-use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, PutOptions, Result};
+use cfgstore_client::{DeleteOptions, Error, ErrorKind, KeyValue, MAX_KEY_BYTES, PutOptions, Result, cause};
 use cfgstore_local::{Entry, ReadGuard, Store};
 use cfgstore_server::embedded;
 
@@ -271,5 +271,5 @@ pub(crate) fn not_found(key: &[u8], error: *mut cfgstore_error_t) -> Error {
         .map(|chunk| chunk.valid())
         .collect::<Vec<_>>()
         .join("\u{fffd}");
-    Error::new(ErrorKind::NotFound, format!("key {shown:?} does not exist"))
+    Error::new(ErrorKind::NotFound, cause!("key {shown:?} does not exist"))
 }

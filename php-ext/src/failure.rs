@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, Message};
 
 use crate::api::exceptions;
 use crate::engine::{protect, sys};
@@ -33,7 +33,7 @@ impl From<Error> for Failure {
 
 impl Failure {
     #[cold]
-    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Failure {
+    pub fn new(kind: ErrorKind, message: impl Into<Message>) -> Failure {
         Error::new(kind, message).into()
     }
 
@@ -77,8 +77,10 @@ impl Failure {
                     && globals.settings.autostart.get()
                     && globals.registry.is_preloading_as_root()
                 {
-                    error.message += "; a preload script that runs as root starts nothing: \
-                        name the pool's user in opcache.preload_user, or start cfgstored first";
+                    *error = error.with_hint(
+                        "a preload script that runs as root starts nothing: \
+                        name the pool's user in opcache.preload_user, or start cfgstored first",
+                    );
                 }
                 protect(|| exceptions::throw(exceptions::from_error(&error)))
             }

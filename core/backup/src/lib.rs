@@ -12,7 +12,7 @@ pub use archive::{Manifest, pack, unpack};
 
 /// Where `cfgctl` prepares a store in the data directory. The local call `restore` switches to it.
 pub const STAGED: &str = "staged/restore";
-/// Starts each warning about backups in a member's status.
+/// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 

@@ -4,7 +4,7 @@ use std::io;
 use std::process::ExitCode;
 
 use cfgstore_client::seal::KeyringError;
-use cfgstore_client::{Error, ErrorCode, ErrorKind, split_next_step};
+use cfgstore_client::{Error, ErrorCode, ErrorKind, Message, cause};
 use cfgstore_common::printable_lines;
 use cfgstore_etcd_snapshot::SnapshotError;
 use serde::Serialize;
@@ -16,11 +16,7 @@ use crate::stderr;
 pub struct Failure {
     code: u8,
     kind: &'static str,
-    /// For the JSON report, in which a server's text stays exact.
-    message: String,
-    /// The same for people.
-    cause_first: String,
-    maybe_committed: bool,
+    error: Box<Error>,
     /// Stdout was closed by its reader. The command then exits successfully without a message.
     silent: bool,
     /// What to do next. It is not a part of the JSON report.
@@ -47,15 +43,18 @@ impl Failure {
         Error::new(ErrorKind::Internal, message).into()
     }
 
-    pub fn invalid(message: String) -> Failure {
+    pub fn internal(message: Message) -> Failure {
+        Error::new(ErrorKind::Internal, message).into()
+    }
+
+    pub fn invalid(message: impl Into<Message>) -> Failure {
         Error::new(ErrorKind::InvalidArgument, message).into()
     }
 
     /// Prepends context to the message.
     pub fn explained(self, why: &str) -> Failure {
         Failure {
-            message: format!("{why}: {}", self.message),
-            cause_first: format!("{why}: {}", self.cause_first),
+            error: Box::new(self.error.explained(why)),
             ..self
         }
     }
@@ -68,22 +67,22 @@ impl Failure {
     }
 
     pub fn not_found(key: &str) -> Failure {
-        let message = format!("key {key:?} does not exist");
+        let message = cause!("key {key:?} does not exist");
         Error::new(ErrorKind::NotFound, message).into()
     }
 
     /// A server is unreachable or unhealthy.
-    pub fn unreachable(message: String) -> Failure {
+    pub fn unreachable(message: impl Into<Message>) -> Failure {
         Error::new(ErrorKind::Unavailable, message).into()
     }
 
     /// A write succeeded, but `--wait` could not confirm it on every host, or an import could not confirm
     /// that its copy is current.
-    pub fn unconfirmed(message: &str) -> Failure {
+    pub fn unconfirmed(message: impl Into<Message>) -> Failure {
         Failure {
             code: UNCONFIRMED,
             kind: "Unconfirmed",
-            ..Failure::new(message)
+            ..Failure::internal(message.into())
         }
     }
 
@@ -92,7 +91,7 @@ impl Failure {
         Failure {
             code: WITHDRAWN,
             kind: "Withdrawn",
-            ..Failure::new(message)
+            ..Failure::internal(Message::new(message))
         }
     }
 
@@ -107,7 +106,7 @@ impl Failure {
 
     /// A value failed `schema check`.
     pub fn schema_violation(message: String) -> Failure {
-        Error::new(ErrorKind::SchemaViolation, message).into()
+        Error::new(ErrorKind::SchemaViolation, Message::new(message)).into()
     }
 
     /// A lease does not exist.
@@ -135,11 +134,11 @@ impl Failure {
     }
 
     pub fn is_refused_handshake(&self) -> bool {
-        self.kind == ErrorKind::Tls.name() && !self.maybe_committed
+        self.kind == ErrorKind::Tls.name() && !self.error.maybe_committed
     }
 
     pub fn message(&self) -> &str {
-        &self.message
+        &self.error.message
     }
 
     /// Prints the failure to stderr and returns its exit code.
@@ -149,15 +148,16 @@ impl Failure {
         }
         let report = Report {
             error: self.kind,
-            message: &self.message,
-            maybe_committed: self.maybe_committed,
+            message: &self.error.message,
+            maybe_committed: self.error.maybe_committed,
         };
         match serde_json::to_string(&report) {
             Ok(report) if as_json => eprintln!("{}", printable_lines(&report)),
             _ => {
-                let (cause, next_step) = split_next_step(&self.cause_first);
-                eprintln!("cfgctl: {}", printable_lines(cause));
-                next_step
+                let Message { cause, hint, .. } = self.error.for_people();
+                eprintln!("cfgctl: {}", printable_lines(&cause));
+                Some(&*hint)
+                    .filter(|step| !step.is_empty())
                     .filter(|step| !self.hint.as_ref().is_some_and(|hint| hint.starts_with(step)))
                     .into_iter()
                     .chain(self.hint.as_deref())
@@ -199,9 +199,7 @@ impl From<Error> for Failure {
         Failure {
             code,
             kind: error.kind.name(),
-            cause_first: error.cause_first(),
-            message: error.message,
-            maybe_committed: error.maybe_committed,
+            error: Box::new(error),
             silent: false,
             hint,
         }
@@ -215,7 +213,14 @@ impl From<KeyringError> for Failure {
         } else {
             ErrorKind::InvalidArgument
         };
-        Error::new(kind, error.to_string()).into()
+        let location = match &error {
+            KeyringError::BadSource { .. } => "",
+            KeyringError::Unreadable { location, .. }
+            | KeyringError::Exposed { location, .. }
+            | KeyringError::CommandTimeout { location, .. }
+            | KeyringError::Invalid { location, .. } => location,
+        };
+        Error::new(kind, Message::naming(location, &error.to_string())).into()
     }
 }
 
@@ -230,12 +235,17 @@ impl From<cfgstore_promotion::Error> for Failure {
 
 impl From<SnapshotError> for Failure {
     fn from(error: SnapshotError) -> Failure {
-        match error {
-            SnapshotError::Io { .. } | SnapshotError::Foreign { .. } | SnapshotError::HashMissing { .. } => {
-                Failure::invalid(error.to_string())
+        use SnapshotError as E;
+        let (kind, path) = match &error {
+            E::Io { path, .. } | E::Foreign { path, .. } | E::HashMissing { path } => {
+                (ErrorKind::InvalidArgument, path)
             }
-            _ => Error::new(ErrorKind::Corrupt, error.to_string()).into(),
-        }
+            E::Truncated { path, .. } | E::HashMismatch { path } | E::Damaged { path, .. } => {
+                (ErrorKind::Corrupt, path)
+            }
+            _ => return Error::new(ErrorKind::Corrupt, cause!("{error}")).into(),
+        };
+        Error::new(kind, Message::naming(&path.to_string_lossy(), &error.to_string())).into()
     }
 }
 

@@ -126,10 +126,10 @@ impl Login {
                 "the login of context {name} has ended or was revoked; get a token from the console or an \
                  administrator, and run `cfgctl login TOKEN --name {name}`"
             ),
-            kind => {
+            _ => {
                 return Error {
-                    rewording: error.rewording,
-                    ..Error::new(kind, format!("{name}: {}", error.message))
+                    maybe_committed: false,
+                    ..error.with_code(None).explained(name)
                 };
             }
         };

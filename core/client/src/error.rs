@@ -5,8 +5,8 @@ use std::fmt;
 use cfgstore_proto::ErrorCode;
 
 use crate::kinds::kinds;
+use crate::message::Message;
 use crate::violations::Violations;
-use crate::wording::Rewording;
 
 kinds! {
     /// Category of an error, shared by C, PHP and Python. The numbers are part of the C ABI.
@@ -91,7 +91,8 @@ pub struct Error {
     pub kind: ErrorKind,
     /// The specific cause, if it has a code. Match on this, never on the message.
     pub code: Option<ErrorCode>,
-    /// Describes the failure and what to do next. It never contains a secret or a value.
+    /// Describes the failure and what to do next. It never contains a secret or a value. To extend it, use
+    /// [`Error::explained`] or [`Error::with_hint`].
     pub message: String,
     /// Only for writes: the write may have happened, or may still happen. Read before sending it again.
     pub maybe_committed: bool,
@@ -104,8 +105,16 @@ pub struct Error {
     pub conflicts: Vec<RevisionConflict>,
     /// For [`ErrorKind::SchemaViolation`]: the violations found.
     pub violations: Violations,
-    /// See [`Error::cause_first`].
-    pub rewording: Option<Box<Rewording>>,
+    /// `None` if the message is just a cause, so that a missing key costs no further allocation.
+    pub parts: Option<Box<Parts>>,
+}
+
+/// What an error's message is made of. See [`Error::for_people`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Parts {
+    /// The beginning of the message, if that names a call and a server's address.
+    call: String,
+    for_people: Message,
 }
 
 /// Result of a call.
@@ -120,27 +129,75 @@ impl Error {
     }
 
     /// Creates an error for a call that definitely had no effect.
-    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Error {
-        Error {
+    pub fn new(kind: ErrorKind, message: impl Into<Message>) -> Error {
+        let error = Error {
             kind,
             code: None,
-            message: message.into(),
+            message: String::new(),
             maybe_committed: false,
             is_busy: false,
             is_contended: false,
             conflicts: Vec::new(),
             violations: Violations::default(),
-            rewording: None,
+            parts: None,
+        };
+        error.with_message(message.into())
+    }
+
+    /// Replaces the cause and the hint.
+    pub fn with_message(mut self, message: Message) -> Error {
+        if message.hint.is_empty() {
+            (self.message, self.parts) = (message.cause, None);
+            return self;
         }
+        self.with_texts(String::new(), message.to_string(), message)
+    }
+
+    pub(crate) fn with_texts(mut self, call: String, exact: String, for_people: Message) -> Error {
+        self.message = format!("{call}{exact}");
+        self.parts = Some(Box::new(Parts { call, for_people }));
+        self
+    }
+
+    /// Puts context and a colon before the cause.
+    pub fn explained(self, context: &str) -> Error {
+        let exact = format!("{context}: {self}");
+        let for_people = Message::new(context).because(self.for_people());
+        self.with_texts(String::new(), exact, for_people)
+    }
+
+    /// Appends a hint to the message.
+    pub fn with_hint(self, hint: &str) -> Error {
+        let (exact, for_people) = (format!("{self}; {hint}"), self.for_people().hint(hint));
+        self.with_texts(String::new(), exact, for_people)
+    }
+
+    /// Returns [`Error::message`] with its hint apart, for passing it on.
+    pub fn exact(&self) -> Message {
+        Message::ending_in(&self.message, &self.for_people().hint)
+    }
+
+    /// Like [`Error::exact`], without the call and the address that precede a server's text.
+    pub fn without_call(&self) -> Message {
+        let text = self
+            .parts
+            .as_ref()
+            .and_then(|it| self.message.strip_prefix(&it.call));
+        Message::ending_in(text.unwrap_or(&self.message), &self.for_people().hint)
     }
 
     /// Returns the message as `cfgctl` and PHP show it. Unlike [`Error::message`], which agents pass on and which
     /// keeps a server's exact text, it begins with the cause, and names the address only if that matters.
-    pub fn cause_first(&self) -> String {
-        match &self.rewording {
-            Some(it) => self.message.replacen(&it.exact, &it.cause_first, 1),
-            None => self.message.clone(),
+    pub fn for_people(&self) -> Message {
+        match &self.parts {
+            Some(parts) => parts.for_people.clone(),
+            None => Message::new(&self.message),
         }
+    }
+
+    /// Returns [`Error::for_people`] as one sentence.
+    pub fn cause_first(&self) -> String {
+        self.for_people().to_string()
     }
 
     /// Returns whether the same call may succeed later with nothing changed. A write that may have happened
@@ -165,9 +222,9 @@ impl Error {
     }
 
     /// Puts the cause first if it is an outage. The callers of some steps know nothing of their requests.
-    pub(crate) fn naming_outage(mut self) -> Error {
+    pub(crate) fn naming_outage(self) -> Error {
         if matches!(self.kind, ErrorKind::Unavailable | ErrorKind::Timeout) {
-            self.message.insert_str(0, "the store is unreachable: ");
+            return self.explained("the store is unreachable");
         }
         self
     }
@@ -182,16 +239,14 @@ impl Error {
         self
     }
 
-    pub(crate) fn invalid(message: impl Into<String>) -> Error {
+    pub(crate) fn invalid(message: impl Into<Message>) -> Error {
         Error::new(ErrorKind::InvalidArgument, message)
     }
 
     pub(crate) fn conflict(conflicts: Vec<RevisionConflict>) -> Error {
         let described: Vec<String> = conflicts.iter().map(describe_conflict).collect();
-        let message = format!(
-            "not written: {}; read the current value and decide again",
-            described.join("; ")
-        );
+        let message =
+            cause!("not written: {}", described.join("; ")).hint("read the current value and decide again");
         Error {
             conflicts,
             ..Error::new(ErrorKind::Conflict, message)
@@ -227,12 +282,8 @@ fn describe_conflict(conflict: &RevisionConflict) -> String {
 }
 
 pub(crate) fn lock_lost(name: &str, reason: &str) -> Error {
-    Error::new(
-        ErrorKind::LockLost,
-        format!(
-            "lock {name} is no longer held: {reason}; stop the protected work and acquire the lock again"
-        ),
-    )
+    let message = cause!("lock {name} is no longer held: {reason}");
+    Error::new(ErrorKind::LockLost, message).with_hint("stop the protected work and acquire the lock again")
 }
 
 #[cfg(test)]

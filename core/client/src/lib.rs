@@ -26,9 +26,10 @@
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;
 mod kinds;
+#[macro_use]
+mod message;
 pub mod trace;
 mod violations;
-mod wording;
 
 mod error;
 
@@ -93,8 +94,9 @@ pub use data::key_difference::{DifferenceKind, KeyDifference};
 pub use data::keyspace::MAX_KEY_BYTES;
 pub use data::kv::{DeleteOptions, Deleted, KeyValue, PutOptions, Range, RangeResult};
 pub use data::txn::{Txn, TxnOutcome, checked_ttl};
-pub use error::{Error, ErrorKind, Result, RevisionConflict};
+pub use error::{Error, ErrorKind, Parts, Result, RevisionConflict};
 pub use lock::{Lock, LockOptions};
+pub use message::Message;
 pub use recipes::{Assignment, DoubleBarrier, Job, LeaderLatch, Share};
 pub use settings::address::{Address, MemberAddress};
 pub use settings::credentials::{Credentials, Password, Secret, TlsOptions};
@@ -103,11 +105,11 @@ pub use settings::requirement::RequireEndpoints;
 pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
 pub use settings::{host, join_token, trust};
+pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin};
 pub use transport::replaced::StoreRevision;
 pub use transport::upstream;
 pub use violations::Violations;
-pub use wording::{Rewording, split_next_step};
 
 /// Version of the client core.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

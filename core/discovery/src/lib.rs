@@ -33,7 +33,7 @@ use cfgstore_client::{Client, Error, ErrorKind};
 use cfgstore_common::printable;
 use futures_util::future::join_all;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Code, Status};
 
 pub use caller::{Allowed, Caller, Visitors};
 pub use catalogue::Catalogue;
@@ -148,7 +148,7 @@ impl Discovery {
     ) -> Result<ServiceChange, Status> {
         let registration = registration
             .completed()
-            .map_err(|error| Status::invalid_argument(error.message))?;
+            .map_err(|error| error.exact().into_status(Code::InvalidArgument))?;
         if registration.checks.iter().any(|check| check.command.is_some()) {
             let message = "only the files in the agent's --services-dir may have a check that runs a command";
             return Err(Status::invalid_argument(message));

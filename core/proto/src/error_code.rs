@@ -34,12 +34,16 @@ macro_rules! codes {
 codes! {
     /// A member with `--secure` refuses clients until authentication is enabled. The request had no effect.
     AuthDisabled = "AUTH_DISABLED",
+    /// A member cannot write or copy its backups, or has started empty beside them. This is only a warning.
+    BackupProblem = "BACKUP_PROBLEM",
     /// A TLS certificate has expired.
     CertificateExpired = "CERTIFICATE_EXPIRED",
     /// A TLS certificate expires soon. This is only a warning.
     CertificateExpiring = "CERTIFICATE_EXPIRING",
     /// Every attempt conflicted with concurrent writes. The request had no effect.
     Contention = "CONTENTION",
+    /// The server stopped or the connection broke during a call. The client sets this code, and no server sends it.
+    Disconnected = "DISCONNECTED",
     /// The revision is older than the retained history.
     HistoryPruned = "HISTORY_PRUNED",
     /// A key changed after the caller's revision, or after the proposal.

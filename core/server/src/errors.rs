@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use cfgstore_client::{Message, cause};
 use cfgstore_proto::ErrorCode;
 use cfgstore_replica::{MembershipError, ProposeError, ReadError};
 use cfgstore_store::{AuthError, CommandError, Outcome, ProtectionError};
@@ -54,10 +55,10 @@ pub(crate) fn of_command(error: CommandError) -> Status {
                 ProtectionError::NotReleased(_) => ErrorCode::ReleaseRequired,
                 ProtectionError::Frozen { release, .. } => ErrorCode::KeyFrozen(*release),
             };
-            return code.attach(cfgstore_error(Code::FailedPrecondition, &error));
+            return code.attach(about_keys(&error));
         }
         E::CannotProtect { .. } | E::CannotFreeze { .. } => {
-            return ErrorCode::KeyExpires.attach(cfgstore_error(Code::FailedPrecondition, &error));
+            return ErrorCode::KeyExpires.attach(about_keys(&error));
         }
         E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } => {
             return cfgstore_error(Code::FailedPrecondition, &error);
@@ -98,6 +99,16 @@ pub(crate) fn of_auth(error: AuthError) -> Status {
 
 fn cfgstore_error(code: Code, error: &dyn std::fmt::Display) -> Status {
     Status::new(code, format!("cfgstore: {error}"))
+}
+
+/// Returns an error that etcd does not have, with its hint.
+pub(crate) fn refusal(code: Code, message: impl Into<Message>) -> Status {
+    cause!("cfgstore").because(message).into_status(code)
+}
+
+fn about_keys(error: &CommandError) -> Status {
+    let message = Message::ending_in(&error.to_string(), error.hint());
+    refusal(Code::FailedPrecondition, message)
 }
 
 /// Returns the error for a request that had no effect because of concurrent writes.

@@ -172,8 +172,8 @@ pub enum CommandError {
     Protected(#[from] ProtectionError),
     /// A prefix has a key that disappears without a writer.
     #[error(
-        "the prefix cannot be protected, because {} has a lease or is a container or TTL node, and would disappear without a change set; move it, or choose a longer prefix",
-        key[..key.len().min(200)].escape_ascii()
+        "the prefix cannot be protected, because {} has a lease or is a container or TTL node, and would disappear without a change set; {}",
+        key[..key.len().min(200)].escape_ascii(), self.hint()
     )]
     CannotProtect {
         /// The first such key.
@@ -181,8 +181,8 @@ pub enum CommandError {
     },
     /// A key of a release could disappear while it is frozen.
     #[error(
-        "{} cannot be released, because it has a lease or is a container or TTL node; publish the change set instead",
-        key[..key.len().min(200)].escape_ascii()
+        "{} cannot be released, because it has a lease or is a container or TTL node; {}",
+        key[..key.len().min(200)].escape_ascii(), self.hint()
     )]
     CannotFreeze {
         /// The key.
@@ -202,4 +202,16 @@ pub enum CommandError {
         /// The reason.
         error: TreeError,
     },
+}
+
+impl CommandError {
+    /// Returns the advice at the end of a message that names a user's key, or nothing.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::Protected(cause) => cause.hint(),
+            Self::CannotProtect { .. } => "move it, or choose a longer prefix",
+            Self::CannotFreeze { .. } => "publish the change set instead",
+            _ => "",
+        }
+    }
 }

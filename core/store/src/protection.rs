@@ -43,7 +43,7 @@ pub struct Protection {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProtectionError {
     /// The write is not a publication. The field is the prefix.
-    #[error("the keys below {} change only through a change set; propose the change instead", .0.escape_ascii())]
+    #[error("the keys below {} change only through a change set; {}", .0.escape_ascii(), self.hint())]
     NotPublished(Bytes),
     /// A publication lacks approvals.
     #[error(
@@ -57,16 +57,27 @@ pub enum ProtectionError {
         given: usize,
     },
     /// A publication is not the end of a release. The field is the prefix.
-    #[error("the keys below {} change only through a release; start one instead of publishing", .0.escape_ascii())]
+    #[error("the keys below {} change only through a release; {}", .0.escape_ascii(), self.hint())]
     NotReleased(Bytes),
     /// The key belongs to a running release.
-    #[error("{} is frozen while release {release} runs; wait for its end, or withdraw it", key.escape_ascii())]
+    #[error("{} is frozen while release {release} runs; {}", key.escape_ascii(), self.hint())]
     Frozen {
         /// The first frozen key of the write.
         key: Bytes,
         /// The id of the release.
         release: i64,
     },
+}
+
+impl ProtectionError {
+    pub(crate) fn hint(&self) -> &'static str {
+        match self {
+            Self::NotPublished(_) => "propose the change instead",
+            Self::NotApproved { .. } => "",
+            Self::NotReleased(_) => "start one instead of publishing",
+            Self::Frozen { .. } => "wait for its end, or withdraw it",
+        }
+    }
 }
 
 impl Protection {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrayvec::ArrayVec;
 use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, sealed, search};
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Error, ErrorKind, split_next_step};
+use cfgstore_client::{Error, ErrorKind, Message};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
@@ -367,10 +367,9 @@ impl Reader {
             }
         };
         match (denied(layers, "key", name), advice) {
-            (Failure::Store(error), Some(advice)) => Failure::new(
-                error.kind,
-                format!("{}; {advice}", split_next_step(&error.message).0),
-            ),
+            (Failure::Store(error), Some(advice)) => {
+                Failure::new(error.kind, Message::new(error.exact().cause).hint(advice))
+            }
             (failure, _) => failure,
         }
     }

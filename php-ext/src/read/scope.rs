@@ -3,8 +3,8 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
-use cfgstore_client::ErrorKind;
 use cfgstore_client::paths::Layers;
+use cfgstore_client::{ErrorKind, cause};
 use cfgstore_local::flags::FOLDER;
 use cfgstore_local::releases::OnHost;
 use ext_php_rs::types::ZendStr;
@@ -176,13 +176,13 @@ pub fn describe(prefixes: &[Vec<u8>]) -> String {
 
 #[cold]
 pub(super) fn denied(prefixes: &[Vec<u8>], what: &str, name: &[u8]) -> Failure {
-    let message = format!(
-        "this process has no permission to read {what} \"{}\"{}; grant it to one of its roles, or see \
-         status()->lastError if it can read nothing",
+    let message = cause!(
+        "this process has no permission to read {what} \"{}\"{}",
         String::from_utf8_lossy(name),
         describe(prefixes),
     );
-    Failure::new(ErrorKind::Denied, message)
+    let hint = "grant it to one of its roles, or see status()->lastError if it can read nothing";
+    Failure::new(ErrorKind::Denied, message.hint(hint))
 }
 
 /// Rejects the empty key, which would name the prefix itself.

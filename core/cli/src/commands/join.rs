@@ -139,7 +139,7 @@ pub async fn rotate_ca(client: &Client, output: &mut Output) -> Result<(), Failu
             return output.print(text.to_owned(), json!({ "rotated": true }));
         }
     }
-    Err(Failure::unconfirmed(&format!(
+    Err(Failure::unconfirmed(format!(
         "the old CA is still trusted, because the rotation waits for {}; it finishes once each is started or removed",
         waiting_for.join(", ")
     )))

@@ -35,8 +35,9 @@ pub async fn run(
             if let Err(error) = &mut compacted
                 && error.kind == cfgstore_client::ErrorKind::Compacted
             {
-                error.message =
+                let message =
                     format!("revision {revision} has been compacted already, so nothing is left to do");
+                *error = cfgstore_client::Error::new(error.kind, message);
             }
             compacted?;
             output.print(

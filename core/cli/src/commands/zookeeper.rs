@@ -175,7 +175,7 @@ async fn finish(copier: &mut Copier<'_>, output: &Output) -> Result<(), Failure>
             return copier.verify_target().await;
         }
     }
-    Err(Failure::unconfirmed(&format!(
+    Err(Failure::unconfirmed(format!(
         "not in sync: the tree was copied, but the source still changes, most recently at {}; stop its \
          clients and run the import again with --prune",
         copier.last_change()

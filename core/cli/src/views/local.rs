@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
+use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, MAY_HAVE_HAPPENED, Options, cause};
 use cfgstore_join::local::Role;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -18,19 +18,17 @@ const POLL: Duration = Duration::from_millis(50);
 const MAX_RETRIES: usize = 200;
 
 fn is_restart(error: &Error) -> bool {
-    let causes = [".sock: etcdserver: server stopped", ".sock: the connection broke"];
-    causes.iter().any(|cause| error.message.contains(cause))
+    error.code == Some(ErrorCode::Disconnected)
 }
 
 /// The socket and the method would only hide the cause.
-fn without_preamble(Error { kind, message, .. }: Error) -> Error {
-    let cause = match message.split_once(".sock: ") {
-        _ if kind == ErrorKind::Unsupported => "the running cfgstored is too old; upgrade and restart it",
-        Some((_, cause)) if message.starts_with("call of") => cause,
-        _ => &message,
+fn without_preamble(error: Error) -> Error {
+    let mut message = match error.kind {
+        ErrorKind::Unsupported => cause!("the running cfgstored is too old").hint("upgrade and restart it"),
+        _ => error.without_call(),
     };
-    let for_writes = "it may have happened: read before you write again";
-    Error::new(kind, cause.replace(for_writes, "then repeat the command"))
+    message.hint = message.hint.replace(MAY_HAVE_HAPPENED, "then repeat the command");
+    Error::new(error.kind, message)
 }
 
 /// The server of this host.

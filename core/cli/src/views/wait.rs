@@ -106,7 +106,7 @@ impl Waiter {
                             "--wait waits for a silent host until --lost-after has passed".to_owned()
                         })),
                 );
-            return Err(Failure::unconfirmed(&format!(
+            return Err(Failure::unconfirmed(format!(
                 "the change is stored, but not confirmed everywhere: {count}\n  {}",
                 reasons.join("\n  ")
             )));

@@ -67,7 +67,7 @@ impl Alarm {
     /// Returns the steps that end the alarm.
     pub fn remedy(&self) -> &'static str {
         match self.kind {
-            "NOSPACE" => crate::transport::refusal::NO_SPACE_ADVICE.trim_start_matches("; "),
+            "NOSPACE" => crate::transport::refusal::NO_SPACE_ADVICE,
             _ => "replace that member, and then run `cfgctl alarm disarm`",
         }
     }

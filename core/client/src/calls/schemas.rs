@@ -41,15 +41,14 @@ impl Client {
         };
         let call = Call::new("bind schema", schema.pattern.as_bytes(), !dry_run);
         let response = send!(self, call, SchemasClient, bind, request).await;
-        response.map(|response| response.warnings).map_err(|mut error| {
+        response.map(|response| response.warnings).map_err(|error| {
             // The server refuses such a request unread, so its message cannot speak of schemas.
             if error.kind == ErrorKind::TooLarge {
-                error.message += &format!(
-                    "; the schema has {} bytes, and the limit is {MAX_SCHEMA_TEXT_BYTES}, or the server's \
+                return error.with_hint(&format!(
+"the schema has {} bytes, and the limit is {MAX_SCHEMA_TEXT_BYTES}, or the server's \
                      --max-request-bytes if that is lower: remove white space and descriptions, or bind smaller \
                      schemas to narrower patterns",
-                    schema.schema.len()
-                );
+                    schema.schema.len()));
             }
             error
         })

@@ -56,8 +56,8 @@ impl Warning {
     const METADATA: &str = "cfgstore-warning";
 
     /// The key has the warning's index, because a member and an agent of different versions add to the same list.
-    fn code_key(index: usize) -> HeaderName {
-        HeaderName::try_from(format!("cfgstore-warning-code-{index}")).expect("the name is valid")
+    fn code_key(name: &str, index: usize) -> HeaderName {
+        HeaderName::try_from(format!("cfgstore-warning-{name}-{index}")).expect("the name is valid")
     }
 
     /// Adds the warning to a response's metadata.
@@ -67,7 +67,13 @@ impl Warning {
         };
         if let Some(code) = self.code {
             let index = metadata.get_all(Self::METADATA).iter().count();
-            metadata.insert(Self::code_key(index), HeaderValue::from_static(code.name()));
+            // `cfgctl doctor` of 0.3 recognises this problem only if it finds no code.
+            let name = if code == ErrorCode::BackupProblem {
+                "kind"
+            } else {
+                "code"
+            };
+            metadata.insert(Self::code_key(name, index), HeaderValue::from_static(code.name()));
         }
         metadata.append(Self::METADATA, message);
     }
@@ -75,7 +81,8 @@ impl Warning {
     fn read_all(metadata: &HeaderMap) -> Vec<Warning> {
         let read = |(index, message): (usize, &HeaderValue)| {
             let message = message.to_str().ok()?.to_owned();
-            let code = match metadata.get(Self::code_key(index)) {
+            let sent = |name| metadata.get(Self::code_key(name, index));
+            let code = match sent("code").or_else(|| sent("kind")) {
                 Some(name) => name.to_str().ok().map(ErrorCode::from_name),
                 None => legacy::warning_code(&message),
             };
@@ -188,6 +195,17 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_problem_has_a_code_that_older_clients_do_not_see() {
+        let expected = Some(ErrorCode::BackupProblem);
+        for (code, message) in [(expected, "reworded"), (None, "backups: of an older server")] {
+            let (mut metadata, message) = (HeaderMap::new(), message.to_owned());
+            Warning { code, message }.append_to(&mut metadata);
+            assert!(!metadata.contains_key("cfgstore-warning-code-0"));
+            assert_eq!(Warning::read_all(&metadata)[0].code, expected);
+        }
+    }
 
     #[test]
     fn warnings_of_older_and_newer_servers_keep_their_codes() {

@@ -309,11 +309,14 @@ fn with_limits(error: Error, puts: &[pb::PutRequest]) -> Error {
     }
     let bytes: usize = puts.iter().map(|put| put.key.len() + put.value.len()).sum();
     let message = format!(
-        "nothing is written: {} keys of {bytes} bytes do not fit in one request; use several longer prefixes, or \
-         raise the members' --max-request-bytes (default 1.5 MiB) or --max-txn-ops (default {MAX_TXN_OPS}): {error}",
+        "nothing is written: {} keys of {bytes} bytes do not fit in one request",
         puts.len()
     );
-    Error { message, ..error }
+    let hint = format!(
+        "use several longer prefixes, or raise the members' --max-request-bytes (default 1.5 MiB) or \
+         --max-txn-ops (default {MAX_TXN_OPS}): {error}"
+    );
+    error.with_message(cause!("{message}").hint(hint))
 }
 
 /// Returns the transaction that writes `puts`. `unchanged` cannot notice a deletion, so each source needs a

@@ -157,12 +157,13 @@ fn with_previous(before: Option<&Error>, error: Error) -> Error {
         return error;
     };
     let is_cut_off = error.kind == ErrorKind::Timeout && !error.maybe_committed;
+    let link = "; before that, ";
+    let exact = format!("{error}{link}{before}");
+    let for_people = error.for_people().followed_by(link, before.for_people());
     Error {
         kind: if is_cut_off { before.kind } else { error.kind },
         code: error.code.or(before.code.filter(|_| is_cut_off)),
-        message: format!("{}; before that, {}", error.message, before.message),
-        rewording: error.rewording.or_else(|| before.rewording.clone()),
-        ..error
+        ..error.with_texts(String::new(), exact, for_people)
     }
 }
 

@@ -261,7 +261,6 @@ impl Drop for AgentHold {
     }
 }
 
-fn with_lock_name(name: &str, mut error: Error) -> Error {
-    error.message = format!("lock {name}: {}", error.message);
-    error
+fn with_lock_name(name: &str, error: Error) -> Error {
+    error.explained(&format!("lock {name}"))
 }

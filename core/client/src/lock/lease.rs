@@ -200,9 +200,9 @@ impl LeaseHold {
                 return Err(ended_during_wait(name));
             }
             if failure.effect == Effect::Refused || Instant::now() + backoff >= wait_deadline {
-                let mut error = call.error(&connection, &failure);
-                error.message = format!("lock {name}: {}", error.message);
-                return Err(error);
+                return Err(call
+                    .error(&connection, &failure)
+                    .explained(&format!("lock {name}")));
             }
             sleep(backoff).await;
             backoff = (backoff * 2).min(Duration::from_millis(500));

@@ -112,11 +112,8 @@ impl Participant {
         };
         if sends > 1 && !error.maybe_committed {
             // Every language reports an unknown outcome with this kind, but not with all others.
-            let message = format!("{error}; an earlier attempt of this call may have taken effect");
-            error = Error {
-                rewording: error.rewording,
-                ..Error::new(ErrorKind::Unavailable, message).with_unknown_effect()
-            };
+            error = error.with_hint("an earlier attempt of this call may have taken effect");
+            (error.kind, error.code, error.maybe_committed) = (ErrorKind::Unavailable, None, true);
         }
         Err(error)
     }

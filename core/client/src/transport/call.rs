@@ -7,9 +7,9 @@ use tonic::metadata::MetadataValue;
 
 use crate::data::keyspace::printable;
 use crate::error::{Error, ErrorKind};
+use crate::message::Message;
 use crate::transport::connection::Connection;
 use crate::transport::refusal::{Effect, Failure};
-use crate::wording::{Rewording, split_next_step};
 
 /// Maximum size of a response message.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
@@ -17,6 +17,9 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = 1 << 30;
 /// Number of rejected tokens after which a call fails. Even a new token can be rejected, because each change
 /// to a user or a role invalidates all JWTs.
 pub(crate) const MAX_REJECTED_TOKENS: usize = 5;
+
+/// The hint for a write whose outcome is unknown.
+pub const MAY_HAVE_HAPPENED: &str = "it may have happened: read before you write again";
 
 /// Describes a call, for error messages and retry decisions.
 #[derive(Clone, Copy)]
@@ -58,17 +61,19 @@ impl Call<'_> {
             failure.kind
         };
         let next = if maybe_committed {
-            "; it may have happened: read before you write again"
+            MAY_HAVE_HAPPENED
         } else {
             failure.advice()
         };
         // An agent passes on the message of its own client, which has the advice already.
-        let next = if failure.text.contains(next) { "" } else { next };
+        let is_given = failure.hint.contains(next) || failure.text.ends_with(next);
+        let reply = Message::ending_in(&failure.text, &failure.hint).hint(if is_given { "" } else { next });
         let at = connection.endpoint().to_string();
-        let exact = format!("{} failed at {at}: {}", self.describe(), failure.text);
-        let mut error = Error::new(kind, format!("{exact}{next}")).with_code(failure.code);
-        let cause_first = self.cause_first(&at, failure);
-        error.rewording = Some(Box::new(Rewording { exact, cause_first }));
+        let call = format!("{} failed at {at}: ", self.describe());
+        let mut for_people = reply.clone();
+        for_people.cause = self.cause_first(&reply.cause, &at, failure);
+        let error = Error::new(kind, "").with_code(failure.code);
+        let error = error.with_texts(call, reply.to_string(), for_people);
         if maybe_committed {
             error.with_unknown_effect()
         } else {
@@ -76,13 +81,11 @@ impl Call<'_> {
         }
     }
 
-    fn cause_first(&self, at: &str, failure: &Failure) -> String {
+    fn cause_first(&self, cause: &str, at: &str, failure: &Failure) -> String {
         use ErrorKind::{Corrupt, Tls, TooLarge, Unauthenticated, Unsupported};
         let text = ["cfgstore: ", "cfgstore agent: ", "etcdserver: ", "mvcc: "]
             .iter()
-            .fold(&*failure.text, |text, origin| {
-                text.strip_prefix(origin).unwrap_or(text)
-            });
+            .fold(cause, |text, origin| text.strip_prefix(origin).unwrap_or(text));
         let is_about_server = failure.effect != Effect::Refused
             || matches!(failure.kind, Corrupt | Tls | Unauthenticated | Unsupported);
         // Unlike ours, the texts of etcd and gRPC do not say what they are about.
@@ -93,28 +96,23 @@ impl Call<'_> {
         } else {
             return text.to_owned();
         };
-        match split_next_step(text).0 {
-            "" => format!("{call} failed{text}"),
-            cause => format!("{cause} ({call}){}", &text[cause.len()..]),
+        match text {
+            "" => format!("{call} failed"),
+            cause => format!("{cause} ({call})"),
         }
     }
 
     pub fn timed_out(&self, at: &str, bound: Duration) -> Error {
-        let next = if self.writes {
-            "; it may have happened: read before you write again"
-        } else {
-            "; the server is overloaded, stuck, or has no leader"
-        };
-        let message = format!(
-            "{} got no response from {at} within {:.1} s{next}",
+        let message = cause!(
+            "{} got no response from {at} within {:.1} s",
             self.describe(),
             bound.as_secs_f64()
         );
-        let error = Error::new(ErrorKind::Timeout, message);
         if self.writes {
-            error.with_unknown_effect()
+            Error::new(ErrorKind::Timeout, message.hint(MAY_HAVE_HAPPENED)).with_unknown_effect()
         } else {
-            error
+            let message = cause!("{message}; the server is overloaded, stuck, or has no leader");
+            Error::new(ErrorKind::Timeout, message)
         }
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn tls_code(text: &str) -> Option<ErrorCode> {
 
 pub(crate) fn warning_code(text: &str) -> Option<ErrorCode> {
     match text.rsplit_once(") ") {
+        _ if text.starts_with("backups: ") => Some(ErrorCode::BackupProblem),
         Some((_, end)) if end.starts_with("expired ") => Some(ErrorCode::CertificateExpired),
         Some((_, end)) if end.starts_with("expires in ") => Some(ErrorCode::CertificateExpiring),
         _ => text.ends_with(AUTH_INIT).then_some(ErrorCode::AuthDisabled),

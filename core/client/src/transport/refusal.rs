@@ -7,6 +7,7 @@ use cfgstore_proto::ErrorCode;
 use tonic::{Code, Status};
 
 use crate::error::ErrorKind;
+use crate::message::{HINT_METADATA, Message};
 use crate::transport::legacy;
 use crate::violations::Violations;
 
@@ -30,6 +31,8 @@ pub(crate) struct Failure {
     pub effect: Effect,
     /// The server's message or the transport error.
     pub text: String,
+    /// The end of `text` that says what to do, or nothing.
+    pub hint: String,
     /// Whether the connection is unusable.
     pub broken: bool,
     /// Details of a schema violation.
@@ -45,8 +48,11 @@ pub(crate) const NOT_ENABLED: &str = "etcdserver: authentication is not enabled"
 /// etcd's error for a write during the alarm `NOSPACE`.
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
-/// All steps that end the alarm `NOSPACE`, after a semicolon.
-pub(crate) const NO_SPACE_ADVICE: &str = "; if a disk is full, free space there; if the quota is, delete keys or raise \
+/// etcd's error for a call that a shutdown has ended.
+const STOPPED: &str = "etcdserver: server stopped";
+
+/// All steps that end the alarm `NOSPACE`.
+pub(crate) const NO_SPACE_ADVICE: &str = "if a disk is full, free space there; if the quota is, delete keys or raise \
     --quota-backend-bytes, run `cfgctl compaction REVISION` with the revision that `cfgctl status` shows, and then \
     `cfgctl alarm disarm`";
 
@@ -130,7 +136,7 @@ const TEXTS: &[(&str, ErrorKind, Effect)] = &[
         ErrorKind::Unavailable,
         NotDone,
     ),
-    ("etcdserver: server stopped", ErrorKind::Unavailable, Unknown),
+    (STOPPED, ErrorKind::Unavailable, Unknown),
     (
         "etcdserver: too many operations in txn request",
         ErrorKind::TooLarge,
@@ -206,7 +212,7 @@ impl Failure {
         match self.kind {
             _ if self.needs_login() => "",
             _ if self.text == NO_SPACE => NO_SPACE_ADVICE,
-            _ if self.code == Some(ErrorCode::MemberStalled) => "; a member is stalled: run `cfgctl doctor`",
+            _ if self.code == Some(ErrorCode::MemberStalled) => "a member is stalled: run `cfgctl doctor`",
             // Unlike etcd's messages, ours name the permission or the limit, and general advice could mislead.
             ErrorKind::Denied | ErrorKind::Exhausted if of_text(&self.text).is_none() => "",
             kind => advice(kind),
@@ -215,17 +221,24 @@ impl Failure {
 
     fn of_server(status: &Status) -> Failure {
         let violations = Violations::of_status(status);
+        // A server that sends hints also sends codes, and its text may end with a user's.
+        let may_be_old = !status.metadata().contains_key(HINT_METADATA);
         let code = ErrorCode::from_metadata(status.metadata())
             .or(violations.is_some().then_some(ErrorCode::SchemaViolation))
-            .or_else(|| legacy::error_code(status.code(), status.message()));
+            .or_else(|| legacy::error_code(status.code(), status.message()).filter(|_| may_be_old));
         let (kind, effect) = match code {
             Some(code) => of_error_code(code, status.code()),
             None => of_text(status.message()).unwrap_or(of_grpc_code(status.code())),
         };
         Failure {
             kind,
-            code,
+            code: code.or((status.message() == STOPPED).then_some(ErrorCode::Disconnected)),
             effect,
+            hint: match code {
+                // In every version, this text is a list of keys, fields and quotations from schemas.
+                Some(ErrorCode::SchemaViolation) => String::new(),
+                _ => Message::of_status(status).hint,
+            },
             text: status.message().to_owned(),
             broken: false,
             violations: violations.unwrap_or_default(),
@@ -240,21 +253,17 @@ impl Failure {
         if let Some(error) = source.downcast_ref::<TransportError>() {
             return Failure::of_transport(error);
         }
-        let text = format!("the connection broke: {}", root_cause(source));
-        Failure {
-            kind: ErrorKind::Unavailable,
-            code: None,
-            effect: Unknown,
-            text,
-            broken: true,
-            violations: Violations::default(),
-        }
+        Failure::of_transport(&TransportError {
+            sent: true,
+            cause: root_cause(source),
+        })
     }
 
     pub fn of_transport(error: &TransportError) -> Failure {
         Failure {
             kind: ErrorKind::Unavailable,
-            code: None,
+            code: error.sent.then_some(ErrorCode::Disconnected),
+            hint: String::new(),
             effect: if error.sent { Unknown } else { NotDone },
             text: error.to_string(),
             broken: true,
@@ -286,17 +295,17 @@ impl Failure {
 
 fn advice(kind: ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::Compacted => "; that history is gone: read the current state and continue from there",
-        ErrorKind::Denied => "; ask an administrator for permission",
-        ErrorKind::Unauthenticated => "; check the user and password, or the client certificate",
-        ErrorKind::TooLarge => "; store less under one key, or change fewer keys at once",
-        ErrorKind::Exhausted => "; free space or wait, then try again",
+        ErrorKind::Compacted => "that history is gone: read the current state and continue from there",
+        ErrorKind::Denied => "ask an administrator for permission",
+        ErrorKind::Unauthenticated => "check the user and password, or the client certificate",
+        ErrorKind::TooLarge => "store less under one key, or change fewer keys at once",
+        ErrorKind::Exhausted => "free space or wait, then try again",
         ErrorKind::Unsupported => {
-            "; the server does not offer this call: etcd lacks cfgstore's extensions, and older versions of \
+            "the server does not offer this call: etcd lacks cfgstore's extensions, and older versions of \
              both lack some calls; run a current cfgstored on all members and on this host, or a newer etcd"
         }
-        ErrorKind::Corrupt => "; contact the cluster's operator",
-        ErrorKind::SchemaViolation => "; nothing was written: correct the value, or change the schema first",
+        ErrorKind::Corrupt => "contact the cluster's operator",
+        ErrorKind::SchemaViolation => "nothing was written: correct the value, or change the schema first",
         _ => "",
     }
 }
@@ -410,6 +419,22 @@ mod tests {
             let newer = E::from_name("NEWER").attach(Status::new(grpc_code, text));
             assert_eq!(of(newer), (Some(E::Unknown), plain.1, plain.2));
         }
+    }
+
+    #[test]
+    fn a_key_cannot_imitate_an_error() {
+        let status = cause!("two entries for a; propose fewer at a time").into_status(Code::InvalidArgument);
+        let failure = Failure::of(&status);
+        assert_eq!((failure.code, &*failure.hint), (None, ""));
+    }
+
+    #[test]
+    fn only_the_end_of_this_connection_counts_as_a_disconnection() {
+        let code = |status| Failure::of(&status).code;
+        let broken = Status::from_error(std::io::Error::other("reset").into());
+        assert_eq!(code(broken), Some(ErrorCode::Disconnected));
+        assert_eq!(code(Status::unavailable(STOPPED)), Some(ErrorCode::Disconnected));
+        assert_eq!(code(Status::unavailable("a.sock: the connection broke")), None);
     }
 
     #[test]

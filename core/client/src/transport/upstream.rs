@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 use tower::Service as _;
 
 use crate::error::{Error, ErrorKind};
+use crate::message::Message;
 use crate::settings::options::{LONGEST_WAIT, Options};
 use crate::transport::call::MAX_REJECTED_TOKENS;
 use crate::transport::connection::Connection;
@@ -190,11 +191,12 @@ fn request(connection: &Connection, path: &PathAndQuery, headers: &HeaderMap, bo
 }
 
 /// Returns an agent's error for a request that reached no member. `cause` is the code of the connection error.
-pub fn not_sent(reason: &str, cause: Option<ErrorCode>) -> Status {
+pub fn not_sent(reason: impl Into<Message>, cause: Option<ErrorCode>) -> Status {
     // `cfgctl doctor` has a specific remedy for this cause.
     let code = cause.filter(|code| *code == ErrorCode::AuthDisabled);
+    let message = Message::new(NOTHING_SENT).followed_by("", reason.into());
     code.unwrap_or(ErrorCode::NotSent)
-        .attach(Status::unavailable(format!("{NOTHING_SENT}{reason}")))
+        .attach(message.into_status(Code::Unavailable))
 }
 
 /// Returns whether an error comes from [`not_sent`].
@@ -205,17 +207,19 @@ pub fn is_not_sent(status: &Status) -> bool {
 
 fn not_connected(error: &Error) -> Response<Body> {
     if error.kind == ErrorKind::Unauthenticated {
-        return Status::unauthenticated(format!("cfgstore agent: {error}")).into_http();
+        let message = cause!("cfgstore agent").because(error.exact());
+        return message.into_status(Code::Unauthenticated).into_http();
     }
     if error.kind == ErrorKind::Tls {
-        let status = Status::failed_precondition(format!("{TLS_FAILED}{error}"));
+        let message = Message::new(TLS_FAILED).followed_by("", error.exact());
+        let status = message.into_status(Code::FailedPrecondition);
         return error
             .code
             .unwrap_or(ErrorCode::TlsFailed)
             .attach(status)
             .into_http();
     }
-    not_sent(&error.message, error.code).into_http()
+    not_sent(error.exact(), error.code).into_http()
 }
 
 fn broken(connection: &Connection, error: &TransportError) -> Response<Body> {

@@ -13,8 +13,8 @@ use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, Lock, LockOptions, R
 use cfgstore_proto::cfgstore::v1 as pb;
 use futures_util::future::Either;
 use tokio::time::Instant;
-use tonic::Status;
 use tonic::codegen::http::HeaderMap;
+use tonic::{Code, Status};
 
 use super::callers::{Admission, Callers, TOKEN_HEADERS};
 use super::remote_source::{Shared, SyncState};
@@ -145,7 +145,7 @@ impl Holder for RemoteHolder {
             match client.lease_revoke(lease).await {
                 // Another attempt would be refused too. The lease expires by itself.
                 Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unauthenticated) => Ok(()),
-                revoked => revoked.map_err(|error| Status::unavailable(error.message)),
+                revoked => revoked.map_err(|error| error.exact().into_status(Code::Unavailable)),
             }
         })
         .await
@@ -229,23 +229,22 @@ impl Holds {
 /// Converts the error of a call to the members. A timeout becomes `Unavailable`, because it does not imply
 /// that another client holds the lock.
 fn refused(error: &Error) -> HoldEnd {
-    let text = error.message.clone();
+    let failed = |code| HoldEnd::Failed(error.exact().into_status(code));
     match error.kind {
         // The client adds the lock's name and the advice.
         ErrorKind::LockLost => HoldEnd::Lost("its lease ended during the wait".to_owned()),
-        ErrorKind::InvalidArgument => HoldEnd::Failed(Status::invalid_argument(text)),
+        ErrorKind::InvalidArgument => failed(Code::InvalidArgument),
         ErrorKind::TooLarge => HoldEnd::Failed(errors::too_large()),
-        ErrorKind::Denied => HoldEnd::Failed(Status::permission_denied(text)),
-        ErrorKind::Unauthenticated => HoldEnd::Failed(Status::unauthenticated(text)),
-        ErrorKind::Exhausted => HoldEnd::Failed(Status::resource_exhausted(text)),
-        _ => HoldEnd::Failed(Status::unavailable(text)),
+        ErrorKind::Denied => failed(Code::PermissionDenied),
+        ErrorKind::Unauthenticated => failed(Code::Unauthenticated),
+        ErrorKind::Exhausted => failed(Code::ResourceExhausted),
+        _ => failed(Code::Unavailable),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use cfgstore_client::{Address, Options};
-    use tonic::Code;
 
     use super::*;
 

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use cfgstore_client::services::{Health, Instance, Query, Registration};
 use cfgstore_discovery::{Caller, Discovery};
 use cfgstore_proto::cfgstore::v1 as pb;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::HeaderMap;
 use tonic::codegen::http::request::Parts;
+use tonic::{Code, Status};
 
 use super::HostServices;
 use super::caller::Process;
@@ -74,7 +74,8 @@ async fn serve(
         "Register" => {
             let pb::RegisterServiceRequest { registration } = decode(request)?;
             let registration = Registration::parse(registration.as_bytes());
-            let registration = registration.map_err(|error| Status::invalid_argument(error.message))?;
+            let registration =
+                registration.map_err(|error| error.exact().into_status(Code::InvalidArgument))?;
             encode(&discovery.register(caller, registration).await?)
         }
         "Deregister" => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cfgstore_client::Warning;
 use cfgstore_etcd_snapshot::STORAGE_VERSION;
+use cfgstore_proto::ErrorCode;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Command, Outcome, codec};
 use pb::alarm_request::AlarmAction;
@@ -131,7 +132,8 @@ impl Maintenance {
         warnings.extend(self.0.certificates.warnings(is_root));
         if let Some(supervisor) = &self.0.config.supervisor {
             let problems = supervisor.backups.borrow().problems.clone();
-            warnings.extend(problems.into_iter().map(Warning::from));
+            let code = Some(ErrorCode::BackupProblem);
+            warnings.extend(problems.into_iter().map(|message| Warning { code, message }));
         }
         for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());

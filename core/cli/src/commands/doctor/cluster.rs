@@ -252,9 +252,7 @@ fn report_warnings(server: &str, status: &Status, report: &mut Report) {
                 "check that member's disk, and the MTU and bandwidth of its links to the others",
             ),
             Some(ErrorCode::AuthDisabled) => (Level::Problem, Check::Cluster, INIT_AUTH),
-            None if warning.message.starts_with(cfgstore_backup::WARNING_PREFIX) => {
-                (Level::Problem, Check::Cluster, "see docs/backup.md")
-            }
+            Some(ErrorCode::BackupProblem) => (Level::Problem, Check::Cluster, "see docs/backup.md"),
             _ => (
                 Level::Warning,
                 Check::Cluster,

@@ -108,5 +108,5 @@ pub fn status_of(error: Error) -> Status {
         ErrorKind::Exhausted => Code::ResourceExhausted,
         _ => Code::Internal,
     };
-    Status::new(code, error.message)
+    error.exact().into_status(code)
 }

@@ -8,7 +8,7 @@ use cfgstore_client::browse::{Listing, Next, Search, Span, Spans};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Caller, KeyRange, MAX_KEY_BYTES, Range, RangeOutcome, State};
 use tokio::sync::Semaphore;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::auth;
 use crate::context::Context;
@@ -127,8 +127,8 @@ fn search(
     caller: &Caller,
     request: &pb::SearchKeysRequest,
 ) -> Result<pb::SearchKeysResponse, Status> {
-    let mut search = Search::new(request)
-        .map_err(|error| Status::invalid_argument(format!("cfgstore: {}", error.message)))?;
+    let mut search =
+        Search::new(request).map_err(|error| crate::errors::refusal(Code::InvalidArgument, error.exact()))?;
     let revision = match request.revision {
         ..=0 => state.revision(),
         past => past,

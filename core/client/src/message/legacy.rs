@@ -1,6 +1,6 @@
-//! The parts of an error's message, for showing it to a person.
+//! Guesses the hint of a message that does not state it, such as one of an older server.
 
-/// How the next step in a message begins.
+/// How the next step in a message begins. Add no verb: give the message its hint instead.
 const NEXT_STEPS: &str = "accept acquire add advance apply are ask begin bind call change check chmod choose \
     close combine configure connect contact convert copy correct create define delete deregister destroy disarm \
     discard drop edit encode encrypt enlarge export extract find follow free get give go grant import install join \
@@ -13,7 +13,7 @@ const NEXT_STEPS: &str = "accept acquire add advance apply are ask begin bind ca
 ///
 /// Messages have the form `cause; next step`, `cause: next step` or `cause. Next step`, also those of older servers.
 /// The next step is the first clause that gives an instruction. Text in quotes or parentheses is never split.
-pub fn split_next_step(message: &str) -> (&str, Option<&str>) {
+pub(super) fn split_next_step(message: &str) -> (&str, Option<&str>) {
     if message.contains('\n') {
         return (message, None);
     }
@@ -68,15 +68,6 @@ fn is_next_step(clause: &str, separator: char) -> bool {
                     .any(|noun_follows| rest.starts_with(noun_follows))
         }
     }
-}
-
-/// Two wordings of the part of a message that reports a server's error.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rewording {
-    /// The call, the server's address and the server's exact text.
-    pub(crate) exact: String,
-    /// The cause first, and then only as much about the call as the cause leaves open.
-    pub(crate) cause_first: String,
 }
 
 #[cfg(test)]

@@ -1,0 +1,153 @@
+//! An error's text, as a cause and a hint.
+
+mod legacy;
+
+use std::fmt;
+
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+/// Repeats the hint with which a status's message ends. It is empty if the message has none.
+pub(crate) const HINT_METADATA: &str = "cfgstore-hint-bin";
+/// A longer hint is sent as a part of the cause, because some clients accept only 8 KiB of metadata.
+const MAX_HINT_BYTES: usize = 1_024;
+
+/// Formats a [`Message`] that is never searched for a hint. Use it for every text with a key, a file's name, a
+/// comment or anything else that a user has written.
+#[macro_export]
+macro_rules! cause {
+    ($($format:tt)*) => { $crate::Message::new(format!($($format)*)) };
+}
+
+/// What went wrong, and what to do next. It is displayed as one sentence, usually `cause; hint`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Message {
+    /// What went wrong.
+    pub cause: String,
+    separator: &'static str,
+    /// What to do next, or nothing.
+    pub hint: String,
+}
+
+impl Message {
+    /// Creates a message without a hint.
+    pub fn new(cause: impl Into<String>) -> Message {
+        Message {
+            cause: cause.into(),
+            ..Message::default()
+        }
+    }
+
+    /// Separates a text from the hint with which it ends. Any other text stays whole.
+    pub fn ending_in(text: &str, hint: &str) -> Message {
+        let split = ["; ", ": ", ". ", ", "].into_iter().find_map(|separator| {
+            let cause = text.strip_suffix(hint)?.strip_suffix(separator)?;
+            (!hint.is_empty()).then(|| Message::new(cause).hint_after(separator, hint))
+        });
+        split.unwrap_or_else(|| Message::new(text))
+    }
+
+    /// Guesses the hint of another crate's error, but only after the user's `name` in it.
+    pub fn naming(name: &str, text: &str) -> Message {
+        let (start, rest) = text.split_at(text.find(name).map_or(0, |at| at + name.len()));
+        Message::new(start).followed_by("", rest.into())
+    }
+
+    /// Appends a hint after a semicolon, unless it is empty.
+    pub fn hint(self, hint: impl Into<String>) -> Message {
+        self.hint_after("; ", hint)
+    }
+
+    /// Like [`Message::hint()`], after a colon, a comma or a full stop.
+    pub fn hint_after(mut self, separator: &'static str, hint: impl Into<String>) -> Message {
+        match hint.into() {
+            hint if hint.is_empty() => {}
+            hint if self.hint.is_empty() => (self.separator, self.hint) = (separator, hint),
+            hint => self.hint.extend([separator, &hint]),
+        }
+        self
+    }
+
+    /// Appends the underlying error after a colon, and keeps its hint.
+    pub fn because(self, reason: impl Into<Message>) -> Message {
+        self.followed_by(": ", reason.into())
+    }
+
+    pub(crate) fn followed_by(mut self, link: &str, next: Message) -> Message {
+        let end = if self.hint.is_empty() {
+            &mut self.cause
+        } else {
+            &mut self.hint
+        };
+        end.extend([link, &next.cause]);
+        self.hint_after(next.separator, next.hint)
+    }
+
+    /// Returns a server's error, which has the whole text for every client and the hint for ours.
+    pub fn into_status(self, code: Code) -> Status {
+        let mut status = Status::new(code, self.to_string());
+        let hint = if self.hint.len() > MAX_HINT_BYTES {
+            ""
+        } else {
+            &self.hint
+        };
+        let hint = MetadataValue::from_bytes(hint.as_bytes());
+        status.metadata_mut().insert_bin(HINT_METADATA, hint);
+        status
+    }
+
+    pub(crate) fn of_status(status: &Status) -> Message {
+        match status.metadata().get_bin(HINT_METADATA).map(|it| it.to_bytes()) {
+            Some(Ok(hint)) => Message::ending_in(status.message(), &String::from_utf8_lossy(&hint)),
+            _ => status.message().into(),
+        }
+    }
+}
+
+/// Guesses the hint of a plain string. See [`cause!`] for texts that are not all ours.
+impl<T: Into<String>> From<T> for Message {
+    fn from(text: T) -> Message {
+        let text = text.into();
+        match legacy::split_next_step(&text).1 {
+            Some(hint) => Message::ending_in(&text, hint),
+            None => Message::new(text),
+        }
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.cause, self.separator, self.hint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_keeps_the_text_and_its_parts() {
+        for cause in ["Wrong prices. Store credit", "an open \" (", "two\nlines; ", ""] {
+            for hint in ["", "name é; or \"b\"", "no known verb"] {
+                let sent = Message::new(cause).hint(hint);
+                let response = sent.clone().into_status(Code::NotFound).into_http::<()>();
+                let status = Status::from_header_map(response.headers()).unwrap();
+                assert_eq!(status.message(), sent.to_string());
+                assert_eq!(Message::of_status(&status), sent);
+            }
+        }
+    }
+
+    #[test]
+    fn a_long_hint_is_sent_only_once() {
+        let sent = cause!("it failed").hint("use x".repeat(MAX_HINT_BYTES));
+        let status = sent.clone().into_status(Code::NotFound);
+        assert_eq!(Message::of_status(&status), cause!("{sent}"));
+    }
+
+    #[test]
+    fn the_hint_of_an_older_server_is_guessed() {
+        let message = Message::of_status(&Status::not_found("it is gone: put it again"));
+        assert_eq!(message, cause!("it is gone").hint_after(": ", "put it again"));
+    }
+}
