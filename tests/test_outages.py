@@ -1,6 +1,8 @@
 """Web requests and `cfgctl exec` while the members or the host's server are down."""
 
 import json
+import re
+import subprocess
 from collections.abc import Callable
 
 import pytest
@@ -121,3 +123,23 @@ def test_a_lock_that_is_committed_after_its_caller_has_failed_is_released(world:
         follower.resume()
     leader.php("(new Cfgstore\\Client())->sync();")
     eventually(lambda: leader.php(attempt) == "", "the lock")
+
+
+def test_the_waiters_of_a_lock_keep_their_place_while_members_restart(world: World) -> None:
+    members = world.cluster(3)
+    agent = world.agent(members)
+    code = "$lock = (new Cfgstore\\Client)->lock('job', ttl: 600, wait: 600); fgets(STDIN); echo $lock->token;"
+
+    def queue() -> list[int]:
+        entries = agent.ctl("--json", "get", "--prefix", "/_cfgstore/lock/")
+        return sorted(map(int, re.findall(r'"create_revision": ?(\d+)', entries)))
+
+    command, callers = agent.php_command(code), []
+    for _ in range(4):
+        callers.append(world.spawn(*command, env=agent.env(), stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        eventually(lambda: len(queue()) == len(callers))
+    tokens = queue()
+    for member in members:
+        member.restart()
+        assert eventually(queue) == tokens
+    assert [int(caller.communicate()[0]) for caller in callers] == tokens

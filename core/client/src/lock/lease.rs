@@ -320,7 +320,7 @@ pub(super) fn check_renewable(client: &Client, name: &str) -> Result<()> {
 }
 
 /// Returns the create revision of a key if it exists, and the revision at which that was read.
-async fn create_revision(client: &Client, key: &Bytes) -> Result<(Option<i64>, StoreRevision)> {
+pub(super) async fn create_revision(client: &Client, key: &Bytes) -> Result<(Option<i64>, StoreRevision)> {
     let request = pb::RangeRequest {
         key: key.clone(),
         keys_only: true,

@@ -13,11 +13,11 @@ use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Response, Status, Streaming};
 
-use super::lease::{LeaseHold, RETRY_DELAY, ended_during_wait, revoke_later};
+use super::lease::{LeaseHold, RETRY_DELAY, create_revision, ended_during_wait, revoke_later};
 use super::{Hold, LockOptions, Taken};
 use crate::calls::leases::ttl_secs;
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{ErrorKind, Result};
 use crate::settings::options::LONGEST_WAIT;
 use crate::sys::random;
 use crate::transport::call::{Call, on};
@@ -26,7 +26,7 @@ use crate::transport::refusal::{Effect, Failure};
 use crate::transport::replaced::StoreRevision;
 
 /// Returns `None` if another client still holds the lock after the wait. Fails with
-/// [`Unsupported`](crate::ErrorKind::Unsupported) at etcd and at older members.
+/// [`Unsupported`](ErrorKind::Unsupported) at etcd and at older members.
 pub(super) async fn take(
     client: &Client,
     name: &str,
@@ -40,18 +40,10 @@ pub(super) async fn take(
         };
         if call.latest.state() == State::Queued {
             let deadline = *wait_deadline.get_or_insert(Instant::now() + options.wait.min(LONGEST_WAIT));
-            match timeout_at(deadline, next(&mut call.responses)).await {
-                Ok(Ok(response)) => call.latest = response,
-                Ok(Err(status)) => {
-                    if Failure::of(&status).broken {
-                        client.connections().abandon(&call.connection);
-                    }
-                    // The member may remove the entry at any later time, so the next one needs another lease. If
-                    // the failure lasts, the next call reports it.
-                    drop(hold);
-                    sleep(RETRY_DELAY).await;
-                    continue;
-                }
+            match timeout_at(deadline, wait(client, key, &hold, &mut call)).await {
+                Ok(true) => {}
+                // The next entry needs another lease. If the failure lasts, the next call reports it.
+                Ok(false) => continue,
                 Err(_) => return hold.release().await.map(|()| None),
             }
         }
@@ -67,6 +59,49 @@ pub(super) async fn take(
     }
 }
 
+/// Waits for the last response, at another member if this one fails. Returns `false` if the place in the queue is lost.
+async fn wait(client: &Client, name: &Bytes, hold: &LeaseHold, call: &mut OpenCall) -> bool {
+    while call.latest.state() == State::Queued {
+        match next(&mut call.responses).await {
+            Ok(response) => call.latest = response,
+            Err(status) => {
+                if Failure::of(&status).broken {
+                    client.connections().abandon(&call.connection);
+                }
+                *call = loop {
+                    sleep(RETRY_DELAY).await;
+                    match resume(client, name, hold.lease(), call.latest.clone()).await {
+                        _ if hold.lost().is_some() => return false,
+                        Ok(Some(resumed)) => break resumed,
+                        Err(error) if error.kind != ErrorKind::Exhausted && error.retryable() => {}
+                        _ => return false,
+                    }
+                };
+            }
+        }
+    }
+    true
+}
+
+/// Takes over a queue entry, so that the call which made it can no longer remove it. Returns `None` if it is gone.
+async fn resume(client: &Client, name: &Bytes, lease: i64, queued: TakeResponse) -> Result<Option<OpenCall>> {
+    // This read also waits for the end of an election, which could leave the outcome of the write unknown.
+    let (created, read_at) = create_revision(client, &queued.key).await?;
+    if created != Some(queued.token) || read_at.cluster_id != queued.header.unwrap_or_default().cluster_id {
+        return Ok(None);
+    }
+    let request = TakeRequest {
+        name: name.clone(),
+        lease,
+        ttl_secs: queued.ttl_secs,
+        wait: true,
+    };
+    // An attempt with an unknown outcome must be the last with this lease. It could take the entry over at any later
+    // time, and then remove it from under its holder.
+    let attempt = |connection| OpenCall::open(connection, request.clone());
+    client.call(Call::write("lock", b""), attempt).await.map(Some)
+}
+
 /// A call that a member has answered.
 struct OpenCall {
     connection: Connection,
@@ -76,6 +111,20 @@ struct OpenCall {
 }
 
 impl OpenCall {
+    async fn open(
+        connection: Connection,
+        request: TakeRequest,
+    ) -> std::result::Result<Response<Self>, Status> {
+        let (mut locks, sent_at) = (on!(LocksClient, connection.clone()), Instant::now());
+        let mut responses = locks.take(request).await?.into_inner();
+        Ok(Response::new(OpenCall {
+            connection,
+            sent_at,
+            latest: next(&mut responses).await?,
+            responses,
+        }))
+    }
+
     fn position(&self) -> StoreRevision {
         let header = self.latest.header.unwrap_or_default();
         StoreRevision {
@@ -154,19 +203,11 @@ impl Unclaimed<'_> {
             }
         }
         self.lease.store(request.lease, Relaxed);
-        let (mut locks, sent_at) = (on!(LocksClient, connection.clone()), Instant::now());
-        let opened = locks.take(request).await.inspect_err(|status| {
+        OpenCall::open(connection, request).await.inspect_err(|status| {
             if Failure::of(status).effect != Effect::Unknown {
                 self.lease.store(0, Relaxed);
             }
-        });
-        let mut responses = opened?.into_inner();
-        Ok(Response::new(OpenCall {
-            connection,
-            sent_at,
-            latest: next(&mut responses).await?,
-            responses,
-        }))
+        })
     }
 }
 

@@ -126,7 +126,9 @@ async fn take(
     };
     let last = turn.and_then(|turn| Ok(response(State::Acquired, turn?)));
     let is_acquired = last.is_ok();
-    if responses.try_send(last).is_err() || !is_acquired {
+    let is_unclaimed = responses.try_send(last).is_err() || !is_acquired;
+    // The caller of a member that stops continues at another one, or revokes its lease.
+    if is_unclaimed && ctx.stop.stopped().now_or_never().is_none() {
         lock_queue::withdraw_later(ctx, caller, entry);
     }
 }
