@@ -2,10 +2,12 @@
 
 import pathlib
 import re
+import shutil
 import subprocess
 import tempfile
 
 import harness
+import pytest
 from guides.pages import Failed, example, matches
 from harness import BUILD, ROOT
 
@@ -81,3 +83,40 @@ def test_compose():
     build = compose["services"]["a"]["build"]
     if not (DEPLOY / build["context"] / build["dockerfile"]).is_file():
         raise Failed(f"compose.yaml builds {build['dockerfile']}, which does not exist")
+
+
+BACKUP = "cfgstore-20260102T030405.678Z-1a2b-scheduled.tar.gz"
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    ("owner", "mode", "files", "is_taken"),
+    [
+        (None, 0, [], True),
+        ("root", 0o755, [], True),
+        ("www-data", 0o700, [BACKUP], True),
+        ("backup", 0o700, [], False),
+        ("backup", 0o700, [BACKUP], False),
+        ("root", 0o770, [], False),
+        ("root", 0o700, ["monday.db"], False),
+        ("www-data", 0o700, ["cfgstore-monday.tar.gz"], False),
+    ],
+)
+def test_the_service_takes_only_a_servers_backup_directory(
+    tmp_path: pathlib.Path, owner: str | None, mode: int, files: list[str], is_taken: bool
+) -> None:
+    """The user daemon stands in for cfgstore, which only the package creates."""
+    store, backups = tmp_path / "lib/cfgstore", tmp_path / "backups/cfgstore"
+    store.mkdir(parents=True)
+    shutil.chown(store, "daemon")
+    paths = [backups, *(backups / name for name in files)]
+    if owner:
+        backups.mkdir(parents=True)
+        for path in paths:
+            path.touch()
+            path.chmod(mode)
+            shutil.chown(path, owner)
+    unit = (DEPLOY / "systemd/cfgstored.service").read_text()
+    for command in re.findall(r"^ExecStartPre=-\+(.*/var/backups.*)", unit, re.MULTILINE):
+        harness.run("sh", "-c", command.replace("/var/", f"{tmp_path}/").replace(" cfgstore ", " daemon "))
+    assert {path.owner() for path in paths} == {"daemon" if is_taken else owner}
