@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cfgstore_client::host::HostPaths;
-use cfgstore_client::seal::Source;
+use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -78,6 +78,17 @@ pub fn connect_with_keyring(connection: &Connection) -> Result<Client, Failure> 
     client(connection, Options { keyring, ..options })
 }
 
+/// Like `connect`, for a command that neither seals nor decrypts. A keyring only makes its warnings more definite, so
+/// a broken one is no error.
+pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
+    let options = options(connection, !connection.no_start)?;
+    let keyring = keyring_source(connection)
+        .ok()
+        .flatten()
+        .map(|it| Arc::new(LiveKeyring::new(it)));
+    Ok(client(connection, Options { keyring, ..options })?.as_stored())
+}
+
 /// Like `connect`, but never starts a server.
 pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, false)?;
@@ -139,8 +150,11 @@ pub fn live_keyring(connection: &Connection) -> Result<Option<Arc<LiveKeyring>>,
 
 /// Returns whether the client's keyring seals a key.
 pub fn seals(client: &Client, key: impl AsRef<[u8]>) -> bool {
-    let keyring = client.options().keyring.as_ref().and_then(|it| it.for_reading());
-    keyring.is_some_and(|keyring| keyring.covers(key.as_ref()))
+    keyring_of(client).is_some_and(|keyring| keyring.covers(key.as_ref()))
+}
+
+pub fn keyring_of(client: &Client) -> Option<Arc<Keyring>> {
+    client.options().keyring.as_ref()?.for_reading()
 }
 
 /// Parses --keyring. An empty value, for example from the environment, counts as unset.

@@ -2,11 +2,10 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use cfgstore_client::{Error, ErrorKind};
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
 use cfgstore_documents::{Format, ParseError, Value};
@@ -85,8 +84,13 @@ impl Input {
             Some(ValueFormat::Text) => self.text()?.into_bytes(),
             Some(ValueFormat::Document(format)) => {
                 let value = self.document(format)?;
+                let (json, file) = (
+                    value.to_json().into_bytes(),
+                    self.origin.as_deref().unwrap_or_default(),
+                );
                 let warning = format.warning(&self.bytes, &value).map(|why| self.about(&why));
-                return Ok((value.to_json().into_bytes(), warning));
+                let warning = crate::dotenv::overridden(Path::new(file), &json).or(warning);
+                return Ok((json, warning));
             }
             None if is_json(&self.bytes) => self.bytes,
             None => match self.text() {
@@ -180,30 +184,6 @@ pub fn describe(error: &ParseError, file: &[u8], is_secret: bool) -> String {
     format!(
         "{position}: syntax error; check the quoting. The details are hidden, because the value is a secret"
     )
-}
-
-/// Returns whether a question would reach a terminal.
-pub fn is_interactive() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Returns whether somebody has typed this command. A script may inherit a terminal that nobody watches.
-pub fn is_typed_at_shell() -> bool {
-    is_interactive() && crate::sys::leads_foreground_job()
-}
-
-/// Asks whether to write despite a warning, and fails unless the user agrees.
-pub fn confirm() -> Result<(), Error> {
-    confirm_that("Write it?")
-}
-
-pub fn confirm_that(question: &str) -> Result<(), Error> {
-    eprint!("{question} [y/N] ");
-    let answer = io::stdin().lines().next().and_then(Result::ok);
-    match &*answer.unwrap_or_default().trim().to_lowercase() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Error::new(ErrorKind::Canceled, "nothing is written")),
-    }
 }
 
 pub fn is_json(bytes: &[u8]) -> bool {

@@ -1,6 +1,7 @@
 //! `cfgctl`, the command line of cfgstore.
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
+mod dotenv;
 mod retry;
 mod server_process;
 mod stderr;
@@ -16,6 +17,7 @@ mod input;
 mod login;
 mod output;
 mod prefixes;
+mod question;
 mod security;
 mod signals;
 

@@ -28,11 +28,11 @@ use crate::violations::Violations;
 pub struct Client {
     shared: Arc<Shared>,
     metadata: Option<Arc<HeaderMap>>,
+    keyspace: Arc<Keyspace>,
 }
 
 struct Shared {
     options: Options,
-    keyspace: Keyspace,
     connections: Connections,
     /// Cluster id in the last write response, or 0 before the first.
     cluster_id: AtomicU64,
@@ -73,13 +73,13 @@ impl Client {
         Ok(Client {
             shared: Arc::new(Shared {
                 options,
-                keyspace,
                 connections,
                 cluster_id: AtomicU64::new(0),
                 revision_key_is_denied: AtomicBool::new(false),
                 always_driven,
             }),
             metadata: None,
+            keyspace: Arc::new(keyspace),
         })
     }
 
@@ -87,8 +87,16 @@ impl Client {
     /// and locks. A token in `metadata` replaces the client's own, and is not renewed.
     pub fn with_metadata(&self, metadata: HeaderMap) -> Client {
         Client {
-            shared: self.shared.clone(),
             metadata: Some(Arc::new(metadata)),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a client that shares this one's connection and options, but neither seals nor decrypts values.
+    pub fn as_stored(&self) -> Client {
+        Client {
+            keyspace: Arc::new(self.keyspace().clone().with_keyring(None)),
+            ..self.clone()
         }
     }
 
@@ -122,7 +130,7 @@ impl Client {
     }
 
     pub(crate) fn keyspace(&self) -> &Keyspace {
-        &self.shared.keyspace
+        &self.keyspace
     }
 
     pub(crate) fn connections(&self) -> &Connections {

@@ -20,6 +20,6 @@ pub use key::{prefix_range_end, quoted_key};
 pub use key_lease::{KEY_LEASES, is_key_lease, key_lease_id};
 pub use pattern::{MAX_PATTERN_BYTES, Pattern, PatternError};
 pub use poison::IgnorePoison;
-pub use printable::{is_unprintable, printable, printable_lines};
+pub use printable::{is_unprintable, listed, printable, printable_lines};
 pub use spelling::closest;
 pub use stat::Stat;

@@ -1,9 +1,7 @@
 //! `/console/flags` checks, edits and tries the definitions in its request, so that the page needs no second evaluator.
 //! It reaches no store, and therefore needs no token.
 
-use cfgstore_flags::{
-    Condition, Flag, FlagChange, Form, Invalid, audience_warning, parse_context, summary, switch,
-};
+use cfgstore_flags::{Condition, Flag, FlagChange, Form, Invalid, parse_context, summary, switch};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -19,8 +17,6 @@ struct Question {
     /// These two are applied to the definition first.
     enabled: Option<bool>,
     form: Option<Form>,
-    /// The definition before the edit, for a warning about the audience.
-    before: Option<String>,
     /// JSON text, for which the flag is evaluated.
     context: Option<String>,
     /// The old and the new value of the key `name`. With these, the answer only describes that change.
@@ -61,11 +57,6 @@ fn answer(question: Question) -> Result<Value, Invalid> {
         definition = switch(&definition, is_on)?;
     }
     let flag = Flag::compile(question.name.as_bytes(), &definition)?;
-    warnings.extend(
-        question
-            .before
-            .and_then(|before| audience_warning(before.as_bytes(), &definition)),
-    );
     let trial = question.context.map(|context| {
         let (outcome, steps) = match parse_context(context.as_bytes()) {
             Ok(context) => {

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod calls;
+mod check;
 mod compare;
 mod documents;
 mod flags;
@@ -19,6 +20,7 @@ mod page;
 mod server;
 
 pub use calls::read_json;
+pub use check::check;
 pub use compare::compare;
 pub use documents::documents;
 pub use guard::Transport;

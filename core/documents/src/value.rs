@@ -54,7 +54,7 @@ impl Value {
     }
 
     /// Returns whether this is a non-empty array or object.
-    pub(crate) fn is_nested(&self) -> bool {
+    pub fn is_nested(&self) -> bool {
         match self {
             Value::Array(items) => !items.is_empty(),
             Value::Object(members) => !members.is_empty(),

@@ -119,18 +119,39 @@ impl Gateway {
         if head.method != Method::POST {
             return text(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
         }
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
-        if let Err(status) = grpc.ready().await {
-            return refusal(&status);
-        }
-        let metadata = MetadataMap::from_headers(metadata_of(&head.headers));
-        let request = Request::from_parts(metadata, head.extensions.clone(), ());
+        let (grpc, request) = match self.prepare(head).await {
+            Ok(prepared) => prepared,
+            Err(status) => return refusal(&status),
+        };
         let body = std::mem::take(body);
         if call.method.is_client_streaming() || call.method.is_server_streaming() {
             return stream::respond(self, grpc, call, request, body).await;
         }
         let response = self.unary(grpc, call, request, body).await;
         response.unwrap_or_else(|status| refusal(&status))
+    }
+
+    /// Makes a call with an encoded message, as the sender of a request.
+    pub async fn call(
+        &self,
+        head: &request::Parts,
+        path: &'static str,
+        message: Bytes,
+    ) -> Result<Bytes, Status> {
+        let (mut grpc, request) = self.prepare(head).await?;
+        let response = grpc.unary(
+            request.map(|()| message),
+            PathAndQuery::from_static(path),
+            RawCodec,
+        );
+        Ok(response.await?.into_inner())
+    }
+
+    async fn prepare(&self, head: &request::Parts) -> Result<(Grpc<Channel>, Request<()>), Status> {
+        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(usize::MAX);
+        grpc.ready().await?;
+        let metadata = MetadataMap::from_headers(metadata_of(&head.headers));
+        Ok((grpc, Request::from_parts(metadata, head.extensions.clone(), ())))
     }
 
     async fn unary(

@@ -115,6 +115,21 @@ impl Keyring {
         Ok(())
     }
 
+    /// Seals further keys. A pattern that the keyring has already changes nothing.
+    ///
+    /// # Errors
+    /// Fails if the keyring is full.
+    pub fn add_pattern(&mut self, pattern: Pattern) -> Result<(), String> {
+        if self.patterns.iter().any(|it| it.as_str() == pattern.as_str()) {
+            return Ok(());
+        }
+        if self.patterns.len() == MAX_PATTERNS {
+            return Err(format!("it holds {MAX_PATTERNS} patterns, which is the limit"));
+        }
+        self.patterns.push(pattern);
+        Ok(())
+    }
+
     /// Selects the key that seals new values.
     ///
     /// # Errors

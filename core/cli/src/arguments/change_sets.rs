@@ -13,6 +13,9 @@ pub struct Intent {
     /// Create a change set for review instead of writing, and print its id; --comment describes it
     #[arg(id = "propose", long, requires = "comment", group = "now_or_later")]
     pub proposes: bool,
+    /// Write nothing if the check of the new values gives a warning
+    #[arg(long)]
+    pub strict: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -160,6 +163,9 @@ pub enum ChangeSetCommand {
         /// Only show what would change
         #[arg(long)]
         dry_run: bool,
+        /// Write nothing if the check of the new values gives a warning
+        #[arg(long)]
+        strict: bool,
     },
     /// As root, remove a closed change set and its values, such as a secret that was proposed by mistake
     ///

@@ -64,6 +64,13 @@ pub struct Apply {
     /// --max-request-bytes.
     #[arg(long, requires = "prefix")]
     pub prune: bool,
+    /// The files as they were last applied; change and prune only what has changed since
+    ///
+    /// Edits that were made in the store stay, field by field, and so do keys that never had a file. If the files and
+    /// the store have changed the same field in different ways, nothing is written. A list and the rule of a flag each
+    /// count as one field. For the first run, name an empty directory.
+    #[arg(long, value_name = "DIR", conflicts_with = "skip_code")]
+    pub base: Option<PathBuf>,
     /// Allow --prune to delete all existing keys under the prefix
     #[arg(long, requires = "prune")]
     pub yes: bool,

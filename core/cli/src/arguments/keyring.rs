@@ -29,6 +29,14 @@ pub enum KeyringCommand {
         #[arg(long)]
         id: Option<String>,
     },
+    /// Encrypt the values of further keys
+    ///
+    /// Copy the file to everybody who writes these keys. Then `cfgctl keys reseal` encrypts the stored values.
+    AddPattern {
+        /// A key, or a prefix followed by *
+        #[arg(required = true, value_name = "PATTERN")]
+        patterns: Vec<String>,
+    },
     /// Switch to a new or existing encryption key for all new values
     ///
     /// That key becomes the primary key. Existing values stay readable with their old key. To re-encrypt them, use

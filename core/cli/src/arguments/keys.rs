@@ -77,13 +77,16 @@ pub enum KeysCommand {
     /// Change one field of a JSON value, such as database.port
     ///
     /// The other fields stay as they are, even if someone else writes them at the same time. Text that is not JSON is
-    /// stored as a string. The command prints the new revision.
+    /// stored as a string, and so is a number too large for a float, such as 12e4567. The command prints the new revision.
     Set {
         #[command(flatten)]
         target: PathWrite,
         /// The value; - reads it from standard input, @FILE from a file
         #[arg(allow_hyphen_values = true)]
         value: OsString,
+        /// Store the value as a string, even if it is a number or other JSON
+        #[arg(long)]
+        text: bool,
     },
     /// Remove one field from a JSON value, and print the new revision
     Unset(PathWrite),

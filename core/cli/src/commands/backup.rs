@@ -16,9 +16,10 @@ use serde_json::json;
 use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::question;
 use crate::sys::host::Account;
 use crate::views::{local::LocalServer, restore::write_store};
-use crate::{clients, input, time};
+use crate::{clients, time};
 
 pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Output) -> Result<(), Failure> {
     match command {
@@ -143,11 +144,11 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {
         let effect = format!("this replaces all keys of this host with {backup}");
-        if !input::is_interactive() {
+        if !question::is_interactive() {
             return Err(Failure::invalid(format!("{effect}; add --yes to confirm")));
         }
         output.warn(&format!("warning: {effect}"));
-        input::confirm()?;
+        question::confirm("Write it?")?;
     }
     let dir = present.data_dir.display();
     let mut text = format!("Restored {backup}. The previous store is kept in {dir}/set-aside.");

@@ -1,19 +1,19 @@
 //! `cfgctl change`.
 
-use cfgstore_client::{ChangeSet, Client, ErrorKind, Period, Range, Schedule};
+use cfgstore_client::{ChangeSet, Client, Period, Range, Schedule};
 
 use crate::arguments::{ChangeSetCommand, Connection, Wait};
-use crate::clients::{connect, connect_with_keyring};
+use crate::clients::{connect_as_stored, connect_with_keyring};
 use crate::failure::Failure;
-use crate::input::{confirm_that, is_typed_at_shell};
 use crate::output::Output;
+use crate::question::{confirm, confirm_warning, is_typed_at_shell};
 use crate::stderr;
 use crate::time::Time;
 use crate::views::change_set::json::{Details, Summary};
 use crate::views::change_set::text;
-use crate::views::proposal::{UNDECIDED, explain_refusal, warnings};
-use crate::views::scheduled;
-use crate::views::secrets::{warn_of_old_keys, warn_of_unsealing};
+use crate::views::check::{self, unless_refused};
+use crate::views::proposal::{self, UNDECIDED, explain_refusal, warnings};
+use crate::views::secrets::for_log;
 use crate::views::wait::{Waiter, report_written};
 
 pub async fn run(
@@ -24,7 +24,7 @@ pub async fn run(
     // The environment may name a keyring, and the output may go to a log.
     let client = &match command {
         ChangeSetCommand::Show { reveal: true, .. } => connect_with_keyring(connection)?,
-        _ => connect(connection)?,
+        _ => connect_as_stored(connection)?,
     };
     let set = match command {
         ChangeSetCommand::List { all, limit } => return list(client, all, limit, output).await,
@@ -67,16 +67,19 @@ pub async fn run(
             step,
             propose,
             dry_run,
+            strict,
         } => {
-            let preview = client.revert(step.id, &step.comment, propose, true).await?;
-            let changes = Vec::from_iter(preview.differences.iter().map(|it| it.change.clone()));
-            warn_of_unsealing(&changes, output);
-            warn_of_old_keys(&changes, output);
+            let mut preview = client.revert(step.id, &step.comment, propose, true).await?;
+            proposal::check(client, &preview, strict).report().await?;
             if dry_run {
-                return Ok(print(&preview, warnings(client, &preview).await, output)?);
+                let warnings = warnings(client, &preview).await;
+                for it in preview.differences.iter_mut().filter(|_| !output.is_json()) {
+                    it.change = for_log(client, b"", &it.change);
+                }
+                return Ok(print(&preview, warnings, output)?);
             }
             let is_direct = !propose && preview.requirements.is_empty();
-            scheduled::ask(&preview.warnings, is_direct && !output.is_json())?;
+            ask(&preview.warnings, is_direct && !output.is_json())?;
             client.revert(step.id, &step.comment, propose, false).await?
         }
         ChangeSetCommand::Unschedule { step, end: true } => client.cancel_end(step.id, &step.comment).await?,
@@ -123,7 +126,7 @@ async fn confirm_period(
             stderr::say(&period);
         }
         if !yes {
-            confirm_that("Approve it?")?;
+            confirm("Approve it?")?;
         }
     }
     Ok(set.and_then(|it| it.period))
@@ -136,10 +139,18 @@ async fn preview(
     at_unix_ms: i64,
     merges: bool,
 ) -> Result<Option<ChangeSet>, Failure> {
-    match client.change_set_at(id, at_unix_ms, merges).await {
-        Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => Err(error.into()),
-        found => Ok(found.ok()),
+    Ok(unless_refused(
+        client.change_set_at(id, at_unix_ms, merges).await,
+    )?)
+}
+
+/// Prints the server's warnings about scheduled changes, which the user of a terminal confirms.
+fn ask(warnings: &[String], may_ask: bool) -> Result<(), Failure> {
+    check::print(warnings);
+    if may_ask && !warnings.is_empty() && is_typed_at_shell() {
+        confirm_warning("Continue?")?;
     }
+    Ok(())
 }
 
 async fn warn_before_schedule(
@@ -152,6 +163,7 @@ async fn warn_before_schedule(
     let Some(set) = preview(client, id, at_unix_ms, period.is_some()).await? else {
         return Ok(());
     };
+    check::print(&warnings(client, &set).await);
     let mut warnings = set.warnings;
     if let Some(last) = warnings.iter_mut().rfind(|it| it.contains("the same key")) {
         *last += " To run both, schedule each with --merge.";
@@ -162,7 +174,7 @@ async fn warn_before_schedule(
             "The approvals of change set {id} do not cover this schedule, so it needs new ones."
         ));
     }
-    Ok(scheduled::ask(&warnings, may_ask)?)
+    ask(&warnings, may_ask)
 }
 
 async fn list(client: &Client, all: bool, limit: Option<u16>, output: &mut Output) -> Result<(), Failure> {
@@ -192,13 +204,18 @@ async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Re
             "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
         ));
     }
-    let set = client.change_set(id).await?;
-    print(&set, warnings(client, &set).await, output)?;
+    let mut set = client.as_stored().change_set(id).await?;
+    let warnings = warnings(client, &set).await;
+    if reveal {
+        set = client.change_set(id).await?;
+    }
+    print(&set, warnings, output)?;
     let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);
     unopened.map_or(Ok(()), |error| Err((*error).into()))
 }
 
-fn print(set: &ChangeSet, warnings: Vec<String>, output: &mut Output) -> std::io::Result<()> {
+fn print(set: &ChangeSet, mut warnings: Vec<String>, output: &mut Output) -> std::io::Result<()> {
+    warnings.extend(set.warnings.iter().cloned());
     match output.is_json() {
         true => output.json(&Details::of(set, warnings)),
         false => text::details(set, &warnings, output),
@@ -214,7 +231,10 @@ async fn publish(
 ) -> Result<(), Failure> {
     // A time in the past means now, whatever this host's clock says.
     if let Some(set) = preview(client, id, 1, false).await? {
-        scheduled::ask(&set.warnings, emergency.is_none() && !output.is_json())?;
+        if emergency.is_none() {
+            check::print(&warnings(client, &set).await);
+        }
+        ask(&set.warnings, emergency.is_none() && !output.is_json())?;
     }
     let mut waiter = None;
     if wait.wait {

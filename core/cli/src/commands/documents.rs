@@ -4,6 +4,7 @@ mod apply;
 mod consul;
 mod directory;
 mod export;
+mod live_edits;
 mod names;
 mod plan;
 mod source;

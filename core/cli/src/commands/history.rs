@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use cfgstore_client::{Client, HistoryQuery, Range};
 
 use crate::arguments::{Connection, HistoryCommand, Keys};
-use crate::clients::{connect, live_keyring};
+use crate::clients::{connect_as_stored, live_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::stderr;
@@ -21,7 +21,7 @@ pub async fn run(
     command: HistoryCommand,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    let client = &connect(connection)?;
+    let client = &connect_as_stored(connection)?;
     // Only its patterns are used, so the history stays readable without it.
     let keyring = || match live_keyring(connection) {
         Ok(keyring) => keyring?.for_reading(),

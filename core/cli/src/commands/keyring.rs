@@ -22,10 +22,12 @@ pub async fn run(
     command: KeyringCommand,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    if let KeyringCommand::New { id, patterns } = command {
-        for pattern in &patterns {
+    if let KeyringCommand::New { patterns, .. } | KeyringCommand::AddPattern { patterns } = &command {
+        for pattern in patterns {
             crate::views::paths::warn_if_field(None, pattern.as_bytes(), output).await;
         }
+    }
+    if let KeyringCommand::New { id, patterns } = command {
         return create(keyring_source(connection)?, id, &patterns, output);
     }
     let Some(source) = keyring_source(connection)? else {
@@ -46,6 +48,17 @@ pub async fn run(
             );
             output.print(text, json!({ "added": id }))
         }
+        KeyringCommand::AddPattern { patterns } => {
+            let mut file = KeyringFile::open(&source)?;
+            for pattern in parse_patterns(&patterns)? {
+                check_change(&source, file.keyring.add_pattern(pattern))?;
+            }
+            file.save()?;
+            let text = format!(
+                "{source}: pattern added; copy the file to every host, then run `cfgctl keys reseal`"
+            );
+            output.print(text, json!({ "added": patterns }))
+        }
         KeyringCommand::Rotate { id, reseal } => {
             rotate(connection, prefix, &source, id, reseal, output).await
         }
@@ -58,18 +71,18 @@ pub async fn run(
     }
 }
 
+fn parse_patterns(texts: &[String]) -> Result<Vec<Pattern>, Failure> {
+    let parse = |text: &String| Pattern::parse(text).map_err(|error| Failure::invalid(error.to_string()));
+    texts.iter().map(parse).collect()
+}
+
 fn create(
     source: Option<Source>,
     id: Option<String>,
     patterns: &[String],
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let patterns = patterns
-        .iter()
-        .map(|text| Pattern::parse(text).map_err(|error| error.to_string()));
-    let patterns = patterns
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(Failure::invalid)?;
+    let patterns = parse_patterns(patterns)?;
     let id = id.unwrap_or_else(time::today);
     let seals_nothing = patterns.is_empty();
     let keyring = Keyring::generate(&id, patterns).map_err(Failure::invalid)?;

@@ -1,12 +1,12 @@
 //! The commands that read, write, watch and lock single keys.
 
-mod check;
 mod lock;
 mod set;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
+use cfgstore_check::Kind;
 use cfgstore_client::{Client, DeleteOptions, PutOptions, Range, Txn, Watch, WatchOptions};
 
 use crate::arguments::{Intent, KeysCommand};
@@ -15,10 +15,23 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::time::seconds;
+use crate::views::check::Check;
 use crate::views::paths::{self, Shape};
 use crate::views::wait::{Waiter, report_written};
 use crate::views::{hints, proposal};
-use check::Check;
+
+/// Returns the warnings about which `put`, `set` and `unset` ask at a terminal.
+fn questions(yes: bool, output: &Output) -> &'static [Kind] {
+    match yes || output.is_json() {
+        true => &[],
+        false => &[
+            Kind::ChangedType,
+            Kind::InvalidFlag,
+            Kind::RefusedVariable,
+            Kind::BreaksSchedule,
+        ],
+    }
+}
 
 pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> Result<ExitCode, Failure> {
     let put_argument = match &command {
@@ -74,9 +87,9 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             let shape = format.map_or(if raw { Shape::Raw } else { Shape::Stored }, Shape::File);
             return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
         }
-        KeysCommand::Set { target, value } => {
-            let value = Input::of_argument(&value)?.text()?.into_bytes();
-            return set::write(client, target, Some(value), output).await;
+        KeysCommand::Set { target, value, text } => {
+            let json = set::as_json(Input::of_argument(&value)?.text()?, text)?;
+            return set::write(client, target, Some(json), output).await;
         }
         KeysCommand::Unset(target) => return set::write(client, target, None, output).await,
         KeysCommand::Put {
@@ -87,7 +100,12 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             if_absent,
             ttl,
             yes,
-            intent: Intent { comment, proposes },
+            intent:
+                Intent {
+                    comment,
+                    proposes,
+                    strict,
+                },
             wait,
         } => {
             let verb = if proposes { "proposed" } else { "stored" };
@@ -103,12 +121,12 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                     hints::about_value(argument);
                 }
             };
+            let txn = conditional(&key, if_revision).put(&key, value.clone());
+            let mut check = Check::of_txn(client, &txn, strict)?.named(&key);
             if proposes {
-                let set = client
-                    .propose(&conditional(&key, if_revision).put(&key, value), &comment)
-                    .await?;
-                warn(output);
-                return proposal::report_proposed(client, &set, output).await;
+                return proposal::propose(check, &txn, &comment, output)
+                    .await
+                    .inspect(|_| warn(output));
             }
             let waiter = Waiter::prepare(client, &Range::key(&key), &wait).await?;
             let options = PutOptions {
@@ -117,30 +135,37 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 ttl: ttl.map(seconds),
                 ..PutOptions::default()
             };
-            let check = Check {
-                client,
-                name: &key,
-                may_be_path: false,
-                value: Some(&value),
-                may_ask: !yes && !output.is_json(),
-            };
-            let revision = check.around(client.put(&key, value.clone(), &options)).await?;
+            check.writes[0].expires = ttl.is_some();
+            check.asks_about = questions(yes, output);
+            let revision = check.write_at_once(client.put(&key, value, &options)).await?;
             warn(output);
-            paths::warn_if_shadowing(client, &key).await;
             report_written(revision, waiter, output).await?;
         }
         KeysCommand::Del {
             key,
             if_revision,
-            intent: Intent { comment, proposes },
+            intent:
+                Intent {
+                    comment,
+                    proposes,
+                    strict,
+                },
         } => {
+            let txn = conditional(&key, if_revision).delete(&key);
+            let check = Check::of_txn(client, &txn, strict)?.named(&key);
             if proposes {
-                let txn = conditional(&key, if_revision).delete(&key);
-                return proposal::propose(client, &txn, &comment, output).await;
+                return proposal::propose(check, &txn, &comment, output).await;
             }
             let options = DeleteOptions { if_revision, comment };
-            let deleted = client.delete(&key, &options).await?;
-            if !deleted.deleted {
+            let mut existed = false;
+            let revision = check
+                .write_at_once(async {
+                    let deleted = client.delete(&key, &options).await?;
+                    existed = deleted.deleted;
+                    Ok(deleted.revision)
+                })
+                .await?;
+            if !existed {
                 // Scripts delete keys that may be absent, and must not wait for a search each time.
                 if !key.ends_with('/') && !io::stderr().is_terminal() {
                     return Err(Failure::not_found(&key));
@@ -148,8 +173,7 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 let advice = "`del` takes one key, and `cfgctl apply -f EMPTY_DIR --prefix PREFIX --prune --yes` deletes many";
                 return Ok(hints::report(client, Failure::not_found(&key), &key, advice, output).await);
             }
-            crate::views::scheduled::warn(client, key.as_bytes(), |it| it == key.as_bytes()).await;
-            output.written(deleted.revision)?;
+            output.written(revision)?;
         }
         KeysCommand::Watch {
             key,

@@ -14,6 +14,7 @@ use crate::arguments::{Connection, Promote, PromoteCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
+use crate::views::check::{self, Check};
 use crate::views::proposal;
 use sides::{Side, Sides};
 
@@ -65,14 +66,19 @@ pub async fn run(
         }
         let txn = txn(&plan)?;
         refuse_frozen(target, &plan).await?;
+        let client = Client::new(Options {
+            keyring: target.keyring.clone(),
+            ..target.client.options().clone()
+        })?;
+        let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
         if !arguments.dry_run && plan.changed().next().is_some() {
-            let client = Client::new(Options {
-                keyring: target.keyring.clone(),
-                ..target.client.options().clone()
-            })?;
-            let proposed = client.propose(&txn, &description(arguments, &sides)).await;
-            return report_proposed(&plan, &sides, proposed.map_err(explain)?, output).await;
+            check.is_change_set = true;
+            let proposed = check
+                .write(client.propose(&txn, &description(arguments, &sides)))
+                .await;
+            return report_proposed(&plan, &sides, &proposed.map_err(explain)?, output).await;
         }
+        check.report().await?;
         outcome = "nothing is proposed: ";
     }
     report::print(&plan, &sides, None, outcome, output)?;
@@ -141,20 +147,14 @@ fn explain(error: Error) -> Failure {
 async fn report_proposed(
     plan: &Plan,
     sides: &Sides,
-    mut set: ChangeSet,
+    set: &ChangeSet,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    // The proposing client has opened these, and a warning could name one of their paths.
-    for key in plan.changed().filter(|key| key.is_secret) {
-        set.differences.retain(|it| it.change.key != key.key);
-    }
-    report::print(plan, sides, Some(&set), "", output)?;
+    report::print(plan, sides, Some(set), "", output)?;
     let client = &sides.target.client;
     if !output.is_json() {
-        return proposal::report_proposed(client, &set, output).await;
+        return proposal::report_proposed(client, set, output).await;
     }
-    for warning in proposal::warnings(client, &set).await {
-        output.warn(&format!("warning: {warning}"));
-    }
+    check::print(&set.warnings);
     Ok(ExitCode::SUCCESS)
 }

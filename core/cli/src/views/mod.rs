@@ -1,6 +1,6 @@
 //! What several commands print, with the reads that it takes.
 
-pub mod scheduled;
+pub mod check;
 pub mod sealed;
 pub mod secrets;
 
@@ -10,7 +10,6 @@ pub mod hints;
 pub mod hosts;
 pub mod leased;
 pub mod local;
-pub mod mistakes;
 pub mod restore;
 pub mod rules;
 pub mod show;

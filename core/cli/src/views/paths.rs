@@ -1,15 +1,11 @@
 //! Paths and layers on the command line: the value that a name selects, and the warnings about names that are paths.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::process::ExitCode;
 
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path, sealed};
-use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
-use cfgstore_common::Pattern;
 use serde::Serialize;
 
 use crate::arguments::InLayers;
@@ -18,9 +14,6 @@ use crate::output::Output;
 use crate::stderr;
 use crate::value::{self, to_line};
 use crate::views::{self, hints};
-
-/// The warnings of one command read at most this many keys.
-const MAX_EXTRA_READS: usize = 16;
 
 /// Fails if a name that is no key is a path, for a command that takes only keys.
 pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
@@ -35,81 +28,14 @@ pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
     }
 }
 
-/// Returns the keys beside `name` in which it may be a path, the longest first.
-fn documents(name: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    path::documents(name).take_while(|(key, path)| !path.contains(&b'/') && !key.ends_with(b"/"))
-}
-
-/// Returns a warning for each put that hides a path of the same name, or escapes its schema. A write without a value is a
-/// deletion. `stored` are keys that the caller has read; of the others, only a few are read.
-pub async fn shadowing<'a>(
-    client: &Client,
-    writes: impl Iterator<Item = (&'a [u8], Option<Bytes>)>,
-    stored: &'a [KeyValue],
-) -> Vec<String> {
-    let mut known = BTreeMap::from_iter(writes);
-    let puts = Vec::from_iter(
-        known
-            .iter()
-            .filter_map(|(key, value)| value.as_ref().map(|_| *key)),
-    );
-    for kv in stored {
-        known.entry(&kv.key[..]).or_insert_with(|| Some(kv.value.clone()));
-    }
-    let (mut warnings, mut reads, mut schemas) = (Vec::new(), 0..MAX_EXTRA_READS, None);
-    for key in puts {
-        for (document, path) in documents(key) {
-            let value = match known.entry(document) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(_) if reads.next().is_none() => continue,
-                Entry::Vacant(entry) => match client.get(document).await {
-                    Ok(found) => entry.insert(found.map(|found| found.value)),
-                    Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Sealed) => {
-                        entry.insert(None)
-                    }
-                    // The command itself has succeeded, so a failed read only costs the warnings.
-                    Err(_) => return warnings,
-                },
-            };
-            let Some(value) = value else { continue };
-            let has = match json::find(value, path) {
-                Some(_) => "also has",
-                None if is_envelope(value) => "is sealed, and may have",
-                None => {
-                    if schemas.is_none() {
-                        schemas = Some(client.schemas().await.unwrap_or_default());
-                    }
-                    let all = schemas.iter().flatten();
-                    let mut patterns = all.filter_map(|it| Pattern::parse(&it.pattern).ok());
-                    if !patterns.any(|it| it.matches(document) && !it.matches(key)) {
-                        break;
-                    }
-                    "may get"
-                }
-            };
-            let [key, document, path] = [key, document, path].map(to_line);
-            warnings.push(format!(
-                "the key {document} {has} a value at {path}. The key {key} hides it from readers of that path, but not \
-                 of the whole document, and escapes its schema; use `cfgctl set` instead of that key"
-            ));
-            break;
-        }
-    }
-    warnings
-}
-
-/// Warns if a key that was just written hides a path of the same name.
-pub async fn warn_if_shadowing(client: &Client, key: impl AsRef<[u8]>) {
-    for warning in shadowing(client, [(key.as_ref(), Some(Bytes::new()))].into_iter(), &[]).await {
-        stderr::say(&format!("warning: {warning}"));
-    }
-}
-
 /// Warns of a rule's key, prefix or pattern that looks like a path. It may also name a future key.
 /// Without a client, it is unknown whether the name selects a key.
 pub async fn warn_if_field(client: Option<&Client>, name: &[u8], output: &mut Output) {
     let name = name.strip_suffix(b"*").unwrap_or(name);
-    let Some((document, _)) = documents(name).last().filter(|_| !output.is_json()) else {
+    let Some((document, _)) = cfgstore_check::documents(name)
+        .last()
+        .filter(|_| !output.is_json())
+    else {
         return;
     };
     if let Some(client) = client {
@@ -148,11 +74,6 @@ impl Document<'_> {
 
     fn selected(&self) -> Option<&[u8]> {
         self.at_path(&self.value)
-    }
-
-    /// Returns the key, its value, and the path that the name selects in it.
-    pub fn parts(&self) -> (&[u8], &[u8], Option<&[u8]>) {
-        (&self.layers[0].1.key, &self.value, self.path)
     }
 
     /// Returns `name` with its last dots escaped, if only that exists, as it does in a `.properties` file.

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use cfgstore_check::Kind;
 use cfgstore_client::{ChangeSet, ChangeSetState, Client, Error, ErrorCode, ErrorKind, Txn};
 
 use crate::failure::Failure;
@@ -9,8 +10,7 @@ use crate::output::Output;
 use crate::stderr;
 use crate::views::change_set::json::Details;
 use crate::views::change_set::text;
-use crate::views::mistakes::Write;
-use crate::views::paths;
+use crate::views::check::Check;
 
 /// The states of a change set that may still be published.
 pub const UNDECIDED: &[ChangeSetState] = &[ChangeSetState::Open, ChangeSetState::Releasing];
@@ -20,12 +20,14 @@ const RECENT_SETS: usize = 100;
 
 /// Ends a command with `--propose`.
 pub async fn propose(
-    client: &Client,
+    mut check: Check<'_>,
     txn: &Txn,
     description: &str,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    report_proposed(client, &client.propose(txn, description).await?, output).await
+    check.is_change_set = true;
+    let set = check.write(check.client.propose(txn, description)).await?;
+    report_proposed(check.client, &set, output).await
 }
 
 /// Prints the id and no value, because the client may have opened sealed ones.
@@ -34,9 +36,7 @@ pub async fn report_proposed(
     set: &ChangeSet,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
-    for warning in warnings(client, set).await {
-        output.warn(&format!("warning: {warning}"));
-    }
+    super::check::print(&set.warnings);
     if !output.is_json() {
         hint_if_repeated(client, set).await;
     }
@@ -52,18 +52,20 @@ pub async fn report_proposed(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the warnings about changed types, invalid flags, and keys that would hide a field of a document.
-pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
+/// Returns the check of a stored change set, whose values must not be decrypted.
+pub fn check<'a>(client: &'a Client, set: &ChangeSet, is_strict: bool) -> Check<'a> {
     let changes = set.differences.iter().filter(|_| UNDECIDED.contains(&set.state));
-    let mut warnings = Vec::from_iter(
-        changes
-            .clone()
-            .flat_map(|it| Write::of(client, &it.change).warnings()),
-    );
-    let writes = changes.map(|it| (&it.change.key[..], it.change.after.clone()));
-    warnings.extend(paths::shadowing(client, writes, &[]).await);
-    warnings.extend(set.warnings.iter().cloned());
-    warnings
+    Check {
+        is_change_set: true,
+        ..Check::of_stored(client, changes.map(|it| &it.change), is_strict)
+    }
+}
+
+/// Returns the warnings about its values for a reviewer, who need not have the keyring.
+pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
+    let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
+    let warnings = warnings.iter().filter(|it| it.kind != Kind::UnverifiedSecret);
+    warnings.map(ToString::to_string).collect()
 }
 
 /// A proposal whose response was lost may have been stored.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Options, Range, RangeResult};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult};
 
 use crate::clients::seals;
 use crate::value::to_line;
@@ -15,14 +15,7 @@ pub type Envelopes = HashMap<Bytes, Bytes>;
 /// Reads a range, and decrypts what the keyring can.
 pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelopes), Error> {
     let keyring = client.options().keyring.as_ref();
-    let reader = match keyring {
-        Some(_) => &Client::new(Options {
-            keyring: None,
-            ..client.options().clone()
-        })?,
-        None => client,
-    };
-    let (mut found, mut envelopes) = (reader.range(range).await?, Envelopes::new());
+    let (mut found, mut envelopes) = (client.as_stored().range(range).await?, Envelopes::new());
     for kv in found.kvs.iter_mut().filter(|kv| is_envelope(&kv.value)) {
         envelopes.insert(kv.key.clone(), kv.value.clone());
         match keyring.map_or(Ok(None), |it| it.open(&kv.key, &kv.value)) {

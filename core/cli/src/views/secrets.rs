@@ -3,12 +3,9 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use cfgstore_client::seal::{Keyring, is_envelope, key_id_of};
-use cfgstore_client::{HistoryChange, KeyDifference};
+use cfgstore_client::seal::{Keyring, is_envelope};
+use cfgstore_client::{Client, HistoryChange, KeyDifference};
 use cfgstore_documents::Value;
-
-use crate::output::Output;
-use crate::value::to_line;
 
 /// Stands for a sealed value. Text output shows it as `<sealed>`.
 pub const HIDDEN: Bytes = Bytes::from_static(br#"{"$sealed":true}"#);
@@ -65,33 +62,7 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
     }
 }
 
-/// `keys drop` looks only at the present values, so the key of an older one may be gone.
-pub fn warn_of_old_keys(differences: &[KeyDifference], output: &mut Output) {
-    for difference in differences {
-        let [before, after] =
-            [&difference.before, &difference.after].map(|it| it.as_deref().and_then(key_id_of));
-        if let Some(id) = after.filter(|_| before != after) {
-            output.warn(&format!(
-                "warning: the restored value of {} is sealed with the key {}; if that was dropped, nobody can read it",
-                to_line(&difference.key),
-                to_line(id.as_bytes())
-            ));
-        }
-    }
-}
-
-pub fn warn_of_unsealing(differences: &[KeyDifference], output: &mut Output) {
-    for KeyDifference {
-        key, before, after, ..
-    } in differences
-    {
-        let sealed = [before, after].map(|it| it.as_ref().map(|it| *it == HIDDEN || is_sealed(it)));
-        if sealed == [Some(true), Some(false)] {
-            output.warn(&format!(
-                "warning: this replaces the sealed value of {} with plaintext; `cfgctl keys reseal` seals it again, \
-                 with a keyring whose patterns cover it",
-                to_line(key)
-            ));
-        }
-    }
+/// Returns a difference as a writing command prints it, since that output often goes to a log.
+pub fn for_log(client: &Client, prefix: &[u8], difference: &KeyDifference) -> KeyDifference {
+    cfgstore_check::without_likely_secrets(prefix, difference, crate::clients::keyring_of(client).as_deref())
 }

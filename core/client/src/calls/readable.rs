@@ -61,6 +61,15 @@ impl Client {
         Ok(())
     }
 
+    /// Returns the user for whom the server takes this client, which is empty without authentication.
+    pub async fn user_name(&self) -> Result<String> {
+        let (call, request) = (
+            Call::read("identity", b""),
+            cfgstore_proto::cfgstore::v1::IdentityRequest {},
+        );
+        Ok(send!(self, call, AccessClient, identity, request).await?.user)
+    }
+
     /// Returns the ranges that this client may read now. They may overlap.
     pub(crate) async fn readable(&self) -> Result<Vec<ReadableRange>> {
         match self.watch_access(&[]).await {

@@ -78,6 +78,15 @@ impl Txn {
         &self.comment
     }
 
+    /// Returns each key that gets a value or is deleted, and whether it then has a lease.
+    pub fn values(&self) -> impl Iterator<Item = (&[u8], Option<&Bytes>, bool)> {
+        self.then.iter().filter_map(|write| match write {
+            Write::Put { key, value, lease } => Some((&key[..], Some(value), *lease != 0)),
+            Write::Expiring { key, value, .. } => Some((key, Some(value.as_ref()?), true)),
+            Write::Delete { key } => Some((key, None, false)),
+        })
+    }
+
     /// Returns the keys that it deletes.
     pub fn deleted_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.then.iter().filter_map(|write| match write {

@@ -137,6 +137,9 @@ impl Entrance for Local {
             let (operation, keyring): (sealing::Operation, _) = match (head.uri.path(), &self.keyring) {
                 ("/console/open", Some(keyring)) => (LiveKeyring::open, keyring),
                 ("/console/seal", Some(keyring)) => (LiveKeyring::seal, keyring),
+                ("/console/check", keyring) => {
+                    return crate::check(&self.gateway, &head, body, keyring.clone()).await;
+                }
                 ("/console/compare", keyring) => return compare(body, keyring.clone()).await,
                 ("/console/documents", _) => return crate::documents(body).await,
                 _ => return Ok(self.gateway.respond(&head, body).await),

@@ -148,13 +148,13 @@ test("a switch warns of a scheduled change first", SLOW, async ({ world, prefix,
   defer(() => world.call("changesets/discard", { id }));
   const page = await open(`/flags?prefix=${prefix}`);
   await switchOf(page, key).click();
-  await sees(page.getByRole("dialog"), "is scheduled to change this key");
+  await sees(page.getByRole("dialog"), `is scheduled to change ${key}`);
   assert.equal(await world.get(key), PLAIN);
   await button(page, "Turn off").click();
   await sees(page, "when on, for everybody");
   for (const editor of [address(prefix, "pay"), `/key?key=${key}`]) {
     await go(page, editor);
-    await sees(page, "is scheduled to change this key");
+    await sees(page, `is scheduled to change ${key}`);
   }
 });
 

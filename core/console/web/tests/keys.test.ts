@@ -72,7 +72,7 @@ test("a prefix is rolled back as its preview shows", async ({ world, prefix, ope
   await answer(page, "Cancel");
   await sees(page, "changes 3 keys");
   await button(page, "Roll back…").click();
-  await sees(page, "1 key with a lease will no longer expire");
+  await sees(page.getByRole("dialog"), "makes keys with a lease permanent");
   await page.getByLabel("Roll back anyway").check();
   await answer(page, "Roll back");
   assert.equal(await world.get(`${prefix}pool`), '{"min":1,"max":8}');

@@ -1,24 +1,16 @@
 import assert from "node:assert/strict";
-import { toBytes } from "../src/lib/bytes";
-import { documentsOf, hasPath } from "../src/lib/paths";
 import { headingsOfText, pathsOfJson } from "../src/lib/places";
 import { pretty } from "../src/lib/values";
 import { propose } from "./change-sets";
 import { button, card, gone, link, openKey, save, sees, write } from "./controls";
 import { go, test } from "./harness";
 
-test("lines have places, and names have documents", { only: "embedded" }, async () => {
+test("lines have places", { only: "embedded" }, async () => {
   const json = pretty('{"a.b":["x:{",{"\\u00e9\\":":[]},[2]],"":{"c":1}}').split("\n");
   const paths = ["", "", ".0", ".1", '.1.é":', ".1", ".2", ".2.0", ".2", ""].map((rest) => `a\\.b${rest}`);
   assert.deepEqual(pathsOfJson(json), ["", ...paths.slice(1), "", ".c", "", ""]);
   assert.deepEqual(headingsOfText(["a:", "  b:", "# c", "    d: 1", "e: 2"]).slice(3), ["a: › b:", ""]);
   assert.deepEqual(headingsOfText(["[a]\r", "b=1\r", "[c]\r", "b=1\r"]), ["", "[a]", "", "[c]"]);
-
-  assert.deepEqual(documentsOf(toBytes(".a.b\\.c\\\\.d.")), [".a.b\\.c\\\\.d", ".a.b\\.c\\\\", ".a"]);
-  assert.equal(documentsOf(toBytes("a.".repeat(40))).length, 16);
-  const found = (path: string) => hasPath({ "é.b": [null], c: "text" }, toBytes(path));
-  const tried = ["é\\.b.0", "é\\.b.00", "é\\.b.length", "é\\.b.0.a", "c", "c.0", "toString"];
-  assert.deepEqual(tried.filter(found), ["é\\.b.0", "c"]);
 });
 
 test("a difference names its paths, and shows hidden lines", async ({ world, prefix, open, inspect }) => {
@@ -48,25 +40,24 @@ test("a key that hides a path is named before it is written", async ({ world, pr
   const [database, cache] = [`${prefix}database`, `${prefix}cache`];
   await world.put(database, '{"port":5432}');
   const page = await open(`/key?key=${database}.port`, { user: "author" });
-  await sees(page, `This key hides port in ${database}`);
+  await sees(page, `the key ${database} also has a value at port`);
   await write(page, '"high"');
   await inspect(page, "hidden-path");
   await save(page, "Add to draft");
   await link(page, "Review and propose the draft").click();
-  await sees(card(page, `${database}.port`), "This key hides port");
+  await sees(card(page, `${database}.port`), "also has a value at port");
 
   const values = { [`${database}.port`]: "1", [`${database}.bak`]: "1", [cache]: '{"ttl":1}', [`${cache}.ttl`]: "2" };
   const id = await propose(world, "New port", values);
   await go(page, `/changes?id=${id}`);
-  await sees(page, `This key hides port in ${database}`);
-  await sees(page, `This key hides ttl in ${cache}`);
-  await sees(page, `The key ${cache}.ttl hides ttl in this document`);
-  assert.equal(await page.getByText("hides").count(), 3);
+  await sees(page, `the key ${database} also has a value at port`);
+  await sees(page, `the key ${cache} also has a value at ttl`);
+  assert.equal(await page.getByText("hides").count(), 2);
   await inspect(page, "hidden-path-review");
 
   await world.call("changesets/publish", { id });
   await openKey(page, database);
-  await sees(page, `The key ${database}.port hides port in this document`);
+  await sees(page, `the key ${database}.port hides the value at port`);
   await write(page, "{}");
   await gone(page.getByText("hides"));
 });

@@ -51,7 +51,7 @@ test("a weekend sale is scheduled, approved once, and ended early", { only: "clu
 
   await world.call("changesets/publish", { id, emergency_reason: "The weekend is here" });
   await openKey(author, key);
-  await sees(author, /ends on .* and then restores the fields that it changed/);
+  await sees(author, "is scheduled to restore");
   await go(author, "/changes?state=scheduled");
   await link(author, `Free shipping ${MARKUP}`).press("Enter");
   await button(author, "End now").press("Enter");

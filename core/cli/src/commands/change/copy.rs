@@ -10,7 +10,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::closed;
 use crate::value::to_line;
-use crate::views::{hints, mistakes, paths, proposal};
+use crate::views::check::Check;
+use crate::views::{hints, paths, proposal};
 
 pub async fn run(
     client: &Client,
@@ -34,24 +35,18 @@ pub async fn run(
         dry_run: arguments.dry_run,
         comment: arguments.intent.comment,
     };
-    if arguments.intent.proposes {
-        let txn = client.transfer_txn(&transfer).await?;
-        if txn.is_empty() {
-            return report_missing(client, &source, arguments.prefix, output).await;
-        }
-        return proposal::propose(client, &txn, &transfer.comment, output).await;
+    let txn = client.transfer_txn(&transfer).await?;
+    if txn.is_empty() {
+        return report_missing(client, &source, arguments.prefix, output).await;
     }
-    let done = client.transfer(&transfer).await?;
+    let check = Check::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    if arguments.intent.proposes {
+        return proposal::propose(check, &txn, &transfer.comment, output).await;
+    }
+    let done = check.write(client.transfer(&transfer)).await?;
     if done.keys.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
-    mistakes::warn_of_transfer(client, &transfer, &done).await;
-    let is_written = |key: &[u8]| {
-        done.keys
-            .iter()
-            .any(|it| it.target == key || moves && it.source == key)
-    };
-    crate::views::scheduled::warn(client, b"", is_written).await;
     if output.is_json() {
         let entry = |key: &TransferredKey| {
             let [source, target] = [&key.source, &key.target].map(|name| String::from_utf8_lossy(name));
@@ -65,7 +60,6 @@ pub async fn run(
         hints::about_folder(client, &folder).await;
     }
     for key in &done.keys {
-        paths::warn_if_shadowing(client, &key.target).await;
         let replaced = if key.replaced { " (replaced)" } else { "" };
         let expires = if key.lease == 0 {
             ""

@@ -4,13 +4,13 @@
 //! a compaction or a restore, and a write that only renews a key's time to live is no conflict.
 
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_check::Write;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{
-    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, LiveKeyring, PutOptions,
-    RESERVED_PREFIX, Txn, checked_comment,
+    Apply, ChangeSet, Client, Error, ErrorKind, KeyDifference, KeyValue, PutOptions, RESERVED_PREFIX, Txn,
+    checked_comment,
 };
 use cfgstore_common::printable;
 use cfgstore_promotion::{merge, mixes_flags};
@@ -19,16 +19,17 @@ use super::draft::{Draft, resuming_command};
 use super::editor::{Answer, Editor, ask};
 use super::merge::Lines;
 use crate::arguments::{Connection, Edit, EditFormat};
-use crate::clients::{connect, live_keyring};
+use crate::clients::connect_with_keyring;
 use crate::failure::Failure;
-use crate::input::is_interactive;
 use crate::output::Output;
+use crate::question::is_interactive;
 use crate::signals::Signals;
 use crate::stderr::say;
 use crate::value::to_line;
+use crate::views::check::Check;
 use crate::views::difference::JsonDifference;
 use crate::views::show::Style;
-use crate::views::{hints, mistakes, paths, proposal, scheduled};
+use crate::views::{hints, paths, proposal, secrets};
 
 /// How a round of editing ends, unless it fails.
 enum Outcome {
@@ -44,9 +45,9 @@ struct Key<'a> {
     name: &'a str,
     comment: &'a str,
     proposes: bool,
-    /// It has no keyring, so that it shows whether a value is sealed.
+    is_strict: bool,
+    /// It decrypts nothing, so that it shows whether a value is sealed.
     client: Client,
-    keyring: Option<Arc<LiveKeyring>>,
 }
 
 pub async fn run(
@@ -66,8 +67,8 @@ pub async fn run(
         name: &arguments.key,
         comment: checked_comment(arguments.intent.comment.as_bytes())?,
         proposes: arguments.intent.proposes,
-        client: connect(connection)?,
-        keyring: live_keyring(connection)?,
+        is_strict: arguments.intent.strict,
+        client: connect_with_keyring(connection)?.as_stored(),
     };
     let stored = key.read().await?.map(|kv| kv.value);
     if stored.is_none() && arguments.resume.is_none() {
@@ -111,7 +112,6 @@ pub async fn run(
             Ok(Outcome::EditAgain) => {}
             Ok(Outcome::Written(revision)) => {
                 let removed = draft.remove();
-                paths::warn_if_shadowing(&key.client, key.name).await;
                 output.written(revision)?;
                 return removed.map(|()| ExitCode::SUCCESS);
             }
@@ -205,12 +205,15 @@ async fn review(key: &Key<'_>, draft: &mut Draft, output: &mut Output) -> Result
             checked => checked?,
         }
         show(key, format, stored.clone(), Some(value.clone()), output)?;
-        mistakes::Write::new(&key.client, key.name.as_bytes(), stored.as_deref(), Some(&value))
-            .secret(key.is_sealed())
-            .warn();
-        if !key.proposes {
-            mistakes::print(&scheduled::of_key(&key.client, key.name.as_bytes()).await);
-        }
+        let write = Write {
+            expires: !key.proposes,
+            ..Write::new(key.name.as_bytes(), Some(sealed.clone()))
+        };
+        let check = Check {
+            is_change_set: key.proposes,
+            ..Check::new(&key.client, vec![write], key.is_strict)
+        };
+        check.report().await?;
         if is_interactive() {
             let answers = [
                 ("yes", Answer::Write),
@@ -306,12 +309,15 @@ fn show(
     if !is_interactive() && (output.is_json() || key.is_sealed()) {
         return Ok(());
     }
-    let difference = KeyDifference {
+    let mut difference = KeyDifference {
         key: key.name.to_owned().into(),
         before,
         after,
         unopened: None,
     };
+    if !is_interactive() {
+        difference = secrets::for_log(&key.client, b"", &difference);
+    }
     if output.is_json() {
         say(&serde_json::to_string(&JsonDifference::of(&difference)).unwrap_or_default());
     } else if let (EditFormat::Text, Some(before), Some(after)) =
@@ -332,8 +338,7 @@ fn show(
 
 impl Key<'_> {
     fn is_sealed(&self) -> bool {
-        let keyring = self.keyring.as_ref().and_then(|keyring| keyring.for_reading());
-        keyring.is_some_and(|keyring| keyring.covers(self.name.as_bytes()))
+        crate::clients::seals(&self.client, self.name)
     }
 
     fn needs_keyring(&self) -> Error {
@@ -351,7 +356,7 @@ impl Key<'_> {
         if is_envelope(&kv.value) && !self.is_sealed() {
             return Err(self.needs_keyring());
         }
-        if let Some(keyring) = &self.keyring
+        if let Some(keyring) = &self.client.options().keyring
             && let Some(plain) = keyring.open(name.as_bytes(), &kv.value)?
         {
             kv.value = plain.into();
@@ -365,6 +370,8 @@ impl Key<'_> {
 
     fn sealed(&self, value: &Bytes) -> Result<Bytes, Error> {
         let sealed = self
+            .client
+            .options()
             .keyring
             .as_ref()
             .map(|keyring| keyring.seal(self.name.as_bytes(), value));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cfgstore_process::Child;
 
 use crate::failure::Failure;
-use crate::input::is_interactive;
+use crate::question::is_interactive;
 use crate::signals::Signals;
 use crate::sys;
 

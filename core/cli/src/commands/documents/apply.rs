@@ -9,6 +9,7 @@ use cfgstore_documents::Value;
 use serde::Serialize;
 use serde_json::json;
 
+use super::live_edits;
 use super::plan::Plan;
 use super::source::{self, Reading, Source, shown};
 use crate::arguments::Apply;
@@ -18,12 +19,13 @@ use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
 use crate::progress::Progress;
 use crate::value::to_line;
+use crate::views::check::Check;
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::sealed;
-use crate::views::secrets::warn_of_unsealing;
+use crate::views::secrets::for_log;
 use crate::views::show::Style;
 use crate::views::wait::Waiter;
-use crate::views::{leased, mistakes, proposal};
+use crate::views::{leased, proposal};
 
 #[derive(Serialize)]
 struct Report {
@@ -51,11 +53,32 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
                 .to_owned(),
         ));
     }
+    let base = arguments
+        .base
+        .as_ref()
+        .map(|it| source::read(it, &reading, output))
+        .transpose()?;
+    source.warnings.extend(
+        source
+            .documents
+            .values()
+            .filter_map(|it| crate::dotenv::overridden(&it.file, &it.value)),
+    );
     let range = Range::prefix(&arguments.prefix);
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
     let (stored, envelopes) = sealed::read(client, &range).await?;
-    reconcile(client, arguments, &mut source, &stored.kvs).await?;
+    match &base {
+        Some(base) => live_edits::keep(
+            &arguments.prefix,
+            arguments.prune,
+            base,
+            &mut source,
+            &stored.kvs,
+            &envelopes,
+        )?,
+        None => reconcile(client, arguments, &mut source, &stored.kvs).await?,
+    }
     let plan = Plan::new(arguments, &source, &stored.kvs, &envelopes);
     let differences = Vec::from_iter(plan.changes.iter().map(|change| change.masked(client)));
     drop(progress);
@@ -70,11 +93,15 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
         return Err(Failure::invalid(format!("nothing is written: {why}")));
     }
+    let txn = plan.txn();
+    let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?;
+    if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
+        check.edits = live_edits::read(client, &plan).await;
+    }
     if arguments.intent.proposes {
         warn(arguments, &source, &plan, output);
-        warn_of_seals(client, &plan, &differences, output);
         if !plan.changes.is_empty() {
-            return proposal::propose(client, &plan.txn(), &arguments.intent.comment, output).await;
+            return proposal::propose(check, &txn, &arguments.intent.comment, output).await;
         }
         let json = json!({ "change_set": null, "keys": 0, "violations": 0 });
         output.print("nothing differs, so nothing is proposed".to_owned(), json)?;
@@ -83,30 +110,14 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let revision = if plan.changes.is_empty() {
         stored.revision
     } else {
-        let is_written = |key: &[u8]| plan.changes.binary_search_by(|it| it.key[..].cmp(key)).is_ok();
-        crate::views::scheduled::warn(client, arguments.prefix.as_bytes(), is_written).await;
         let _progress = Progress::spinner(output, if arguments.dry_run { "Checking" } else { "Writing" });
-        plan.commit(client, arguments, stored.revision).await?
+        check
+            .write(plan.commit(client, arguments, stored.revision))
+            .await?
     };
     warn(arguments, &source, &plan, output);
-    warn_of_seals(client, &plan, &differences, output);
-    for it in &plan.changes {
-        let (before, after) = (it.before.map(|kv| &kv.value[..]), it.after.as_deref());
-        mistakes::Write::new(client, &it.key, before, after)
-            .secret(envelopes.contains_key(&it.key))
-            .warn();
-    }
-    if !output.is_json() {
-        let writes = plan
-            .changes
-            .iter()
-            .map(|change| (&change.key[..], change.after.clone()));
-        for warning in crate::views::paths::shadowing(client, writes, &stored.kvs).await {
-            output.warn(&format!("warning: {warning}"));
-        }
-    }
     // A closed output ends the command successfully, so it must not skip the wait.
-    let printed = report(arguments, &source, &differences, revision, output);
+    let printed = report(client, arguments, &source, &differences, revision, output);
     if let Some(waiter) = waiter {
         waiter.wait(revision, output).await?;
     }
@@ -201,7 +212,7 @@ fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Opt
         ));
     }
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
-    (!arguments.yes && deleted + plan.kept.len() + plan.lists == unleased).then(|| {
+    (!arguments.yes && deleted + plan.kept.len() + plan.without_file == unleased).then(|| {
         format!(
             "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file for any of them; \
              add --yes to confirm",
@@ -226,8 +237,6 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
             output.warn(&format!("warning: {}: {warning}", shown(&document.file)));
         }
     }
-    let replaced = plan.changes.iter().filter_map(|change| change.before);
-    leased::warn(leased::MADE_PERMANENT, replaced, output);
     let kept = plan.expiring.iter().copied();
     leased::warn(
         "keys that equal their files keep their lease, and will expire",
@@ -265,20 +274,8 @@ fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output
     }
 }
 
-fn warn_of_seals(client: &Client, plan: &Plan<'_>, differences: &[KeyDifference], output: &mut Output) {
-    warn_of_unsealing(differences, output);
-    for change in &plan.changes {
-        if change.after.as_deref().is_some_and(is_envelope) && !seals(client, &change.key) {
-            output.warn(&format!(
-                "warning: the file for {} is sealed, and cannot be decrypted if it was exported from another key; \
-                 to move secrets, export and apply them with --keyring",
-                to_line(&change.key)
-            ));
-        }
-    }
-}
-
 fn report(
+    client: &Client,
     arguments: &Apply,
     source: &Source,
     differences: &[KeyDifference],
@@ -308,7 +305,7 @@ fn report(
     }
     let style = Style::of_stdout();
     for difference in differences {
-        style.change(output, difference)?;
+        style.change(output, &for_log(client, b"", difference))?;
     }
     let counts = counts(differences);
     output.line(&match () {

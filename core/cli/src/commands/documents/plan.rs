@@ -52,8 +52,8 @@ pub struct Plan<'a> {
     pub changes: Vec<Change<'a>>,
     /// Keys without a document that are not pruned, because their file is skipped.
     pub kept: Vec<&'a KeyValue>,
-    /// The number of lists of what is not promoted. No file can hold one, so they are not pruned.
-    pub lists: usize,
+    /// The number of keys that never had a file, such as lists of what is not promoted. They are not pruned.
+    pub without_file: usize,
     /// Keys with a lease that already have the value of their file, and so keep the lease.
     pub expiring: Vec<&'a KeyValue>,
     /// The values of all keys that remain.
@@ -114,9 +114,11 @@ impl<'a> Plan<'a> {
             .filter(|kv| kv.lease == 0 && left.contains_key(&kv.key[..]))
         {
             let mut folders = (0..kv.key.len()).filter(|&at| kv.key[at] == b'/');
-            if is_promotion_list(&kv.key, &kv.value) {
+            if is_promotion_list(&kv.key, &kv.value)
+                || source.removed.as_ref().is_some_and(|it| !it.contains(&kv.key))
+            {
                 plan.wanted.insert(kv.key.clone(), unchanged(kv));
-                plan.lists += 1;
+                plan.without_file += 1;
             } else if skipped.contains(&kv.key) || folders.any(|at| skipped.contains(&kv.key[..=at])) {
                 plan.wanted.insert(kv.key.clone(), unchanged(kv));
                 plan.kept.push(kv);

@@ -1,6 +1,6 @@
 //! The documents that `apply` reads from a directory, a file or standard input.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -73,6 +73,8 @@ pub struct Source {
     pub warnings: Vec<String>,
     /// Whether the source stands for everything below the prefix, so that other keys may be pruned.
     pub is_complete: bool,
+    /// With --base, the full keys whose files are gone. No other key is pruned.
+    pub removed: Option<BTreeSet<Bytes>>,
 }
 
 #[derive(Debug)]

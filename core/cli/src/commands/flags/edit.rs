@@ -2,20 +2,22 @@
 
 use std::process::ExitCode;
 
+use cfgstore_check::Kind;
 use cfgstore_client::paths::{edit, json};
 use cfgstore_client::{Client, ErrorKind, Txn};
 use cfgstore_common::printable;
-use cfgstore_flags::{Flag, Form, Invalid, audience, audience_warning, summary, switch};
-use serde_json::{Value, json};
+use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
+use serde_json::json;
 
 use super::{assignment, existing, masked, name_of, refusal, warn};
 use crate::arguments::FlagEdit;
 use crate::clients::seals;
 use crate::failure::Failure;
-use crate::input::{Input, confirm, is_typed_at_shell};
+use crate::input::Input;
 use crate::output::Output;
 use crate::stderr;
-use crate::views::{proposal, scheduled, sealed};
+use crate::views::check::Check;
+use crate::views::{proposal, sealed};
 
 pub async fn run(
     client: &Client,
@@ -38,7 +40,6 @@ pub async fn run(
         }
         false => (existing(client, key).await).map(|kv| (kv.mod_revision, kv.lease, kv.value.to_vec()))?,
     };
-    let before = definition.clone();
     if let Some(file) = &edit.file {
         definition = Input::of_file(file)?
             .secret(is_secret)
@@ -57,7 +58,7 @@ pub async fn run(
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
         definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
     }
-    let (definition, flag) =
+    let definition =
         apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;
     let state = match summary(&definition) {
         (true, _) if is_secret => "on; its rule is sealed".to_owned(),
@@ -78,41 +79,34 @@ pub async fn run(
             .map(masked),
     );
     warn(Form::warning_of_users(&ids(&edit.add_user)).map(masked));
-    if edit.file.is_some() {
-        warn(flag.warnings(&Value::Null).into_iter().map(masked));
-    }
-    if !is_new && let Some(warning) = audience_warning(&before, &definition) {
-        warn([masked(warning)]);
-        if !edit.yes && !edit.intent.proposes && is_typed_at_shell() {
-            confirm()?;
-        }
-    }
     let txn = Txn::new()
         .if_revision(key, revision)
         .put_with_lease(key, definition, lease);
+    let mut check = Check::of_txn(client, &txn, edit.intent.strict)?;
     if edit.intent.proposes {
         stderr::hint(&printable(&format!("once this is published, {name} is {state}")));
-        return proposal::propose(client, &txn, &edit.intent.comment, output).await;
+        return proposal::propose(check, &txn, &edit.intent.comment, output).await;
     }
-    // A kill switch must wait neither for the warnings nor for an answer, and a script has nobody to ask.
-    let asks = !edit.yes && !edit.off && is_typed_at_shell();
-    if asks {
-        scheduled::ask(&scheduled::of_key(client, key.as_bytes()).await, true)?;
-    }
-    let revision = match client.txn(txn.comment(&edit.intent.comment)).await {
+    // A kill switch must wait neither for the warnings nor for an answer.
+    check.asks_about = match edit.off {
+        _ if edit.yes || output.is_json() => &[],
+        true if changes_more(&edit) => &[Kind::FlagAudience],
+        true => &[],
+        false if is_new => &[Kind::BreaksSchedule],
+        false => &[Kind::FlagAudience, Kind::BreaksSchedule],
+    };
+    let write = async { Ok(client.txn(txn.comment(&edit.intent.comment)).await?.revision) };
+    let revision = match check.write_at_once(write).await {
         Err(error) if is_new && error.kind == ErrorKind::Conflict => {
             return Err(Failure::from(error).with_hint("to change an existing flag, use `cfgctl flag set`"));
         }
-        written => written?.revision,
+        written => written?,
     };
     let text = printable(&format!("revision {revision}: {name} is {state}")).into_owned();
     output.print(
         text,
         json!({ "revision": revision, "name": name, "state": state }),
     )?;
-    if !asks {
-        scheduled::warn(client, key.as_bytes(), |it| it == key.as_bytes()).await;
-    }
     Ok(ExitCode::SUCCESS)
 }
 
@@ -126,12 +120,7 @@ fn changes_form(edit: &FlagEdit) -> bool {
         || edit.add_user.len() + edit.remove_user.len() + edit.when.len() + edit.remove_when.len() > 0
 }
 
-fn apply(
-    edit: &FlagEdit,
-    name: &str,
-    mut definition: Vec<u8>,
-    is_new: bool,
-) -> Result<(Vec<u8>, Flag), Invalid> {
+fn apply(edit: &FlagEdit, name: &str, mut definition: Vec<u8>, is_new: bool) -> Result<Vec<u8>, Invalid> {
     if changes_form(edit) {
         definition = change(Form::read(&definition), edit)?.write(&definition)?;
     }
@@ -143,7 +132,7 @@ fn apply(
     if !edit.off || changes_more(edit) {
         flag.check()?;
     }
-    Ok((definition, flag))
+    Ok(definition)
 }
 
 fn change(form: Option<Form>, edit: &FlagEdit) -> Result<Form, Invalid> {

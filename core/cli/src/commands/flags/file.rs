@@ -9,13 +9,14 @@ use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
 
-use super::{Stored, masked, refusal, warn};
+use super::{Stored, refusal, warn};
 use crate::arguments::Intent;
 use crate::clients::seals;
 use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::value;
+use crate::views::check::Check;
 use crate::views::proposal;
 
 /// Deeper references are a cycle, or exceed the depth of a flag.
@@ -38,11 +39,6 @@ pub async fn import(
         let is_secret = seals(client, format!("{folder}{name}"));
         let (definition, flag) =
             standalone(name, flag.clone(), &file).map_err(|invalid| refusal(name, &invalid, is_secret))?;
-        warn(
-            flag.warnings(&Value::Null)
-                .into_iter()
-                .map(|warning| format!("{name}: {}", masked(warning, is_secret))),
-        );
         has_split |= flag.has_split();
         apply
             .entries
@@ -52,17 +48,17 @@ pub async fn import(
         "flagd's evaluators from before October 2026 bucket users differently; if you migrate from one, each \
         \"fractional\" keeps its percentages, but chooses other users",
     ));
-    (apply.comment, apply.dry_run) = (intent.comment, intent.proposes);
-    let applied = client.apply(&apply).await?;
-    if intent.proposes && !applied.changes.is_empty() {
-        let changed = HashSet::<&[u8]>::from_iter(applied.changes.iter().map(|change| &change.key[..]));
-        let entries = apply
-            .entries
-            .into_iter()
-            .filter(|(key, _)| changed.contains(&key[..]));
-        let txn = entries.fold(Txn::new(), |txn, (key, value)| txn.put(key, value));
-        return proposal::propose(client, &txn, &apply.comment, output).await;
+    (apply.comment, apply.dry_run) = (intent.comment, true);
+    let preview = client.apply(&apply).await?;
+    let changed = HashSet::<&[u8]>::from_iter(preview.changes.iter().map(|change| &change.key[..]));
+    let entries = apply.entries.iter().filter(|(key, _)| changed.contains(&key[..]));
+    let txn = entries.fold(Txn::new(), |txn, (key, value)| txn.put(key, value.clone()));
+    let check = Check::of_txn(client, &txn, intent.strict)?;
+    if intent.proposes && !txn.is_empty() {
+        return proposal::propose(check, &txn, &apply.comment, output).await;
     }
+    apply.dry_run = intent.proposes;
+    let applied = check.write(client.apply(&apply)).await?;
     let (revision, changed, all) = (
         applied.revision,
         applied.changes.len() as u64 + applied.unlisted,

@@ -1,9 +1,8 @@
 //! `cfgctl diff` and `cfgctl rollback`.
 
-use std::collections::HashSet;
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyDifference, KeyValue};
+use cfgstore_client::{Client, KeyDifference};
 use serde::Serialize;
 
 use super::{range, warn_if_unknown};
@@ -12,11 +11,11 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
 use crate::value::to_line;
+use crate::views::check::{Check, unless_refused};
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::leased;
-use crate::views::mistakes::Write;
 use crate::views::proposal::report_proposed;
-use crate::views::secrets::warn_of_unsealing;
+use crate::views::secrets::for_log;
 use crate::views::show::Style;
 
 /// JSON output of `diff`.
@@ -86,23 +85,6 @@ fn warn_of_neighbours(prefix: &str, differences: &[KeyDifference], unlisted: u64
     ));
 }
 
-/// Names the keys that lose their lease, or explains why a rollback of such keys changes nothing.
-fn warn_of_leases(present: &[KeyValue], differences: &[KeyDifference], output: &mut Output) {
-    if differences.is_empty() {
-        return leased::warn(
-            "keys with a lease have no history, and are not changed",
-            present,
-            output,
-        );
-    }
-    let changed: HashSet<_> = differences.iter().map(|it| &it.key).collect();
-    leased::warn(
-        leased::MADE_PERMANENT,
-        present.iter().filter(|kv| changed.contains(&kv.key)),
-        output,
-    );
-}
-
 pub async fn rollback(
     client: &Client,
     arguments: &Rollback,
@@ -112,34 +94,53 @@ pub async fn rollback(
         keys,
         to,
         dry_run,
-        intent: Intent { comment, proposes },
+        intent: Intent {
+            comment,
+            proposes,
+            strict,
+        },
     } = arguments;
     if keys.prefix {
         check_prefix("a rollback", &keys.key)?;
     }
-    // Without the permission to read, or with too many keys, only a warning is lost.
-    let present = client.range(&range(keys).keys_only()).await;
-    let present = present.map(|found| found.kvs).unwrap_or_default();
+    let range = range(keys);
+    let preview = client
+        .rollback(&range, *to, true, if *proposes { "" } else { comment })
+        .await;
+    let changes = unless_refused(preview.clone())?
+        .map(|it| it.changes)
+        .unwrap_or_default();
+    let mut check = Check::of_stored(client, &changes, *strict);
     if *proposes {
-        let set = client.propose_rollback(&range(keys), *to, comment).await?;
+        // A schema refuses the preview, but not the proposal.
+        if let (Err(error), true) = (&preview, *strict) {
+            return Err(error.clone().into());
+        }
+        check.is_change_set = true;
+        let set = check.write(client.propose_rollback(&range, *to, comment)).await?;
         let changes = Vec::from_iter(set.differences.iter().map(|it| it.change.clone()));
-        warn_of_leases(&present, &changes, output);
-        warn_of_unsealing(&changes, output);
+        if preview.is_err() {
+            crate::views::proposal::check(client, &set, false)
+                .report()
+                .await?;
+        }
         if keys.prefix {
             warn_of_neighbours(&keys.key, &changes, 0, output);
         }
         return report_proposed(client, &set, output).await;
     }
-    let done = client.rollback(&range(keys), *to, *dry_run, comment).await?;
+    let done = match dry_run {
+        true => check.write(async { preview }).await?,
+        false => check.write(client.rollback(&range, *to, false, comment)).await?,
+    };
     let differences = &done.changes;
-    warn_of_leases(&present, differences, output);
-    warn_of_unsealing(differences, output);
-    differences.iter().for_each(|it| Write::of(client, it).warn());
-    crate::views::scheduled::warn(client, keys.key.as_bytes(), |key| {
-        differences.iter().any(|it| it.key == key)
-    })
-    .await;
     if differences.is_empty() {
+        let present = client.range(&range.keys_only()).await;
+        leased::warn(
+            "keys with a lease have no history, and are not changed",
+            present.iter().flat_map(|it| &it.kvs),
+            output,
+        );
         warn_if_unknown(client, keys, output).await;
     }
     if keys.prefix {
@@ -153,7 +154,10 @@ pub async fn rollback(
             unlisted: done.unlisted,
         })?;
     } else {
-        show(differences, output)?;
+        show(
+            &Vec::from_iter(differences.iter().map(|it| for_log(client, b"", it))),
+            output,
+        )?;
         let counts = match done.unlisted {
             0 => counts(differences),
             unlisted => format!(

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, ErrorKind, PathOptions};
+use cfgstore_client::{Client, Error, ErrorKind, PathOptions};
 
-use super::check::Check;
 use crate::arguments::{Intent, PathWrite};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::value;
+use crate::views::check::Check;
 use crate::views::paths::Reader;
 use crate::views::proposal;
 
@@ -16,16 +16,19 @@ use crate::views::proposal;
 pub async fn write(
     client: &Client,
     target: PathWrite,
-    value: Option<Vec<u8>>,
+    json: Option<Vec<u8>>,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let PathWrite {
         path,
         if_revision,
         yes,
-        intent: Intent { comment, proposes },
+        intent: Intent {
+            comment,
+            proposes,
+            strict,
+        },
     } = target;
-    let json = value.map(as_json).transpose()?;
     // The write itself reports whatever hinders this read.
     if json.is_some()
         && path.matches('.').count() > 1
@@ -38,21 +41,26 @@ pub async fn write(
         )));
     }
     let options = PathOptions { if_revision, comment };
-    if proposes {
+    let prepare = async {
         let txn = client
             .path_txn(b"", path.as_bytes(), json.as_deref(), &options)
             .await?;
-        return proposal::propose(client, &txn, &options.comment, output).await;
-    }
-    let check = Check {
-        client,
-        name: &path,
-        may_be_path: true,
-        value: json.as_deref(),
-        may_ask: !yes && !output.is_json(),
+        Ok::<_, Error>((Check::of_txn(client, &txn, strict)?.named(&path), txn))
     };
-    let write = client.write_path(b"", path.as_bytes(), json.as_deref(), &options);
-    match check.around(write).await {
+    if proposes {
+        let (check, txn) = prepare.await?;
+        return proposal::propose(check, &txn, &options.comment, output).await;
+    }
+    let write = async {
+        let check = Check {
+            asks_about: super::questions(yes, output),
+            ..prepare.await?.0
+        };
+        check
+            .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
+            .await
+    };
+    match write.await {
         Err(error) if error.kind == ErrorKind::NotFound => {
             let code = Failure::from(error).report(output.is_json());
             let mut reader = Reader::new(client, &[], false, 0)?;
@@ -71,17 +79,16 @@ pub async fn write(
 }
 
 /// Readers take other text for a string, so it becomes one. A broken document is more likely a mistake.
-fn as_json(value: Vec<u8>) -> Result<Vec<u8>, Failure> {
-    if let Some(error) = value::json_error(&value) {
+pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
+    if let Some(error) = value::json_error(value.as_bytes()).filter(|_| !is_text) {
         return Err(Failure::invalid(format!(
             "the value is not valid JSON: {error}; put a string in double quotes"
         )));
     }
-    match value::to_json(&value) {
-        (_, None) => Ok(value),
-        (text, Some("text")) => Ok(text.get().into()),
-        _ => Err(Failure::invalid(
-            "the value is not UTF-8, so it cannot be a part of a document".to_owned(),
-        )),
+    // A commit hash such as 12e4567 is valid JSON, but no reader can hold that number.
+    let is_infinite = value.trim().parse().is_ok_and(f64::is_infinite);
+    match is_text || is_infinite || !crate::input::is_json(value.as_bytes()) {
+        true => Ok(serde_json::Value::String(value).to_string().into()),
+        false => Ok(value.into()),
     }
 }

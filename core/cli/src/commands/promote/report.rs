@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::value::to_line;
 use crate::views::difference::{JsonDifference, counts};
-use crate::views::secrets::HIDDEN;
+use crate::views::secrets::{HIDDEN, for_log};
 use crate::views::show::Style;
 
 #[derive(Serialize)]
@@ -82,7 +82,8 @@ pub fn print(
     output.line(&format!("from {from} to {to}"))?;
     let style = Style::of_stdout();
     for change in &changes {
-        style.change_below(output, sides[1].prefix.as_ref(), change)?;
+        let prefix = sides[1].prefix.as_ref();
+        style.change_below(output, prefix, &for_log(&sides[1].client, prefix, change))?;
     }
     for (name, Reason(_, why)) in &skipped {
         output.line(&format!("skipped {}: it {why}", to_line(name)))?;

@@ -23,8 +23,6 @@ interface Question {
   definition?: string;
   enabled?: boolean;
   form?: FlagForm;
-  /** The definition before the edit, for a warning about the audience. */
-  before?: string;
   context?: string;
   versions?: (string | null)[];
 }

@@ -82,7 +82,7 @@ function Content({ set }: { set: ChangeSet }) {
       <Paged items={differences}>
         {(shown) =>
           shown.map((each) => (
-            <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} together={together} />
+            <DifferenceCard key={each.key} difference={each} violations={violationsOf(each)} together={together} state={set.state} />
           ))
         }
       </Paged>

@@ -1,10 +1,9 @@
 import type { ComponentChildren } from "preact";
-import type { Difference, Violation } from "../../api";
-import { type Bytes, toText } from "../../lib/bytes";
-import { isJson } from "../../lib/values";
+import type { ChangeSet, Difference, Violation } from "../../api";
+import type { Bytes } from "../../lib/bytes";
 import { Badge, Card, Diff, KeyLink, Notice } from "../../ui";
 import { FieldChanges } from "../key/form/changes";
-import { HiddenPaths } from "../key/hidden-paths";
+import { WriteWarnings } from "../key/warnings";
 
 export function EffectBadge({ created, deleted }: { created: boolean; deleted: boolean }) {
   if (deleted) return <Badge tone="bad">deleted</Badge>;
@@ -16,17 +15,25 @@ interface DifferenceProps {
   violations?: Violation[];
   /** The values of all keys of the change. */
   together: Map<Bytes, Bytes | undefined>;
+  /** Set for a stored change set. A closed one gets no warnings. */
+  state?: ChangeSet["state"];
   actions?: ComponentChildren;
 }
 
-export function DifferenceCard({ difference, violations, together, actions }: DifferenceProps) {
+export function DifferenceCard({ difference, violations, together, state, actions }: DifferenceProps) {
   const { key, base, proposed, conflict } = difference;
   const title = (
     <>
       <KeyLink name={key} /> <EffectBadge created={base === undefined} deleted={proposed === undefined} />
     </>
   );
-  const shown = conflict ? <Conflict difference={difference} /> : <Diff name={key} before={base} after={proposed} />;
+  const shown = conflict ? (
+    <Conflict difference={difference} />
+  ) : proposed === undefined ? (
+    <Diff name={key} before={base} after={proposed} />
+  ) : (
+    <FieldChanges name={key} before={base} after={proposed} />
+  );
   return (
     <Card flush title={title} actions={actions}>
       {!!violations?.length && (
@@ -36,21 +43,12 @@ export function DifferenceCard({ difference, violations, together, actions }: Di
             .join("\n")}
         </Notice>
       )}
-      {base !== undefined && proposed !== undefined && isJson(base) && !isJson(proposed) && (
-        <Notice tone="warn">JSON is replaced by a value that is not valid JSON.</Notice>
-      )}
-      {proposed === undefined ? (
+      {state && state !== "OPEN" && state !== "RELEASING" ? (
         shown
       ) : (
-        <HiddenPaths name={key} text={toText(proposed) ?? ""} together={together}>
-          {conflict ? (
-            shown
-          ) : (
-            <FieldChanges name={key} before={base} after={proposed}>
-              {shown}
-            </FieldChanges>
-          )}
-        </HiddenPaths>
+        <WriteWarnings write={{ key, value: proposed }} together={together} isChangeSet={!!state}>
+          {shown}
+        </WriteWarnings>
       )}
     </Card>
   );

@@ -1,10 +1,10 @@
 import type { ComponentChildren } from "preact";
 import type { ChangeSet, ChangeSetStep, ChangeSetStepKind, Requirement } from "../../api";
+import { checkAll } from "../../api/check";
 import { showKey } from "../../lib/bytes";
 import { authorName, count, person } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
-import { invalidFlags } from "./invalid-flags";
 import { isMet } from "./summary";
 
 const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
@@ -72,7 +72,10 @@ function Approvals({ requirement, steps }: { requirement: Requirement; steps: Ch
 
 export function Checks({ set }: { set: ChangeSet }) {
   const { id, differences, requirements, conflicts, violations, steps, period } = set;
-  const flags = useLoad((signal) => invalidFlags(differences, signal), [id], { live: false });
+  // The list of differences shows only its first keys.
+  const writes = differences.map(({ key, proposed }) => ({ key, value: proposed }));
+  const checked = useLoad((signal) => checkAll(writes, signal, true), [id], { live: false });
+  const warned = [...new Set(checked.data?.filter(({ kind }) => kind !== "unverified_secret").map(({ key }) => key))];
   const demands = requirements.filter(({ rule }) => rule?.approvals);
   const gradual = requirements.find(({ rule }) => rule?.require_release)?.rule;
   return (
@@ -94,12 +97,12 @@ export function Checks({ set }: { set: ChangeSet }) {
         ) : (
           <Item tone="good" title="No value violates a schema" />
         )}
-        {!!flags.error && <Item tone="warn" title="The flags could not be checked" />}
-        {flags.data?.map(({ key, problem }) => (
-          <Item key={key} tone="bad" title="A flag would be invalid">
-            <code>{showKey(key)}</code>: {problem}
+        {!!checked.error && <Item tone="warn" title="The values could not be checked" />}
+        {warned.length > 0 && (
+          <Item tone="warn" title={`${count(warned.length, "key has", "keys have")} a warning`}>
+            See {warned.slice(0, 10).map(showKey).join(", ")} below.
           </Item>
-        ))}
+        )}
         {conflicts ? (
           <Item tone="bad" title={`${count(conflicts, "key has", "keys have")} changed since the proposal`}>
             This change set cannot be published. Choose “Copy to a new draft” to resolve the conflict.

@@ -1,6 +1,4 @@
 import { type ChangeSet, call } from "../../api";
-import type { Bytes } from "../../lib/bytes";
-import { isSealed } from "../../lib/values";
 import type { OpenForm } from "../../state/form";
 import { useLoad } from "../../state/load";
 import { href, navigate } from "../../state/router";
@@ -53,19 +51,11 @@ export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProp
   );
 }
 
-const keyIdOf = (value: Bytes | undefined) => (isSealed(value) ? value?.split(".")[1] : undefined);
-
 function Preview({ revert: { warnings, differences, violations } }: { revert: ChangeSet }) {
   const together = new Map(differences.map(({ key, proposed }) => [key, proposed]));
-  const oldKeys = differences.flatMap(({ base, proposed }) => {
-    const id = keyIdOf(proposed);
-    return id && id !== keyIdOf(base)
-      ? [`A restored value is encrypted with the key ${id}. If that was dropped, nobody can read it.`]
-      : [];
-  });
   return (
     <>
-      <Warnings warnings={[...warnings, ...new Set(oldKeys)]} />
+      <Warnings warnings={warnings} />
       <Paged items={differences}>
         {(shown) =>
           shown.map((each) => (

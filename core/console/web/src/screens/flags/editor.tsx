@@ -20,8 +20,8 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
   const { text, format, baseRevision, key } = editing.edit;
   const definition = format === "compact" ? compact(text) : text;
   const before = source.start && toText(source.start)?.slice(0, MAX_SENT_LENGTH);
-  const review = async (signal: AbortSignal) => ({ ...(await ask({ name, definition, before }, signal)), text });
-  const check = useLoad(review, [text, format, before], { live: false });
+  const review = async (signal: AbortSignal) => ({ ...(await ask({ name, definition }, signal)), text });
+  const check = useLoad(review, [text, format], { live: false });
   // The last answer stays until the next one, so that the form does not jump at each key.
   const last = useRef<Answer & { text?: string }>({});
   last.current = check.data ?? last.current;
@@ -96,7 +96,6 @@ export function FlagEditor({ name, onHide, ...source }: EditFormProps & { name: 
           {overrides.unsaved && <small> · Not in effect until you save it.</small>}
         </p>
         <div class="stack flag-warnings">
-          <Warnings warnings={shown.warnings} />
           <Warnings warnings={applied.data?.warnings} />
         </div>
         <EditView

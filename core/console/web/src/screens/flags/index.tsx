@@ -1,7 +1,6 @@
 import { type Bytes, parseKey, showKey, toText } from "../../lib/bytes";
 import { href, keyHref, route } from "../../state/router";
 import { Loaded, PageHeader } from "../../ui";
-import { ScheduledNotice } from "../changes/scheduled";
 import { Facts } from "../key";
 import { FrozenNotice } from "../key/frozen";
 import { useSubject } from "../key/subject";
@@ -35,7 +34,6 @@ function Flag({ flagKey, name, folder }: { flagKey: Bytes; name: Bytes; folder: 
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
       </PageHeader>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
-      <ScheduledNotice name={flagKey} />
       <Loaded load={load}>
         {(subject) => (
           <ValueTab subject={subject} form={(source) => <FlagEditor {...source} name={toText(name) ?? name} />} />

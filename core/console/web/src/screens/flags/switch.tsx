@@ -1,5 +1,6 @@
 import { useRef, useState } from "preact/hooks";
 import type { Change, KeyValue } from "../../api";
+import { checkWrites, type Warning } from "../../api/check";
 import { type Answer, ask } from "../../api/flags";
 import { readChanges } from "../../api/history";
 import { toStored } from "../../api/keyring";
@@ -11,15 +12,15 @@ import { href, navigate } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Badge, CommentField, Dialog, Diff, ErrorNotice, toast } from "../../ui";
 import { Origin } from "../activity/feed";
-import { ScheduledNotice, scheduledFor } from "../changes/scheduled";
 import { loadRules, write } from "../key/subject";
+import { WarningList } from "../key/warnings";
 
 export type StoredFlag = Answer & { stored: KeyValue };
 
 export const audienceOf = ({ enabled, audience }: Answer): string =>
   audience ? visible(enabled ? audience : `(when on, ${audience})`) : "";
 
-/** Turns a flag on or off with one action. It asks first if the key is protected, or has a scheduled change. */
+/** Turns a flag on or off with one action. It asks first if the key is protected, or there is a warning. */
 export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   // The user's own write shows at once, so that a second click has it as its base.
   const [written, setWritten] = useState(flag);
@@ -29,11 +30,9 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   const [question, setQuestion] = useState<Question>();
 
   const toggle = useAction(async () => {
-    const [next, { rules, secret }, scheduled] = await Promise.all([
+    const [next, { rules, secret }] = await Promise.all([
       ask({ name, definition, enabled: !enabled }),
       loadRules(key, AbortSignal.timeout(30_000)),
-      // A failed warning must not keep anybody from turning a flag off.
-      scheduledFor(key).catch(() => []),
     ]);
     // As in cfgctl, a mistake must not stand in the way of turning the flag off.
     if (!next.definition || (next.enabled && next.problem)) throw new Error("Fix this flag before you turn it on.");
@@ -46,7 +45,10 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
       if (result.stored) setWritten({ ...next, stored: result.stored });
       toast(`${name} is ${next.enabled ? `on ${audienceOf(next)}` : "off"}.`);
     }
-    if (rules.length || scheduled.length) setQuestion({ entry, verb, submit, isProposal: rules.length > 0 });
+    // Neither a failed check nor an old mistake may keep anybody from turning a flag off.
+    const all = await checkWrites([{ key, value, expires: !rules.length }]).catch(() => []);
+    const warnings = all.filter(({ kind }) => kind !== "invalid_flag");
+    if (rules.length || warnings.length) setQuestion({ entry, verb, warnings, submit, isProposal: rules.length > 0 });
     else await submit("");
   });
 
@@ -76,14 +78,20 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
   );
 }
 
-type Question = { entry: DraftEntry; verb: string; isProposal: boolean; submit: (comment: string) => Promise<void> };
+interface Question {
+  entry: DraftEntry;
+  verb: string;
+  warnings: Warning[];
+  isProposal: boolean;
+  submit: (comment: string) => Promise<void>;
+}
 
-function Confirmation({ entry, verb, isProposal, submit, name, onClose }: Question & { name: string; onClose: () => void }) {
+function Confirmation({ entry, verb, warnings, isProposal, submit, name, onClose }: Question & { name: string; onClose: () => void }) {
   const [description, setDescription] = useState(`${verb} ${name}`);
   return (
     <Dialog title={`${verb} ${name}?`} action={isProposal ? "Propose" : verb} onSubmit={() => submit(description)} onClose={onClose}>
       {isProposal && <p>{showKey(entry.key)} is protected. The flag changes only when your proposal is published.</p>}
-      <ScheduledNotice name={entry.key} />
+      <WarningList data={warnings} />
       <CommentField proposal={isProposal} value={description} onChange={setDescription} />
       <Diff name={entry.key} before={entry.base} after={entry.value} />
     </Dialog>

@@ -1,14 +1,14 @@
 import { useState } from "preact/hooks";
 import type { Change } from "../../api";
 import { toStored } from "../../api/keyring";
-import { showKey, toText } from "../../lib/bytes";
+import { showKey } from "../../lib/bytes";
 import { addToDraft } from "../../state/draft";
 import { useLoad } from "../../state/load";
 import { Button, CommentField, Dialog, Loaded, toast } from "../../ui";
 import { FieldChanges } from "./form/changes";
 import { FrozenNotice } from "./frozen";
-import { HiddenPaths } from "./hidden-paths";
 import type { Subject } from "./subject";
+import { WriteWarnings } from "./warnings";
 
 interface ChangeDialogProps {
   subject: Subject;
@@ -48,9 +48,14 @@ export function ChangeDialog({ subject, restore, onClose }: ChangeDialogProps) {
     >
       <p>{rules.length ? "The key is protected, so this becomes a change set." : "Programs see the change at once."}</p>
       {frozenBy !== undefined && <FrozenNotice id={frozenBy} />}
-      {restore && <HiddenPaths name={key} text={toText(restore.value) ?? ""} />}
       <CommentField proposal={rules.length > 0} value={comment} onChange={setComment} />
-      <Loaded load={load}>{({ base, value }) => <FieldChanges name={key} before={base} after={value} />}</Loaded>
+      <Loaded load={load}>
+        {({ base, value }) => (
+          <WriteWarnings write={{ key, value, expires: !rules.length }}>
+            <FieldChanges name={key} before={base} after={value} />
+          </WriteWarnings>
+        )}
+      </Loaded>
     </Dialog>
   );
 }

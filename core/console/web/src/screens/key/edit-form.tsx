@@ -7,11 +7,11 @@ import { useSettled } from "../../state/load";
 import { mayWrite } from "../../state/session";
 import { Badge, Button, Card, Checkbox, CommentField, Editor, ErrorNotice, Form, Notice } from "../../ui";
 import { Changes, Conflict } from "./conflict";
-import { HiddenPaths } from "./hidden-paths";
 import { type FieldProblem, hasInvalid, stillInvalid, typingProblems } from "./problems";
 import type { Subject } from "./subject";
 import { bytesOf, indented, isJsonFormat } from "./text";
 import type { EditSource, useEdit } from "./use-edit";
+import { WarningList } from "./warnings";
 
 export type EditFormProps = EditSource & { onHide?: () => void };
 
@@ -88,7 +88,7 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
   );
   return (
     <>
-      <HiddenPaths name={key} text={edit.text} />
+      {!writable && <WarningList data={editing.warnings.data} />}
       {conflict && <Conflict subject={subject} edit={edit} onChange={change} />}
       {!conflict && comparing && pending && !secret && !edit.secret && <OwnChanges subject={subject} edit={edit} />}
       <Card
@@ -109,6 +109,7 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
         {writable ? (
           <Form class="toolbar save-bar" onSubmit={() => finish.run("store")}>
             <div class="save-status">
+              <WarningList {...editing.warnings} />
               {!conflict && <ErrorNotice error={error} />}
               {form && obstacle}
             </div>
@@ -120,7 +121,12 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
               }}
             />
             <div class="row">
-              <Button submit kind="primary" disabled={!pending || blocked || !!frozenBy || !!check.data?.length}>
+              <Button
+                submit
+                kind="primary"
+                disabled={!pending || blocked || !!frozenBy || !!check.data?.length}
+                waiting={editing.warnings.isOutdated}
+              >
                 {rules.length ? "Propose" : "Save"}
               </Button>
               {/* A publication would drop the lease. */}

@@ -5,7 +5,6 @@ import { isSealed } from "../../lib/values";
 import { href, keyHref, route } from "../../state/router";
 import { mayRead, mayWrite } from "../../state/session";
 import { Badge, Button, Card, Empty, Loaded, PageHeader, Tabs } from "../../ui";
-import { ScheduledNotice } from "../changes/scheduled";
 import { Breadcrumbs } from "../keys/path";
 import { ProtectionBadges } from "../keys/protection";
 import { Blame } from "./blame";
@@ -64,7 +63,6 @@ function ReadableKey({ name }: { name: Bytes }) {
         {load.data ? <Facts subject={load.data} /> : "\u00a0"}
       </PageHeader>
       {load.data?.frozenBy !== undefined && <FrozenNotice id={load.data.frozenBy} />}
-      <ScheduledNotice name={name} />
       <Tabs label="Views of the key" tabs={tabs} />
       <Loaded load={load}>{(subject) => <chosen.View subject={subject} />}</Loaded>
       {deleting && load.data && <ChangeDialog subject={load.data} onClose={() => setDeleting(false)} />}

@@ -9,6 +9,7 @@ import { toast } from "../../ui";
 import { findProblems, hasInvalid } from "./problems";
 import type { Subject } from "./subject";
 import { bytesOf, formatAdvice, textOf } from "./text";
+import { useWarnings } from "./use-warnings";
 
 export interface EditSource {
   subject: Subject;
@@ -49,6 +50,8 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
     comment.value = "";
   }
 
+  const settled = useSettled(edit, 250);
+  const warnings = useWarnings(subject, pending ? edit : undefined, settled === edit);
   const attempted = useRef<Edit>(null);
   const finish = useAction(async (target: "store" | "draft") => {
     attempted.current = edit;
@@ -62,6 +65,7 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
       addToDraft(entry);
       toast("Added to the draft");
     } else {
+      await warnings.requireSeen();
       await subject.submit(entry, comment.value);
       if (drafted && draft.value.includes(drafted)) removeFromDraft(key);
     }
@@ -75,7 +79,6 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
     if (conflict && edit !== clean && stored && bytesOf(edit) === stored.value) discard();
   });
 
-  const settled = useSettled(edit, 250);
   const askStore = schemas.length > 0 && !secret && !settled.secret;
   const checked = pending && settled === edit;
   const check = useLoad(
@@ -100,6 +103,7 @@ export function useEdit({ subject, start, draftRevision }: EditSource) {
     /** There is something to write, which may also come from the draft. */
     pending,
     check,
+    warnings,
     fitsSchemas: askStore && check.data?.length === 0 && !hasInvalid(edit),
   };
 }

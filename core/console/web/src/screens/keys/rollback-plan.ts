@@ -10,8 +10,6 @@ export interface Plan {
   proposal: boolean;
   /** The keys whose sealed value would become plain text. The console refuses such a plan. */
   unsealed: Bytes[];
-  /** The number of keys that would lose their lease. */
-  leased: number;
 }
 
 export const versionsOf = (change: Change): Record<"before" | "after", Bytes | undefined> => ({
@@ -23,17 +21,12 @@ export async function planRollback(prefix: Bytes, revision: bigint, signal: Abor
   const request = { ...prefixRange(prefix), revision };
   const preview = await call("history/rollback", { ...request, dry_run: true }, { signal });
   if (preview.unlisted) throw new Error("This rollback is too large for a preview. Use cfgctl rollback.");
-  const [rules, newer] = await Promise.all([
-    loadProtection(signal),
-    call("kv/range", { ...prefixRange(prefix), keys_only: true, min_mod_revision: revision + 1n }, { signal }),
-  ]);
-  const leased = new Set(newer.kvs.filter(({ lease }) => lease).map(({ key }) => key));
+  const rules = await loadProtection(signal);
   return {
     request,
     preview,
     proposal: preview.changes.some(({ key }) => covering(rules, key).length),
     unsealed: preview.changes.filter((change) => unseals(versionsOf(change))).map(({ key }) => key),
-    leased: preview.changes.filter(({ key }) => leased.has(key)).length,
   };
 }
 

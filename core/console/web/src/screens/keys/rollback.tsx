@@ -1,6 +1,7 @@
 import { useState } from "preact/hooks";
+import { checkAll } from "../../api/check";
 import { readChanges } from "../../api/history";
-import { type Bytes, prefixRange, showKey, toText } from "../../lib/bytes";
+import { type Bytes, prefixRange, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { href, navigate, parseInteger, prefixHref, route } from "../../state/router";
@@ -23,7 +24,7 @@ import {
   toast,
 } from "../../ui";
 import { FieldChanges } from "../key/form/changes";
-import { HiddenPaths } from "../key/hidden-paths";
+import { WarningList, WriteWarnings } from "../key/warnings";
 import { Breadcrumbs } from "./path";
 import { Revisions } from "./revisions";
 import { type Plan, planRollback, proposeRollback, rollBack, versionsOf } from "./rollback-plan";
@@ -104,10 +105,9 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
                 title={<KeyLink name={change.key} />}
                 actions={change.kind === "DELETE" && <Badge tone="bad">Will be deleted</Badge>}
               >
-                {change.kind === "PUT" && (
-                  <HiddenPaths name={change.key} text={toText(change.value) ?? ""} together={together} />
-                )}
-                <FieldChanges name={change.key} {...versionsOf(change)} />
+                <WriteWarnings write={{ key: change.key, value: together.get(change.key) }} together={together}>
+                  <FieldChanges name={change.key} {...versionsOf(change)} />
+                </WriteWarnings>
               </Card>
             ))
           }
@@ -126,7 +126,10 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
 function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
   const [comment, setComment] = useState(`Roll back to revision ${plan.request.revision}`);
   const [accepted, setAccepted] = useState(false);
-  const risky = plan.leased > 0;
+  // The preview shows only its first keys.
+  const writes = plan.preview.changes.map((change) => ({ key: change.key, value: versionsOf(change).after }));
+  const warnings = useLoad((signal) => checkAll(writes, signal), [], { live: false });
+  const risky = !!warnings.data?.some(({ kind }) => kind === "dropped_lease");
   async function submit() {
     if (plan.proposal) navigate(href("changes", { id: await proposeRollback(plan, comment) }));
     else toast(`Rolled back as revision ${await rollBack(plan, comment)}`);
@@ -135,7 +138,7 @@ function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
     <Dialog
       title={`Roll back ${count(plan.preview.changes.length, "key")}?`}
       action={plan.proposal ? "Propose" : "Roll back"}
-      disabled={risky && !accepted}
+      disabled={!(warnings.data || warnings.error) || (risky && !accepted)}
       onSubmit={submit}
       onClose={onClose}
     >
@@ -144,7 +147,7 @@ function Confirmation({ plan, onClose }: { plan: Plan; onClose: () => void }) {
           ? "Protected keys would change, so this becomes a change set."
           : "Programs see the change at once."}
       </p>
-      {risky && <Notice tone="warn">{count(plan.leased, "key")} with a lease will no longer expire.</Notice>}
+      <WarningList {...warnings} />
       {risky && <Checkbox label="Roll back anyway" checked={accepted} onChange={setAccepted} />}
       <CommentField proposal={plan.proposal} value={comment} onChange={setComment} />
     </Dialog>

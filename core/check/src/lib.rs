@@ -1,0 +1,75 @@
+//! The warnings about a write. Every writing command of `cfgctl`, and the console, get theirs from [`check`].
+//!
+//! [`check`] performs no I/O. [`Facts::read`] collects what it needs from a [`Store`], with the writer's rights. Values
+//! arrive as the store holds them, and only `check` decrypts them. A warning reveals nothing of a sealed value, not even
+//! the names of its fields.
+
+#![forbid(unsafe_code)]
+
+mod change;
+mod facts;
+mod flags;
+mod hidden_paths;
+mod likely_secrets;
+mod scheduled;
+mod secrets;
+mod types;
+mod undone;
+mod variables;
+mod warning;
+
+use std::collections::BTreeMap;
+
+use cfgstore_client::seal::Keyring;
+
+use change::Change;
+pub use change::Write;
+pub use facts::{Facts, Store, documents};
+pub use likely_secrets::without_likely_secrets;
+pub use undone::Edit;
+pub use warning::{Kind, Warning};
+
+/// An import may repeat one mistake in thousands of keys.
+const MAX_WARNINGS_PER_KIND: usize = 50;
+
+/// Returns the warnings about writes that are made together.
+pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for write in writes {
+        let change = &Change::new(write, facts.value(&write.key), keyring);
+        warnings.extend(secrets::check(change, keyring));
+        warnings.extend(flags::check(change));
+        warnings.extend(types::check(change));
+        warnings.extend(variables::check(change));
+        warnings.extend(undone::check(change, facts.edits.get(&write.key), keyring));
+    }
+    warnings.extend(dropped_leases(writes, facts));
+    warnings.extend(hidden_paths::check(writes, facts, keyring));
+    warnings.extend(scheduled::check(facts));
+    warnings.dedup();
+    bounded(warnings)
+}
+
+fn dropped_leases(writes: &[Write], facts: &Facts) -> Option<Warning> {
+    let is_leased = |write: &&Write| facts.stored.get(&write.key).is_some_and(|kv| kv.lease != 0);
+    let permanent = writes.iter().filter(|it| it.value.is_some() && !it.expires);
+    let keys = Vec::from_iter(permanent.filter(is_leased).map(|it| &it.key));
+    let names = cfgstore_common::listed(keys.iter().map(|key| warning::shown(key)));
+    let cause = format!("this makes keys with a lease permanent: {names}");
+    Some(Warning::new(Kind::DroppedLease, keys.first()?, cause))
+}
+
+fn bounded(mut warnings: Vec<Warning>) -> Vec<Warning> {
+    let mut counts = BTreeMap::new();
+    warnings.retain(|warning| {
+        let count = counts.entry(warning.kind).or_insert(0);
+        *count += 1;
+        *count <= MAX_WARNINGS_PER_KIND
+    });
+    for (kind, count) in counts.into_iter().filter(|it| it.1 > MAX_WARNINGS_PER_KIND) {
+        if let Some(last) = warnings.iter_mut().rfind(|it| it.kind == kind) {
+            last.cause += &format!(" (and {} more like this)", count - MAX_WARNINGS_PER_KIND);
+        }
+    }
+    warnings
+}

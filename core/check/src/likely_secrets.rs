@@ -1,0 +1,210 @@
+//! Recognises passwords and the like by their names and forms.
+
+use bytes::Bytes;
+use cfgstore_client::KeyDifference;
+use cfgstore_client::seal::{Keyring, is_envelope};
+use cfgstore_documents::Value;
+
+use crate::change::{document, members};
+use crate::warning::shown;
+
+/// These also count at the end of a word, as in `PGPASSWORD`.
+const ENDINGS: &str =
+    "password passwd passphrase secret token credential apikey accesskey secretkey privatekey dbpass";
+const WORDS: &str = "pass pwd pw salt pepper authorization";
+const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
+const OTHER_KEYS: &str = "cache foreign partition primary public publishable routing site sort targeting";
+const MARKS: &[&str] = &[
+    "private key-----",
+    "private key block-----",
+    "://hooks.",
+    "/api/webhooks/",
+];
+const STARTS: &[&str] = &[
+    "bearer ",
+    "sk_live_",
+    "sk_test_",
+    "whsec_",
+    "ghp_",
+    "github_pat_",
+    "glpat-",
+    "xoxb-",
+    "cfg1_",
+];
+
+/// Returns whether a value that is no list or object looks like a secret.
+pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
+    match value {
+        Value::String(text) => has_secret_name(name, text) || contains_secret(text),
+        // A shorter one is rather a limit.
+        Value::Number(_) => value.to_json().len() >= 6 && has_secret_name(name, &value.to_json()),
+        _ => false,
+    }
+}
+
+fn has_secret_name(name: &str, text: &str) -> bool {
+    let is_in = |list: &str, word: &str| list.split(' ').any(|it| it.eq_ignore_ascii_case(word));
+    let is_secret = |word: &str| is_in(WORDS, word) || ENDINGS.split(' ').any(|it| word.ends_with(it));
+    let text = text.trim();
+    if text.is_empty()
+        || is_in("null true false none", text)
+        || text.starts_with("${")
+        || text.starts_with("%env(")
+    {
+        return false;
+    }
+    let is_random = text.len() >= 10
+        && text.contains(|it: char| it.is_ascii_digit())
+        && text.contains(char::is_alphabetic)
+        && !(text.contains(' ') || text.contains("://") || text.starts_with('/'));
+    match &words(name)[..] {
+        [.., last] if is_secret(last) => true,
+        [.., kind, last] if last == "key" && is_in(SECRET_KEYS, kind) => true,
+        [.., kind, last] if last == "key" && is_in(OTHER_KEYS, kind) => false,
+        [.., last] if is_in("key keys auth", last) => is_random,
+        all => {
+            is_random
+                && all
+                    .iter()
+                    .any(|it| is_secret(it) || is_secret(it.trim_end_matches('s')))
+        }
+    }
+}
+
+/// Splits a name in any of the usual spellings into lower-case words, without digits.
+fn words(name: &str) -> Vec<String> {
+    let (mut spaced, mut previous) = (String::new(), ' ');
+    for next in name.chars() {
+        spaced.extend((previous.is_lowercase() && next.is_uppercase()).then_some(' '));
+        spaced.push(if next.is_alphabetic() {
+            next.to_ascii_lowercase()
+        } else {
+            ' '
+        });
+        previous = next;
+    }
+    spaced.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Finds a URL with a login, a well-known token, or an assignment as in a query, a DSN or a whole file.
+fn contains_secret(text: &str) -> bool {
+    let has_login = |rest: &str| {
+        let login = rest
+            .split([' ', '?', '/'])
+            .next()
+            .and_then(|it| it.rsplit_once('@'));
+        login.is_some_and(|(login, _)| {
+            login
+                .split_once(':')
+                .map_or(login.len() >= 16, |it| !it.1.is_empty())
+        })
+    };
+    let mut assignments = text
+        .split(['\n', '&', '?', ';', ','])
+        .filter_map(|it| it.split_once('=').or(it.split_once("\":")));
+    let lower = text.to_ascii_lowercase();
+    text.split("://").skip(1).any(has_login)
+        || MARKS.iter().any(|it| lower.contains(it))
+        || STARTS.iter().any(|it| lower.starts_with(it))
+        || assignments.any(|(name, value)| has_secret_name(name, value))
+}
+
+/// Returns whether a key is in a folder for secrets, or the keyring covers it or its counterpart in another environment.
+pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool {
+    let is_counterpart = |pattern: &str| {
+        let parts = Vec::from_iter(pattern.trim_end_matches(['*', '/']).split('/'));
+        let equal = Vec::from_iter(parts.iter().zip(key.split('/')).map(|(one, other)| *one == other));
+        equal.get(parts.len() - 1) == Some(&true) && equal.iter().filter(|it| !**it).count() == 1
+    };
+    key.split('/')
+        .any(|it| matches!(it, "secret" | "secrets" | "credentials"))
+        || keyring.is_some_and(|ring| {
+            ring.covers(key.as_bytes()) || ring.patterns().iter().any(|it| is_counterpart(it.as_str()))
+        })
+}
+
+/// Returns a difference as a writer may print it into a log. Its key follows `prefix`, and may end in a path.
+pub fn without_likely_secrets(
+    prefix: &[u8],
+    difference: &KeyDifference,
+    keyring: Option<&Keyring>,
+) -> KeyDifference {
+    let name = shown(&[prefix, &difference.key].concat());
+    let hides_all = is_place_for_secrets(&name, keyring);
+    let parse = |value: &Option<Bytes>| {
+        value
+            .as_deref()
+            .filter(|it| !is_envelope(it))
+            .and_then(document)
+            .filter(|it| !it.is_sealed())
+    };
+    let (old, new) = (parse(&difference.before), parse(&difference.after));
+    // A value without secrets keeps its bytes.
+    let side = |stored: &Option<Bytes>, value: &Option<Value>, old| {
+        let hidden = value.as_ref().map(|it| hide(&name, it, old, hides_all));
+        match hidden.filter(|it| Some(it) != value.as_ref()) {
+            Some(hidden) => Some(hidden.to_json().into()),
+            None => stored.clone(),
+        }
+    };
+    KeyDifference {
+        before: side(&difference.before, &old, None),
+        after: side(&difference.after, &new, old.as_ref()),
+        ..difference.clone()
+    }
+}
+
+fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Value {
+    match value {
+        Value::Object(new) => {
+            let old = members(old);
+            let member = |(name, it): &(String, Value)| {
+                (
+                    name.clone(),
+                    hide(name, it, old.get(name.as_str()).copied(), hides_all),
+                )
+            };
+            Value::Object(new.iter().map(member).collect())
+        }
+        Value::Array(new) => {
+            let old = if let Some(Value::Array(old)) = old {
+                &old[..]
+            } else {
+                &[]
+            };
+            Value::Array(
+                (0..)
+                    .zip(new)
+                    .map(|(at, it): (usize, _)| hide(name, it, old.get(at), hides_all))
+                    .collect(),
+            )
+        }
+        _ if !hides_all && !is_likely(name, value) => value.clone(),
+        _ if old.is_some_and(|old| old != value) => Value::String("<hidden, changed>".to_owned()),
+        _ => Value::String("<hidden>".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_told_from_settings_with_similar_names() {
+        let secrets = "DB_PASSWORD=x PGPASSWORD=x dbPass=x APP_KEY=base64:abc STRIPE_KEY=a1b2c3d4e5f6 NONCE_SALT=x \
+            SECRET_KEY_BASE=a1b2c3d4e5f6 AWS_SECRET_ACCESS_KEY=x DATABASE_URL=mysql://app:x@db/shop /shop/db/password=x \
+            REDIS_URL=redis://:x@cache dsn=pgsql:host=db;password=x url=https://a.test/?api_key=x token2=x password=123456";
+        let others = "DB_PASSWORD= MAIL_PASSWORD=null APP_SECRET=${OTHER} key=colour cache_key=shop_2024_prices \
+            PASSWORD_MIN_LENGTH=12 TOKEN_URL=https://a.test/oauth2/token max_tokens=100000 bypass=yes passwords=users \
+            DB_PASSWORD_FILE=/run/secrets/db1 repository=ssh://git@a.test/shop from=shop@a.test url=https://a.test:8/@b";
+        for (cases, expected) in [(secrets, true), (others, false)] {
+            for (name, text) in cases.split(' ').map(|it| it.split_once('=').unwrap()) {
+                assert_eq!(
+                    is_likely(name, &document(text.as_bytes()).unwrap()),
+                    expected,
+                    "{name}={text}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Values that change their type, and misspelt fields.
+
+use cfgstore_common::closest;
+use cfgstore_documents::{Value, join_path};
+
+use crate::change::{Change, Field, members};
+use crate::warning::{Kind, Warning};
+
+const MAX_WARNINGS_PER_KEY: usize = 10;
+const MAX_QUOTED_BYTES: usize = 40;
+
+pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
+    // The operands of a flag's rule change their types in ordinary edits.
+    let scope = if change.is_flag() {
+        join_path(&change.name, "variants")
+    } else {
+        String::new()
+    };
+    let is_text = |value: &Value| matches!(value, Value::String(_) | Value::Number(_) | Value::Bool(_));
+    let mut warnings = Vec::new();
+    change.visit(|field| match field.old {
+        _ if warnings.len() > MAX_WARNINGS_PER_KEY || !field.path.starts_with(&scope) => {}
+        // A variable arrives as text, whatever its type here.
+        Some(old) if field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new) => {}
+        Some(old) if !is_compatible(old, field.new) => warnings.push(changed_type(change, field, old)),
+        _ if is_infinite(field.new) => {
+            let cause = format!(
+                "{} is too large for a number, so programs read infinity",
+                change.place(&field.path)
+            );
+            warnings.push(
+                change
+                    .warning(Kind::InfiniteNumber, cause)
+                    .with_hint("write text in double quotes"),
+            );
+        }
+        _ => warnings.extend(misspelt_member(change, field)),
+    });
+    if let Some(last) = warnings.get_mut(MAX_WARNINGS_PER_KEY) {
+        *last = change.warning(
+            Kind::ChangedType,
+            format!("more values in {} change their type", change.name),
+        );
+    }
+    warnings
+}
+
+fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<Warning> {
+    let path = change
+        .write
+        .argument
+        .as_ref()
+        .filter(|it| !change.is_secret && it.starts_with(&field.path))?;
+    let old = members(field.old);
+    let name = (members(Some(field.new)).into_keys())
+        .find(|name| !old.contains_key(name) && join_path(&field.path, name) == *path)?;
+    let hint = format!("did you mean {:?}?", closest(name, old.into_keys())?);
+    Some(
+        change
+            .warning(Kind::MisspeltField, format!("{path} is a new field"))
+            .with_hint(hint),
+    )
+}
+
+fn changed_type(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Warning {
+    let (place, new) = (change.place(&field.path), field.new);
+    if let (Value::Number(_), Value::Number(_)) = (old, new) {
+        let cause = format!("{place} changes from an integer to a float, which a read of an integer refuses");
+        return change.warning(Kind::IntegerToFloat, cause);
+    }
+    let may_quote = !change.is_secret
+        && change.write.argument.as_ref() == Some(&field.path)
+        && ![old, new]
+            .iter()
+            .any(|it| crate::likely_secrets::is_likely(field.name, it));
+    let meant = spelling(old, new).filter(|it| may_quote && it.len() <= MAX_QUOTED_BYTES);
+    let advice = meant.as_deref().unwrap_or(match old {
+        Value::Bool(_) => "true or false",
+        Value::Number(_) if is_integer(old) => "only digits",
+        Value::Number(_) => "it like 1.5, without quotes",
+        Value::Array(_) => "a valid JSON list",
+        Value::Object(_) => "a valid JSON object",
+        Value::String(_) | Value::Null => "it in double quotes",
+    });
+    let cause = format!("{place} changes from {} to {}", type_name(old), type_name(new));
+    change
+        .warning(Kind::ChangedType, cause)
+        .with_hint(format!("to keep the type, write {advice}"))
+}
+
+/// Returns whether a typed read that accepts `old` also accepts `new`.
+fn is_compatible(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        // Null stands for a setting that has no value yet.
+        (Value::Null, _) => true,
+        (Value::Number(_), Value::Number(_)) => is_integer(new) || !is_integer(old),
+        // PHP writes an empty map as a list.
+        (Value::Array(items), Value::Object(_)) | (Value::Object(_), Value::Array(items)) => items.is_empty(),
+        _ => type_name(old) == type_name(new),
+    }
+}
+
+fn is_infinite(value: &Value) -> bool {
+    matches!(value, Value::Number(_)) && value.to_json().parse().is_ok_and(f64::is_infinite)
+}
+
+fn is_integer(number: &Value) -> bool {
+    number.to_json().parse::<i64>().is_ok()
+}
+
+fn type_name(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "a boolean",
+        Value::Number(_) => "a number",
+        Value::String(_) => "a string",
+        Value::Array(_) => "a list",
+        Value::Object(_) => "an object",
+    }
+}
+
+/// Returns the shell argument that gives `new` the type of `old`, if that is evident.
+fn spelling(old: &Value, new: &Value) -> Option<String> {
+    let text = match new {
+        Value::String(text) => text.trim().to_owned(),
+        Value::Array(_) | Value::Object(_) => return None,
+        scalar => scalar.to_json(),
+    };
+    match (old, text.to_lowercase().as_str()) {
+        (Value::String(_), _) => Some(format!("'\"{text}\"'")),
+        (Value::Bool(_), "true" | "yes" | "on" | "1") => Some("true".to_owned()),
+        (Value::Bool(_), "false" | "no" | "off" | "0") => Some("false".to_owned()),
+        // The comma of 1,000 may separate thousands.
+        (Value::Number(_), _) if text.split_once(',').is_none_or(|(_, rest)| rest.len() != 3) => {
+            let number = text.replace(',', ".");
+            is_compatible(old, &Value::of_stored(number.as_bytes()).ok()?).then_some(number)
+        }
+        _ => None,
+    }
+}

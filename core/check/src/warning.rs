@@ -1,0 +1,94 @@
+//! What the check returns.
+
+use std::fmt;
+
+use bytes::Bytes;
+use cfgstore_common::printable;
+use serde::Serialize;
+
+/// What a warning is about. Callers decide by this, and never by the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    /// A typed read that accepts the old value refuses the new one.
+    ChangedType,
+    /// An integer becomes a float, which for a ratio is an ordinary edit.
+    IntegerToFloat,
+    /// A number is too large for a float, as a commit hash such as 12e4567 is.
+    InfiniteNumber,
+    /// A new field is named almost like an existing one.
+    MisspeltField,
+    /// The value is no valid flag.
+    InvalidFlag,
+    /// A flag gains or loses more users than its edit suggests.
+    FlagAudience,
+    /// A valid rule probably does not do what its author expects.
+    FlagRule,
+    /// PHP does not get a variable.
+    RefusedVariable,
+    /// A variable holds a list or an object, and so arrives as several others.
+    SplitVariable,
+    /// A password or a variable of one line ends with a line break.
+    FinalLineBreak,
+    /// What looks like a secret is stored unencrypted.
+    PlaintextSecret,
+    /// Plaintext replaces a sealed value.
+    Unsealed,
+    /// The keyring cannot decrypt the new value.
+    UnreadableSecret,
+    /// There is no keyring to tell whether the new value can be decrypted.
+    UnverifiedSecret,
+    /// A sealed value is deleted as a side effect.
+    DeletedSecret,
+    /// A key no longer expires.
+    DroppedLease,
+    /// A key has the name of a path in another key.
+    HiddenPath,
+    /// A file overwrites an edit that was made in the store.
+    UndoneEdit,
+    /// A change set is going to change the key.
+    Scheduled,
+    /// Any write of the key makes a scheduled change set fail.
+    BreaksSchedule,
+}
+
+/// A likely mistake in a write. Its texts contain no control characters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// What it is about.
+    pub kind: Kind,
+    /// The written key, or the first of several.
+    pub key: Bytes,
+    /// What will happen.
+    pub cause: String,
+    /// What to do instead.
+    pub hint: Option<String>,
+}
+
+impl Warning {
+    pub(crate) fn new(kind: Kind, key: &Bytes, cause: impl AsRef<str>) -> Warning {
+        let (key, cause) = (key.clone(), printable(cause.as_ref()).into_owned());
+        Warning {
+            kind,
+            key,
+            cause,
+            hint: None,
+        }
+    }
+
+    pub(crate) fn with_hint(self, hint: impl AsRef<str>) -> Warning {
+        let hint = Some(printable(hint.as_ref()).into_owned());
+        Warning { hint, ..self }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.cause)?;
+        self.hint.iter().try_for_each(|hint| write!(f, "; {hint}"))
+    }
+}
+
+pub(crate) fn shown(name: &[u8]) -> String {
+    String::from_utf8_lossy(name).into_owned()
+}

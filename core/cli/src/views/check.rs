@@ -1,0 +1,157 @@
+//! How every writing command ends: it checks the write, asks or refuses, writes, and prints the warnings.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use cfgstore_check::{Edit, Facts, Kind, Store, Warning, Write, check};
+use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Txn};
+use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
+
+use crate::clients::keyring_of;
+use crate::question::{confirm_warning, is_typed_at_shell};
+use crate::stderr;
+
+pub struct Check<'a> {
+    pub client: &'a Client,
+    pub writes: Vec<Write>,
+    /// Any warning prevents the write.
+    pub is_strict: bool,
+    /// The warnings that the user of a terminal confirms. A released command must not gain one.
+    pub asks_about: &'a [Kind],
+    /// The server reports the schedules of a change set itself.
+    pub is_change_set: bool,
+    pub edits: HashMap<Bytes, Vec<Edit>>,
+}
+
+impl<'a> Check<'a> {
+    pub fn new(client: &'a Client, writes: Vec<Write>, is_strict: bool) -> Check<'a> {
+        Check {
+            client,
+            writes,
+            is_strict,
+            asks_about: &[],
+            is_change_set: false,
+            edits: HashMap::new(),
+        }
+    }
+
+    /// Checks the writes of a transaction, sealed as the client will seal them.
+    pub fn of_txn(client: &'a Client, txn: &Txn, is_strict: bool) -> Result<Check<'a>, Error> {
+        let writes = txn.values().map(|(key, value, expires)| {
+            let keyring = client.options().keyring.as_ref();
+            let sealed = keyring
+                .zip(value)
+                .map(|(keyring, value)| keyring.seal(key, value));
+            let value = sealed.transpose()?.flatten().map(Bytes::from).or(value.cloned());
+            Ok(Write {
+                expires,
+                ..Write::new(key, value)
+            })
+        });
+        Ok(Check::new(
+            client,
+            writes.collect::<Result<_, Error>>()?,
+            is_strict,
+        ))
+    }
+
+    /// Checks values that the server has, in its history or in a change set. They must not be decrypted.
+    pub fn of_stored<'d>(
+        client: &'a Client,
+        changes: impl IntoIterator<Item = &'d KeyDifference>,
+        is_strict: bool,
+    ) -> Check<'a> {
+        let write = |it: &KeyDifference| Write {
+            is_from_store: true,
+            ..Write::new(&it.key, it.after.clone())
+        };
+        Check::new(client, changes.into_iter().map(write).collect(), is_strict)
+    }
+
+    /// Notes the key or path that the user has named.
+    pub fn named(mut self, argument: &str) -> Check<'a> {
+        self.writes
+            .iter_mut()
+            .for_each(|it| it.argument = Some(argument.to_owned()));
+        self
+    }
+
+    /// Runs `write`, unless the user declines or --strict refuses it.
+    pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+        let warnings = self.warnings(0).await?;
+        let is_refused = self.is_strict && !warnings.is_empty();
+        let has_question =
+            warnings.iter().any(|it| self.asks_about.contains(&it.kind)) && is_typed_at_shell();
+        if !is_refused && !has_question {
+            // They would only distract from the cause of a failure.
+            return write.await.inspect(|_| print(&warnings));
+        }
+        print(&warnings);
+        if is_refused {
+            let cause = "nothing is written, because --strict accepts no warning";
+            return Err(Error::new(ErrorKind::InvalidArgument, cause).into());
+        }
+        confirm_warning("Write it?")?;
+        write.await
+    }
+
+    /// Like [`Check::write`], for a write that must neither wait for a read nor fail with it, such as a script's put or
+    /// a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its own.
+    pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
+        if self.is_strict || !self.asks_about.is_empty() && is_typed_at_shell() {
+            return self.write(write).await;
+        }
+        let revision = write.await?;
+        print(&self.warnings(revision - 1).await.unwrap_or_default());
+        Ok(revision)
+    }
+
+    /// Ends like [`Check::write`], for a dry run or a caller that asks its own question.
+    pub async fn report(&self) -> Result<(), Error> {
+        self.write(async { Ok(()) }).await
+    }
+
+    /// Compares the writes with the keys at a revision, or the present ones for 0. Only an outage is an error.
+    pub async fn warnings(&self, revision: i64) -> Result<Vec<Warning>, Error> {
+        if self.writes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let timelines = async {
+            if self.is_change_set && !self.is_strict {
+                return Ok(None);
+            }
+            let values = Vec::from_iter(self.writes.iter().map(|it| (it.key.clone(), it.value.clone())));
+            unless_refused(self.client.as_stored().timelines(&values).await)
+        };
+        let (mut facts, timelines) = tokio::try_join!(Facts::read(self, &self.writes, revision), timelines)?;
+        (facts.timelines, facts.edits) = (timelines.unwrap_or_default(), self.edits.clone());
+        Ok(check(&self.writes, &facts, keyring_of(self.client).as_deref()))
+    }
+}
+
+impl Store for Check<'_> {
+    type Error = Error;
+
+    async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Error> {
+        unless_refused(self.client.range_as_is(request).await)
+    }
+
+    async fn schemas(&self) -> Result<Option<Vec<String>>, Error> {
+        let schemas = unless_refused(self.client.schemas().await)?;
+        Ok(schemas.map(|all| all.into_iter().map(|it| it.pattern).collect()))
+    }
+}
+
+/// Keeps only the error of an outage. A user may write what it cannot read, and a write explains its own refusal.
+pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => Err(error),
+        read => Ok(read.ok()),
+    }
+}
+
+pub fn print(warnings: &[impl std::fmt::Display]) {
+    for warning in warnings {
+        stderr::above_bars(|| stderr::say(&format!("warning: {warning}")));
+    }
+}

@@ -1,0 +1,46 @@
+import type { ComponentChildren } from "preact";
+import { areRelated, checkWrites, MAX_WRITES, type Warning, type Write } from "../../api/check";
+import type { Bytes } from "../../lib/bytes";
+import { visible } from "../../lib/values";
+import { type Load, useLoad } from "../../state/load";
+import { Loading, Notice } from "../../ui";
+
+export function WarningList({ data = [], error }: Load<Warning[]>) {
+  return (
+    <>
+      {data.map(({ cause, hint }) => (
+        <Notice key={cause} tone="warn">
+          Warning: {visible(hint ? `${cause}; ${hint}` : cause)}
+        </Notice>
+      ))}
+      {!!error && <Notice tone="warn">This change could not be checked for mistakes.</Notice>}
+    </>
+  );
+}
+
+interface WriteWarningsProps {
+  write: Write;
+  /** The values that keys get at the same time. Undefined means a deletion. */
+  together?: Map<Bytes, Bytes | undefined>;
+  isChangeSet?: boolean;
+  /** They wait for the warnings, so that nobody approves what they show without those. */
+  children?: ComponentChildren;
+}
+
+export function WriteWarnings({ write, together, isChangeSet, children }: WriteWarningsProps) {
+  const live = (key: Bytes) => areRelated(key, write.key);
+  const others = [...(together ?? [])].filter(([key]) => key !== write.key && live(key)).slice(0, MAX_WRITES - 1);
+  async function read() {
+    const warnings = await checkWrites([write, ...others.map(([key, value]) => ({ key, value }))], isChangeSet);
+    // A reviewer need not have the keyring.
+    return warnings.filter(({ key, kind }) => key === write.key && !(isChangeSet && kind === "unverified_secret"));
+  }
+  const load = useLoad(read, [write.key, write.value, others.length], { live });
+  if (!load.data && !load.error) return <Loading />;
+  return (
+    <>
+      <WarningList {...load} />
+      {children}
+    </>
+  );
+}
