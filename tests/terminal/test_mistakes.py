@@ -46,6 +46,22 @@ def test_a_script_that_inherits_a_terminal_is_only_warned(store: Store) -> None:
         assert terminal.wait() == 0
 
 
+def test_a_terminal_at_which_nobody_sits_does_not_hold_up_a_command(store: Store) -> None:
+    for key in "typed", "remote", "fed":
+        store.run("put", key, "true")
+    store.run("flag", "init", "flags/f", "--on")
+    typed, fed = (store.terminal("bash", "--norc") for _ in range(2))
+    typed.send("cfgctl --timeout=60 put typed 1; exit\r")
+    typed.wait_for("Write it?")
+    fed.send("cfgctl --timeout=60 put fed 1\nexit $?\n")
+    remote = [store.terminal("cfgctl", "--timeout=60", *it.split()) for it in ("set remote 1", "flag set flags/f --add-user 7")]
+    assert [it.wait() for it in (fed, *remote)] == [0, 0, 0]
+    # The question at the shell is the oldest, and still waits.
+    typed.send("n\r")
+    assert typed.wait() != 0
+    assert [store.run("get", key).strip() for key in ("typed", "remote", "fed")] == ["true", "1", "1"]
+
+
 def test_every_write_warns_of_a_broken_flag(store: Store) -> None:
     key, broken = "/a/flags/f", '{"state":"ON","variants":{"on":true},"defaultVariant":"on"}'
     (store.dir / "f.json").write_text(broken)

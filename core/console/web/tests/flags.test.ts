@@ -355,5 +355,6 @@ test("a proposal that breaks a flag fails a check", async ({ world, prefix, open
   const id = await propose(world, "Typo", { [broken]: PLAIN.replace("ENABLED", "ON"), [valid]: PLAIN, [other]: "1" });
   const checks = field(await open(`/changes?id=${id}`, { user: "author" }), "Checks");
   await sees(checks, broken);
-  assert.equal(await checks.getByText("A flag would be invalid").count(), 1);
+  await sees(checks, "1 key has a warning");
+  await sees(card(checks.page(), broken), "is not a valid flag");
 });

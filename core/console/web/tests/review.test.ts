@@ -61,3 +61,24 @@ test("a key that hides a path is named before it is written", async ({ world, pr
   await write(page, "{}");
   await gone(page.getByText("hides"));
 });
+
+test("the editor warns as cfgctl does, also somebody who saves at once", async ({ world, prefix, open, inspect }) => {
+  const [key, before, after] = [`${prefix}env`, '{"A":"1"}', '{"A":"1","HTTP_TIMEOUT":"30"}'];
+  await world.put(key, before);
+  const page = await open(`/key?key=${key}`, { user: "author" });
+  let release = () => {};
+  const clicked = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  await page.route("**/console/check", (route) => clicked.then(() => route.continue()));
+  await write(page, after);
+  await sees(page, "Unsaved");
+  await button(page, "Save").click({ force: true });
+  release();
+  await sees(page, "Nothing is saved yet");
+  await sees(page, `if cfgstore.env lists ${key}`);
+  assert.equal(await world.get(key), before);
+  await inspect(page, "warning");
+  await save(page);
+  assert.equal(await world.get(key), after);
+});

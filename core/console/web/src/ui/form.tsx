@@ -8,18 +8,21 @@ interface ButtonProps {
   small?: boolean;
   submit?: boolean;
   disabled?: boolean;
+  /** A click takes effect only once a running check has ended. */
+  waiting?: boolean;
   /** The accessible name, if the content does not say enough. */
   label?: string;
   onClick?: () => void;
   children?: ComponentChildren;
 }
 
-export function Button({ kind, icon, small, submit, disabled, label, onClick, children }: ButtonProps) {
+export function Button({ kind, icon, small, submit, disabled, waiting, label, onClick, children }: ButtonProps) {
   return (
     <button
       type={submit ? "submit" : "button"}
       class={`button ${kind ?? ""} ${small ? "small" : ""}`}
       disabled={disabled}
+      aria-disabled={waiting || undefined}
       aria-label={label}
       title={label}
       onClick={() => onClick?.()}

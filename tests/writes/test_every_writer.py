@@ -1,0 +1,208 @@
+"""Takes every warning of core/check through every writer that can cause it."""
+
+import base64
+import dataclasses
+import itertools
+import json
+import re
+import time
+
+import harness
+import pytest
+
+PASSWORD = "hunter2"
+FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
+NUMBERS = itertools.count()
+# These write by a path, copy or merge, and refuse to do that with a secret that they cannot seal again.
+NEED_THE_KEYRING = "edit promote"
+
+
+@dataclasses.dataclass
+class Case:
+    """A value is JSON, a function of the cell, or None for no key. `prepare` runs once the key has its old value."""
+
+    kind: str
+    text: str
+    before: object
+    after: object
+    name: str = "k"
+    prepare: object = None
+    keyring: str = ""
+    only: str = ""
+    without: str = ""
+
+
+def sealed(keyring):
+    def value(cell):
+        cell.ctl(f"--keyring={keyring}", "put", cell.key, PASSWORD)
+        return cell.ctl("get", cell.key)
+
+    return value
+
+
+def flag(*options):
+    def value(cell):
+        key = f"/templates/flags/{next(NUMBERS)}"
+        cell.ctl("flag", "init", key, *options)
+        return cell.ctl("get", key)
+
+    return value
+
+
+def schedule(*options):
+    def prepare(cell):
+        number = cell.ctl("flag", "disable", cell.key, "--propose", "--comment=later").split()[-1]
+        tomorrow = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 86400))
+        cell.ctl("change", "schedule", number, f"--at={tomorrow}", *options)
+        cell.numbers.append(number)
+
+    return prepare
+
+
+def noted(**metadata):
+    return FLAG | {"metadata": metadata}
+
+
+CASES = [
+    Case("changed_type", "from a boolean to a string", FLAG, FLAG | {"variants": {"on": "a", "off": "b"}}, "flags/f"),
+    Case("integer_to_float", "from an integer to a float", {"a": 1}, {"a": 1.5}),
+    # Files refuse such a number, and `set` stores it as text.
+    Case("infinite_number", "infinity", None, lambda _: "12e4567", without="set edit apply"),
+    Case("misspelt_field", 'did you mean "port"', {"port": 1}, 2, only="field"),
+    Case("invalid_flag", "not a valid flag", FLAG, FLAG | {"state": "ON"}, "flags/f", without="flag import"),
+    Case("flag_audience", "takes the flag from everybody else", flag("--on"), flag("--add-user=7"), "flags/f"),
+    Case("flag_rule", "buckets", FLAG, FLAG | {"targeting": {"fractional": [{"var": "id"}, ["on", 1]]}}, "flags/f"),
+    Case("refused_variable", "HTTP_TIMEOUT", {"A": "1"}, {"A": "1", "HTTP_TIMEOUT": "30"}, "env"),
+    Case("split_variable", "env.ACCOUNT", {"A": "1"}, {"A": "1", "ACCOUNT": {"type": "robot"}}, "env"),
+    Case("final_line_break", "final newline", {"A": "1"}, {"A": "2\n"}, "env"),
+    Case("plaintext_secret", "plaintext.*k.password", {"a": 1}, {"a": 1, "password": PASSWORD}),
+    Case("unsealed", "with plaintext", sealed("keys"), {"a": 1}, without=NEED_THE_KEYRING),
+    # A copy is sealed again for its target.
+    Case("unreadable_secret", "cannot decrypt", {"a": 1}, sealed("keys"), keyring="other", without="cp mv promote"),
+    Case("unverified_secret", "was dropped", {"a": 1}, sealed("keys"), without="cp mv promote show publish"),
+    # Whoever names a key in order to delete it needs no warning.
+    Case("deleted_secret", "deletes the secret", sealed("keys"), None, only="apply rollback revert show console"),
+    # The others keep the lease, or leave such a key alone.
+    Case("dropped_lease", "lease permanent", FLAG, noted(a=1), "flags/f", without="set edit flag promote",
+         prepare=lambda it: it.ctl("put", it.key, json.dumps(FLAG), "--ttl=1h")),
+    Case("hidden_path", "also has a value at f", FLAG, noted(a=1), "flags/a.f",
+         prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}')),
+    Case("undone_edit", r"k.a, which .* changed in revision", {"a": 1}, {"a": 2}, only="apply"),
+    Case("scheduled", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--merge")),
+    Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule()),
+]
+PROPOSERS = {
+    "put": "put {key} @{file}",
+    "set": "set {key} @{file}",
+    "field": "set {key}.prot @{file}",
+    "edit": "edit {key}",
+    "cp": "cp --force {source}{name} {key}",
+    "mv": "mv --force {source}{name} {key}",
+    "apply": "apply -f {folder} --prefix {prefix}{prune}",
+    "rollback": "rollback {key} --to {revision}",
+    "flag": "flag set {key} --file {file}",
+    "import": "flag import {folder}.json {prefix}",
+    "revert": "change revert {published}",
+}
+OTHERS = {
+    "promote": "promote {source} {prefix} --comment=x",
+    "show": "change show {proposed}",
+    "publish": "change publish {proposed}",
+}
+
+
+class Cell:
+    """A key of its own that had the new value before it got the old one, so that every writer can make the change."""
+
+    def __init__(self, world, host, case):
+        self.world, self.host, self.case, self.numbers = world, host, case, []
+        number = next(NUMBERS)
+        self.name, self.prefix, self.source = case.name, f"/cells/{number}/", f"/sources/{number}/"
+        self.key, self.folder = self.prefix + self.name, world.dir / str(number)
+        self.before, self.after = (it(self) if callable(it) else it and json.dumps(it) for it in (case.before, case.after))
+        self.file, self.prune = self.folder / f"{self.name}.json", "" if self.after else " --prune --yes"
+        self.file.parent.mkdir(parents=True)
+        if self.after:
+            self.file.write_text(self.after)
+            self.folder.with_suffix(".json").write_text(f'{{"flags":{{"{self.file.stem}":{self.after}}}}}')
+            self.write(self.source + self.name, self.after)
+        self.revision = self.write(self.key, self.after)
+        self.published = self.write(self.key, self.before, "--propose", "--comment=x")
+        self.ctl("change", "publish", self.published)
+        if case.prepare:
+            case.prepare(self)
+
+    def ctl(self, *arguments):
+        return self.host.ctl(*arguments, cwd=self.world.dir).strip()
+
+    def write(self, key, value, *options):
+        return self.ctl(*(["put", key, value] if value else ["del", key]), *options).split()[-1]
+
+    def run(self, command):
+        if "{proposed}" in command:
+            self.proposed = self.write(self.key, self.after, "--propose", "--comment=x")
+        env = self.host.env(EDITOR=f"cp {self.file}", CFGSTORE_KEYRING=self.case.keyring, TMPDIR=self.world.dir)
+        words = command.format(**vars(self)).split()
+        return harness.run(harness.BUILD / "cfgctl", "--timeout=60", *words, env=env, cwd=self.world.dir, check=False)
+
+    def has_warning(self, text):
+        return re.search(self.case.text.replace("{number}", "".join(self.numbers)), text)
+
+
+def applies(case, writer):
+    if case.only:
+        return writer in case.only.split()
+    is_for_flags = writer in ("flag", "import")
+    return writer not in ["field", *case.without.split()] and (case.name.startswith("flags/") or not is_for_flags)
+
+
+@pytest.fixture
+def host(world):
+    host = world.store()
+    host.ctl("--keyring=keys", "keys", "new", "--id=gone", "--pattern=/cells/*", cwd=world.dir)
+    host.ctl("--keyring=other", "keys", "new", "--id=present", cwd=world.dir)
+    return host
+
+
+def test_the_table_has_every_kind():
+    variants = re.findall(r"^    (\w+),$", (harness.ROOT / "core/check/src/warning.rs").read_text(), re.MULTILINE)
+    assert {it.lower() for it in variants} == {case.kind.replace("_", "") for case in CASES}
+
+
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.kind)
+def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case):
+    wrong = []
+    for writer, command in (PROPOSERS | OTHERS).items():
+        if not applies(case, writer):
+            continue
+        cell = Cell(world, host, case)
+        modes = {} if writer in ("show", "publish") else {" --strict": 2}
+        # A change set cannot hold a key with a lease.
+        if case.kind == "dropped_lease" and writer in ("revert", "show", "publish"):
+            continue
+        if writer in PROPOSERS and case.kind != "dropped_lease":
+            modes[" --propose --comment=x"] = 0
+        for mode, code in (modes | {"": 0}).items():
+            done = cell.run(command + mode)
+            said = done.stdout + done.stderr
+            if done.returncode != code or not cell.has_warning(said if writer == "show" or cell.numbers else done.stderr):
+                wrong.append(f"{writer}{mode}: {done.returncode} {said}")
+            assert writer == "show" or PASSWORD not in said, (writer, mode)
+            if code:
+                assert host.try_ctl("get", cell.key).stdout.strip() == (cell.before or ""), writer
+    assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("keyring", ["", "other"])
+def test_the_console_warns(world, host, keyring):
+    env = host.env(CFGSTORE_KEYRING=keyring and world.dir / keyring)
+    ui = world.spawn(harness.BUILD / "cfgctl", "ui", "--port=0", "--no-open", "--timeout=60", env=env)
+    url, code = harness.eventually(lambda: re.search(r"(http\S+)#code=(\S+)\n", ui.log())).groups()
+    assert harness.request("POST", f"{url}console/check", {"writes": []}).status == 401
+    headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
+    for case in (it for it in CASES if applies(it, "console") and it.keyring == keyring):
+        cell = Cell(world, host, case)
+        key, value = (it and base64.b64encode(it.encode()).decode() for it in (cell.key, cell.after))
+        found = harness.request("POST", f"{url}console/check", {"writes": [{"key": key, "value": value}]}, headers)
+        assert any(it["kind"] == case.kind and cell.has_warning(it["cause"]) for it in found.json()), (case, found.json())
+    assert harness.request("POST", f"{url}console/check", {"writes": [{"key": key}] * 17}, headers).status == 400

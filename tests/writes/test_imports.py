@@ -1,0 +1,85 @@
+"""Files and variables that meet what the store holds already."""
+
+import json
+import shutil
+
+import pytest
+
+APPLY = "apply -f new --prefix /app/prod/"
+
+
+@pytest.fixture
+def ctl(world):
+    host = world.store()
+    (world.dir / "new").mkdir()
+
+    def run(command, code=0, **options):
+        done = host.try_ctl(*command.split(), cwd=world.dir, **options)
+        assert done.returncode == code, done.stderr
+        return done
+
+    run("--keyring=keys keys new --pattern /app/prod/vault/*")
+    return run
+
+
+def test_a_base_keeps_edits_and_stops_at_a_conflict(world, ctl):
+    new = world.dir / "new"
+    (new / ".env").write_text("NAME=Shop\nLEVEL=info\nOLD=1\n")
+    for name in "removed", "deleted":
+        (new / f"{name}.json").write_text("1")
+    ctl(APPLY)
+    shutil.copytree(new, world.dir / "old")
+    for edit in "set /app/prod/env.LEVEL error", "flag init /app/prod/flags/f", "del /app/prod/deleted":
+        ctl(edit)
+    ctl("--keyring=keys put /app/prod/vault/db 1")
+    (new / "removed.json").unlink()
+    (new / ".env").write_text("NAME=Store\nLEVEL=info\n")
+
+    said = ctl(f"{APPLY} --prune --dry-run", 1).stderr
+    assert all(it in said for it in ("env.LEVEL", "flags/f", "secret /app/prod/vault/db", "back /app/prod/deleted"))
+    assert "NAME" not in said and "OLD" not in said
+    ctl(f"{APPLY} --prune --base old")
+    assert json.loads(ctl("get /app/prod/env").stdout) == {"NAME": "Store", "LEVEL": "error"}
+    left = ctl("get --prefix --keys-only /app/").stdout.replace("/app/prod/", "").split()
+    assert left == ["env", "flags/f", "vault/db"]
+    assert "nothing differs" in ctl(f"{APPLY} --prune --base old").stdout
+
+    (new / ".env").write_text("NAME=Store\nLEVEL=debug\nADDED=1\n")
+    ctl("put /app/prod/removed 2")
+    assert "/app/prod/env.LEVEL, /app/prod/removed" in ctl(f"{APPLY} --prune --base old", 3).stderr
+    assert "ADDED" not in ctl("get /app/prod/env").stdout
+
+
+def test_an_uncovered_environment_is_reported_until_it_has_a_pattern(world, ctl):
+    (world.dir / "new/.env").write_text("ANYTHING=hunter2\n")
+    done = ctl("--keyring=keys apply -f new --prefix /app/staging/vault/")
+    assert "add-pattern" in done.stderr and "hunter2" not in done.stdout + done.stderr
+    assert ctl("--keyring=keys apply -f new --prefix /app/staging/").stderr == ""
+    ctl("--keyring=keys keys add-pattern /app/staging/vault/*")
+    ctl("--keyring=keys keys reseal")
+    assert "$sealed" in ctl("get /app/staging/vault/env").stdout
+
+
+def test_an_import_names_the_files_that_it_overrides(world, ctl):
+    files = {"": "APP_ENV=dev\nSAME=1", ".local": "APP_ENV=prod\nSAME=1", ".example": "APP_ENV=", ".secret": "B=1",
+             ".local.php": "<?php return array ('APP_ENV' => 'prod');"}
+    for suffix, text in files.items():
+        (world.dir / f"new/.env{suffix}").write_text(text)
+    for command in APPLY, "apply -f new/.env --prefix /a/", "put /b/env @new/.env --format env":
+        assert "those of .env.local (APP_ENV), .env.local.php (APP_ENV);" in ctl(command).stderr
+    assert ctl("apply -f new/.env.local --prefix /c/").stderr == ""
+
+
+def test_a_variable_is_stored_as_the_text_that_was_meant(ctl):
+    ctl('put /app/env {"A":"x"}')
+    for argument, stored in ("30", 30), ("12e4567", "12e4567"), ('--text {"a":1}', '{"a":1}'), ("true", True):
+        assert ctl(f"set /app/env.A {argument}").stderr == ""
+        assert json.loads(ctl("get /app/env.A").stdout) == stored
+
+
+def test_many_keys_get_a_bounded_number_of_warnings(world, ctl):
+    for value in "1", "true":
+        for number in range(60):
+            (world.dir / f"new/{number}.json").write_text(value)
+        said = ctl(APPLY).stderr
+    assert said.count("to a boolean") == 50 and "and 10 more" in said
