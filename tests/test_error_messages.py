@@ -2,6 +2,8 @@
 
 import json
 
+from harness import World
+
 DEFAULT = "put it, or give get() a default"
 DATABASE = '{"host": "db1", "pool": {"max.size": 5}}'
 
@@ -26,6 +28,34 @@ def test_an_error_begins_with_its_cause(world):
 
     future = store.try_ctl("get", "/a; use b", "--rev=99").stderr
     assert future == 'cfgctl: required revision is a future revision (range of "/a; use b")\n'
+
+
+def test_a_users_text_is_never_taken_for_a_hint(world: World) -> None:
+    agent = world.agent(world.cluster(1))
+    texts = "Wrong prices. Store credit is applied twice", "a b; use c: try again", "an open ( bracket"
+    for number, text in enumerate(texts, 1):
+
+        def expect(command: list[str], *hints: str, text: str = text) -> None:
+            cause, *rest = agent.try_ctl(*command).stderr.splitlines()
+            assert text in cause and len(rest) == len(hints), (cause, rest)
+            assert all(line.startswith(f"cfgctl: hint: {hint}") for line, hint in zip(rest, hints, strict=True)), rest
+
+        key, change = f"/{text}/price", str(number)
+        expect(["put", key, f"@/{text}"])
+        expect(["apply", "--prefix=/a/", "-f", f"/{text}.json"])
+        expect(["snapshot", "status", f"/{text}"])
+        expect(["keys", "rotate", "--keyring", f"/{text}"])
+        expect(["ls", text])
+        expect(["protect", "remove", key])
+        agent.ctl("schema", "bind", key, "-", stdin='{"type": "integer"}')
+        expect(["put", key, "true"], "nothing was written")
+        agent.ctl("put", key, "6", "--propose", "--comment", text)
+        agent.ctl("release", "start", change, "--manual")
+        expect(["put", key, "7"], "wait for its end", "`cfgctl release status")
+        agent.ctl("release", "withdraw", change, "--reason", text)
+        expect(["release", "status", change, "--follow"])
+        agent.ctl("protect", "set", f"/{text}/", "--approvals=0")
+        expect(["put", key, "7"], "propose the change instead", "to propose")
 
 
 def test_cfgctl_suggests_a_name(world):

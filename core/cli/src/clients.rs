@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
-use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection};
+use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -93,11 +93,15 @@ pub fn connect_as_stored(connection: &Connection) -> Result<Client, Failure> {
 pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     let options = options(connection, false)?;
     if matches!(options.address, Address::Embedded | Address::Agent(_)) && has_never_run(&options) {
-        return Err(Failure::unreachable(format!(
-            "no server has run in {} yet, and this command does not start one; start cfgstored, read or write \
-             a key, or name another store with --data-dir or --endpoints",
-            options.host_paths().data_dir().display()
-        )));
+        return Err(Failure::unreachable(
+            cause!(
+                "no server has run in {} yet, and this command does not start one",
+                options.host_paths().data_dir().display()
+            )
+            .hint(
+                "start cfgstored, read or write a key, or name another store with --data-dir or --endpoints",
+            ),
+        ));
     }
     Ok(Client::new(options)?)
 }

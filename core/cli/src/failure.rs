@@ -227,8 +227,8 @@ impl From<KeyringError> for Failure {
 impl From<cfgstore_promotion::Error> for Failure {
     fn from(error: cfgstore_promotion::Error) -> Failure {
         match error {
-            cfgstore_promotion::Error::Invalid(message) => Failure::invalid(message),
-            other => Error::new(ErrorKind::Sealed, other.to_string()).into(),
+            cfgstore_promotion::Error::Invalid(message) => Failure::invalid(Message::new(message)),
+            other => Error::new(ErrorKind::Sealed, cause!("{other}")).into(),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
 use cfgstore_common::text::{self, Encoding};
 use cfgstore_documents::{Format, ParseError, Value};
@@ -51,11 +52,11 @@ impl Input {
         };
         let bytes = read_file(path, MAX_INPUT_BYTES).map_err(|error| {
             let hint = if name.starts_with('@') {
-                "; write the file's name without @"
+                "write the file's name without @"
             } else {
                 ""
             };
-            Failure::invalid(format!("cannot read {name}: {error}{hint}"))
+            Failure::invalid(cause!("cannot read {name}: {error}").hint(hint))
         })?;
         Ok(Input {
             bytes,
@@ -166,7 +167,7 @@ impl Input {
 
     /// Returns a failure that names the file.
     pub fn invalid(&self, why: &str) -> Failure {
-        Failure::invalid(self.about(why))
+        Failure::invalid(Message::naming(&self.about(""), &self.about(why)))
     }
 
     fn about(&self, text: &str) -> String {

@@ -29,7 +29,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cfgstore_client::services::{Health, Instance, Query, Registration, ServiceChange, key_of, prefix_of};
-use cfgstore_client::{Client, Error, ErrorKind};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use cfgstore_common::printable;
 use futures_util::future::join_all;
 use tokio::sync::watch;
@@ -280,11 +280,12 @@ impl Discovery {
             datacenter.is_empty() || catalogue.name().eq_ignore_ascii_case(datacenter)
         };
         self.catalogues().find(is_meant).ok_or_else(|| {
-            Status::not_found(format!(
+            cause!(
                 "there is no data centre \"{}\"; the agent knows {}, and --other-datacenter adds one",
                 printable(&shortened(datacenter)),
                 self.datacenters().join(", ")
-            ))
+            )
+            .into_status(Code::NotFound)
         })
     }
 
@@ -293,9 +294,9 @@ impl Discovery {
         let (first, readable) = (self.catalogue(&query.datacenter)?, caller.readable().await?);
         let prefix = prefix_of(&query.name);
         if readable.is_some_and(|readable| !readable.contains_prefix(prefix.as_bytes())) {
-            return Err(Status::permission_denied(format!(
-                "a look-up needs the permission to read {prefix}"
-            )));
+            return Err(
+                cause!("a look-up needs the permission to read {prefix}").into_status(Code::PermissionDenied)
+            );
         }
         let rest = self
             .catalogues()
@@ -341,9 +342,10 @@ impl Discovery {
 
 async fn check_writable(caller: &dyn Caller, key: &str) -> Result<(), Status> {
     match caller.writable().await? {
-        Some(keys) if !keys.contains(key.as_bytes()) => Err(Status::permission_denied(format!(
+        Some(keys) if !keys.contains(key.as_bytes()) => Err(cause!(
             "changing this instance needs the permission to write {key}"
-        ))),
+        )
+        .into_status(Code::PermissionDenied)),
         _ => Ok(()),
     }
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_client::services::{Check, Health, Instance, Registration};
 use cfgstore_common::{IgnorePoison, printable};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::Settings;
 use crate::entry::{Entry, Record, address_of};
@@ -154,10 +155,12 @@ impl Registry {
     pub fn check_not_of_file(&self, id: &str) -> Result<(), Status> {
         match self.read(id, |entry| entry.record.file.clone()).flatten() {
             None => Ok(()),
-            Some(file) => Err(Status::failed_precondition(format!(
-                "instance \"{id}\" is defined by the agent's file {}; change or remove that file",
+            Some(file) => Err(cause!(
+                "instance \"{id}\" is defined by the agent's file {}",
                 printable(&file)
-            ))),
+            )
+            .hint("change or remove that file")
+            .into_status(Code::FailedPrecondition)),
         }
     }
 
@@ -176,10 +179,11 @@ impl Registry {
             .find(|other| new.checks.iter().any(|check| check.id == other.id))
         {
             None => Ok(()),
-            Some(taken) => Err(Status::invalid_argument(format!(
-                "another instance of this host has a check \"{}\"; choose another id",
-                taken.id
-            ))),
+            Some(taken) => Err(
+                cause!("another instance of this host has a check \"{}\"", taken.id)
+                    .hint("choose another id")
+                    .into_status(Code::InvalidArgument),
+            ),
         }
     }
 
@@ -187,7 +191,11 @@ impl Registry {
         let address = address_of(registration, &self.settings);
         let prepare = |check: &Check| {
             let probe = self.prober.prepare(check, address, registration.port);
-            probe.map_err(|reason| Status::invalid_argument(format!("check \"{}\": {reason}", check.id)))
+            probe.map_err(|reason| {
+                cause!("check \"{}\"", check.id)
+                    .because(reason)
+                    .into_status(Code::InvalidArgument)
+            })
         };
         registration.checks.iter().map(prepare).collect()
     }
@@ -251,9 +259,9 @@ impl Registry {
         self.expect(id, expected)?;
         let is_meant = |own: &Check| own.ttl.is_some() && (check.is_empty() || own.id == check);
         match self.report(id, is_meant, status, note) {
-            0 => Err(Status::failed_precondition(format!(
-                "instance \"{id}\" has no such TTL check; register it with one"
-            ))),
+            0 => Err(cause!("instance \"{id}\" has no such TTL check")
+                .hint("register it with one")
+                .into_status(Code::FailedPrecondition)),
             _ => Ok(()),
         }
     }
@@ -364,9 +372,9 @@ async fn repeat(registry: Weak<Registry>, id: String, check: String, probe: Prob
 
 pub(crate) fn unknown(id: &str) -> Status {
     let id = String::from_iter(printable(id).chars().take(128));
-    Status::not_found(format!(
-        "this host has no instance with the id \"{id}\"; `cfgctl service local` lists the ids"
-    ))
+    cause!("this host has no instance with the id \"{id}\"")
+        .hint("`cfgctl service local` lists the ids")
+        .into_status(Code::NotFound)
 }
 
 fn not_saved(error: std::io::Error) -> Status {

@@ -116,9 +116,9 @@ pub(crate) fn contention(reason: impl std::fmt::Display) -> Status {
     ErrorCode::Contention.attach(cfgstore_error(Code::Aborted, &reason))
 }
 
-pub(crate) fn changed_since(revision: i64, details: &str) -> Status {
-    let text = format!("cfgstore: changed since revision {revision}: {details}");
-    ErrorCode::KeyChanged.attach(Status::failed_precondition(text))
+pub(crate) fn changed_since(revision: i64, details: Message) -> Status {
+    let message = cause!("changed since revision {revision}").because(details);
+    ErrorCode::KeyChanged.attach(refusal(Code::FailedPrecondition, message))
 }
 
 /// Converts the error of a proposal that was not committed or whose outcome is unknown.

@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use cfgstore_backup::{Backup, Overview, STAGED, default_dir, list, unpack};
-use cfgstore_client::{Address, host::HostPaths, trust};
+use cfgstore_client::{Address, cause, host::HostPaths, trust};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_replica::MemberConfig;
 use serde_json::json;
@@ -46,7 +46,7 @@ pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Outp
 }
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::invalid(format!("cannot use {}: {error}", path.display()))
+    move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
 }
 
 /// Returns no server if none runs. Root becomes the store's user, whose files and links it must not touch as root.
@@ -107,7 +107,7 @@ fn newest(present: &Overview) -> Result<PathBuf, Failure> {
             "name the backup to restore: {earlier:?} is from before this store started empty, and {own:?} from after"
         )));
     }
-    file.ok_or_else(|| Failure::invalid(format!("{} has no backups; name a file", dir.display())))
+    file.ok_or_else(|| Failure::invalid(cause!("{} has no backups", dir.display()).hint("name a file")))
 }
 
 async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
@@ -145,7 +145,7 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     if !wish.yes && present.revision != 1 {
         let effect = format!("this replaces all keys of this host with {backup}");
         if !question::is_interactive() {
-            return Err(Failure::invalid(format!("{effect}; add --yes to confirm")));
+            return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
         }
         output.warn(&format!("warning: {effect}"));
         question::confirm("Write it?")?;

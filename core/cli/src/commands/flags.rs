@@ -6,7 +6,7 @@ mod file;
 use std::fmt::Display;
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, KeyValue, Range};
+use cfgstore_client::{Client, KeyValue, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, Reason, parse_context, summary};
 use serde_json::{Value, json};
@@ -86,16 +86,17 @@ fn name_of(key: &str) -> Result<&str, Failure> {
     let name = name.filter(|name| !name.is_empty() && starts.next().is_none());
     name.ok_or_else(|| {
         let key = printable(key);
-        Failure::invalid(format!(
-            "{key} is not the key of a flag; write PREFIX/flags/NAME with one flags/, such as /shop/flags/checkout"
-        ))
+        Failure::invalid(
+            cause!("{key} is not the key of a flag")
+                .hint("write PREFIX/flags/NAME with one flags/, such as /shop/flags/checkout"),
+        )
     })
 }
 
 /// Reads `NAME=VALUE`. A value that is not JSON is a text.
 fn assignment<'a>(text: &'a str, example: &str) -> Result<(&'a str, Value), Failure> {
     let wrong = || {
-        Failure::invalid(format!(
+        Failure::invalid(cause!(
             "'{}' is not NAME=VALUE, such as {example}",
             printable(text)
         ))
@@ -137,7 +138,11 @@ fn problem(invalid: &Invalid, is_secret: bool) -> String {
 }
 
 fn refusal(key: &str, invalid: &Invalid, is_secret: bool) -> Failure {
-    Failure::invalid(printable(&format!("{key}: {}", problem(invalid, is_secret))).into_owned())
+    Failure::invalid(cause!(
+        "{}: {}",
+        printable(key),
+        printable(&problem(invalid, is_secret))
+    ))
 }
 
 async fn existing(client: &Client, key: &str) -> Result<KeyValue, Failure> {

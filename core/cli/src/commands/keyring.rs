@@ -4,6 +4,7 @@ mod file;
 mod proposals;
 mod values;
 
+use cfgstore_client::cause;
 use cfgstore_client::seal::{Keyring, Pattern, Source};
 use serde_json::json;
 
@@ -173,21 +174,22 @@ async fn drop_key(
     // In this order, a value that is published meanwhile is found in one of the two places.
     let pending = proposals::pending(&client, prefix).await?;
     if let Some(found) = pending.iter().find(|it| it.sealed_with.as_deref() == Some(id)) {
-        return Err(Failure::new(&format!(
-            "cannot remove key {id}: it seals the value that change set {} proposes for {}; {}, and run \
-             `cfgctl keys reseal`",
-            found.change_set,
-            to_line(&found.key),
-            found.remedy
-        )));
+        return Err(Failure::internal(
+            cause!(
+                "cannot remove key {id}: it seals the value that change set {} proposes for {}",
+                found.change_set,
+                to_line(&found.key)
+            )
+            .hint(format!("{}, and run `cfgctl keys reseal`", found.remedy)),
+        ));
     }
     let count = values::count(&client, prefix, &file.keyring).await?;
     if let Some(values) = count.sealed.get(id) {
         let example = count.example.get(id).map_or("", String::as_str);
-        return Err(Failure::new(&format!(
-            "cannot remove key {id}: {values} values are sealed with it, {example} among them; run `cfgctl \
-             keys reseal` first"
-        )));
+        return Err(Failure::internal(
+            cause!("cannot remove key {id}: {values} values are sealed with it, {example} among them")
+                .hint("run `cfgctl keys reseal` first"),
+        ));
     }
     file.save()?;
     let text = format!(
@@ -249,7 +251,8 @@ async fn list(
 }
 
 fn check_change(source: &Source, change: Result<(), String>) -> Result<(), Failure> {
-    change.map_err(|problem| Failure::invalid(format!("the keyring {source} was not changed: {problem}")))
+    change
+        .map_err(|problem| Failure::invalid(cause!("the keyring {source} was not changed").because(problem)))
 }
 
 /// Returns today's date, with a numeric suffix if that id is in use.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Address, Client};
+use cfgstore_client::{Address, Client, cause};
 use cfgstore_mirror::{ReadError, Reader, Snapshot};
 use serde_json::json;
 
@@ -33,7 +33,7 @@ async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Resu
     let (revision, keys) = (copy.revision(), copy.len());
     // Blocking is fine here, because no other task needs to run.
     copy.save_with(&target, cfgstore_os::StagedFile::new)
-        .map_err(|error| Failure::new(&error.to_string()))?;
+        .map_err(|error| Failure::internal(cause!("{error}")))?;
     output.print(
         format!("saved revision {revision}, {keys} keys, to {}", file.display()),
         json!({ "file": file.display().to_string(), "revision": revision, "keys": keys }),
@@ -44,12 +44,10 @@ async fn save(connection: &Connection, file: &Path, output: &mut Output) -> Resu
 fn check_replaceable(file: &Path) -> Result<(), Failure> {
     let has_content = std::fs::metadata(file).is_ok_and(|found| found.len() > 0);
     match Snapshot::open_file(file) {
-        Err(ReadError::Foreign { .. } | ReadError::Truncated { .. }) if has_content => {
-            Err(Failure::invalid(format!(
-                "{} is not a seed file and was not changed; choose another name, or remove it",
-                file.display()
-            )))
-        }
+        Err(ReadError::Foreign { .. } | ReadError::Truncated { .. }) if has_content => Err(Failure::invalid(
+            cause!("{} is not a seed file and was not changed", file.display())
+                .hint("choose another name, or remove it"),
+        )),
         _ => Ok(()),
     }
 }
@@ -71,7 +69,7 @@ async fn newest(connection: &Connection) -> Result<Arc<Snapshot>, Failure> {
             Err(ReadError::NotFound { .. } | ReadError::NotPublished { .. }) => {
                 "it has not been published yet".to_owned()
             }
-            Err(error) => return Err(Failure::new(&error.to_string())),
+            Err(error) => return Err(Failure::internal(cause!("{error}"))),
         };
         if Instant::now() >= deadline {
             let detail = match &agent.last_error[..] {

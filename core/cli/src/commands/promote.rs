@@ -5,7 +5,7 @@ mod sides;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range, Txn};
+use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range, Txn, cause};
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_promotion::{Budget, Plan, Reason, Request};
 use cfgstore_releases::Candidate;
@@ -120,11 +120,12 @@ async fn refuse_frozen(target: &Side, plan: &Plan) -> Result<(), Failure> {
     for key in plan.changed() {
         let at = candidates.binary_search_by_key(&&key.key[..], |kv| &kv.key[CANARY_PREFIX.len()..]);
         if let Some(candidate) = at.ok().and_then(|at| Candidate::decode(&candidates[at].value)) {
-            let message = format!(
-                "nothing is proposed: key {} is frozen while release {} runs; wait for its end, or withdraw it",
+            let message = cause!(
+                "nothing is proposed: key {} is frozen while release {} runs",
                 to_line(&key.key),
                 candidate.release
-            );
+            )
+            .hint("wait for its end, or withdraw it");
             let code = Some(ErrorCode::KeyFrozen(candidate.release));
             return Err(Error::new(ErrorKind::Protected, message).with_code(code).into());
         }

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
-use cfgstore_client::Client;
+use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_os::StagedFile;
 use cfgstore_replica::{Bootstrap, MemberConfig, initial_cluster};
@@ -45,16 +45,15 @@ pub async fn run(
 }
 
 fn io_failure<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> Failure + 'a {
-    move |error| Failure::new(&format!("cannot {action} {}: {error}", path.display()))
+    move |error| Failure::internal(cause!("cannot {action} {}: {error}", path.display()))
 }
 
 /// Downloads to a temporary file, which gets its final name only after it is synced and verified.
 async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failure> {
     let exists = || {
-        Failure::invalid(format!(
-            "{} exists already; choose another name, or remove it",
-            path.display()
-        ))
+        Failure::invalid(
+            cause!("{} exists already", path.display()).hint("choose another name, or remove it"),
+        )
     };
     if fs::symlink_metadata(path).is_ok() {
         return Err(exists());

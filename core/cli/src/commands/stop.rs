@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::host::{self, HostPaths};
-use cfgstore_client::{Address, Client, Error, ErrorKind, Options};
+use cfgstore_client::{Address, Client, Error, ErrorKind, Options, cause};
 use serde_json::json;
 
 use crate::arguments::{Connection, Stop};
@@ -108,11 +108,13 @@ async fn stop_in(
     let began = Instant::now();
     while server.is_running() {
         if began.elapsed() >= limit {
-            return Err(Failure::unreachable(format!(
-                "process {} in {name} has not exited {limit:?} after SIGTERM; see its log, or end it with SIGKILL, \
-                 which loses no acknowledged write",
-                server.id
-            )));
+            return Err(Failure::unreachable(
+                cause!(
+                    "process {} in {name} has not exited {limit:?} after SIGTERM",
+                    server.id
+                )
+                .hint("see its log, or end it with SIGKILL, which loses no acknowledged write"),
+            ));
         }
         tokio::time::sleep(POLL).await;
     }
@@ -144,30 +146,35 @@ async fn find_server(dir: &Path) -> Result<Option<Process>, Failure> {
         tokio::time::sleep(POLL).await;
     }
     Err(match holder {
-        Some(Process { id, name, .. }) => Failure::invalid(format!(
-            "{} is locked by process {id}, which is {name:?} and not cfgstored; if that program embeds the store, \
-             stop the program itself",
-            dir.display()
-        )),
+        Some(Process { id, name, .. }) => Failure::invalid(
+            cause!(
+                "{} is locked by process {id}, which is {name:?} and not cfgstored",
+                dir.display()
+            )
+            .hint("if that program embeds the store, stop the program itself"),
+        ),
         None => in_another_container(dir),
     })
 }
 
 fn in_another_container(dir: &Path) -> Failure {
-    Failure::unreachable(format!(
-        "the process that has locked {} cannot be identified from here; if it runs in another container, stop it there",
-        dir.display()
-    ))
+    Failure::unreachable(
+        cause!(
+            "the process that has locked {} cannot be identified from here",
+            dir.display()
+        )
+        .hint("if it runs in another container, stop it there"),
+    )
 }
 
 fn failed(dir: &Path, error: &io::Error) -> Failure {
-    let message = format!("cannot stop the server in {}: {error}", dir.display());
+    let message = cause!("cannot stop the server in {}: {error}", dir.display());
     match error.kind() {
         io::ErrorKind::PermissionDenied => Error::new(
             ErrorKind::Denied,
-            format!("{message}; run this command as its user or as root"),
+            message.hint("run this command as its user or as root"),
         )
         .into(),
-        _ => Failure::new(&message),
+        _ => Failure::internal(message),
     }
 }

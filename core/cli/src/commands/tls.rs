@@ -5,6 +5,7 @@ pub mod cluster;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::cause;
 use cfgstore_tls::{Authority, IssueError, Issued, KeyFiles, Subject};
 use serde_json::json;
 
@@ -122,10 +123,9 @@ impl Directory {
             return Err(Failure::invalid(format!("the name {name:?} is given twice")));
         }
         if let Some(path) = existing(&files).filter(|_| !arguments.renew) {
-            return Err(Failure::invalid(format!(
-                "{} already exists: add --renew to replace it",
-                path.display()
-            )));
+            return Err(Failure::invalid(
+                cause!("{} already exists", path.display()).hint_after(": ", "add --renew to replace it"),
+            ));
         }
         let subject = match arguments.days {
             Some(days) => subject.valid_for_days(days),
@@ -138,7 +138,7 @@ impl Directory {
 
     fn write(&self, is_renewal: bool, output: &mut Output) -> Result<(), Failure> {
         cfgstore_os::create_dirs(&self.path, 0o700)
-            .map_err(|error| Failure::new(&format!("cannot create {}: {error}", self.path.display())))?;
+            .map_err(|error| Failure::internal(cause!("cannot create {}: {error}", self.path.display())))?;
         // Scripts may use --renew for their first run too, so a mistyped name or directory is no error.
         let is_first = |(files, _): &&(KeyFiles, Issued)| is_renewal && existing(files).is_none();
         for (files, _) in self.issued.iter().filter(is_first) {
@@ -184,8 +184,8 @@ fn report(files: &KeyFiles, output: &mut Output) -> Result<(), Failure> {
 impl From<IssueError> for Failure {
     fn from(error: IssueError) -> Failure {
         match error {
-            IssueError::Settings(error) => Failure::invalid(error.to_string()),
-            error => Failure::new(&error.to_string()),
+            IssueError::Settings(error) => Failure::invalid(cause!("{error}")),
+            error => Failure::internal(cause!("{error}")),
         }
     }
 }

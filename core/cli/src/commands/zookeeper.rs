@@ -22,6 +22,7 @@ mod version;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
+use cfgstore_client::cause;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -175,11 +176,13 @@ async fn finish(copier: &mut Copier<'_>, output: &Output) -> Result<(), Failure>
             return copier.verify_target().await;
         }
     }
-    Err(Failure::unconfirmed(format!(
-        "not in sync: the tree was copied, but the source still changes, most recently at {}; stop its \
-         clients and run the import again with --prune",
-        copier.last_change()
-    )))
+    Err(Failure::unconfirmed(
+        cause!(
+            "not in sync: the tree was copied, but the source still changes, most recently at {}",
+            copier.last_change()
+        )
+        .hint("stop its clients and run the import again with --prune"),
+    ))
 }
 
 /// Returns whether the copy is current and stays so for [`QUIET_PERIOD`].

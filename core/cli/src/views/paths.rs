@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use bytes::Bytes;
 use cfgstore_client::documents::{Format, Value, leaves};
 use cfgstore_client::paths::{Layers, json, path, sealed};
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, cause};
 use serde::Serialize;
 
 use crate::arguments::InLayers;
@@ -19,10 +19,13 @@ use crate::views::{self, hints};
 pub async fn refuse_path(client: &Client, name: &str) -> Result<(), Failure> {
     match Reader::new(client, &[], false, 0)?.find(name).await {
         Ok(Some(document)) if document.path.is_some() && document.selected().is_some() => {
-            Err(Failure::invalid(format!(
-                "{name:?} is a path in the key {}, and this command takes whole keys; name that key, or use `cfgctl set`",
-                to_line(&document.layers[0].1.key)
-            )))
+            Err(Failure::invalid(
+                cause!(
+                    "{name:?} is a path in the key {}, and this command takes whole keys",
+                    to_line(&document.layers[0].1.key)
+                )
+                .hint("name that key, or use `cfgctl set`"),
+            ))
         }
         _ => Ok(()),
     }

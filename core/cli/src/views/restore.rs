@@ -1,5 +1,6 @@
 //! What `snapshot restore` and `backup restore` share.
 
+use cfgstore_client::cause;
 use cfgstore_etcd_snapshot::Loaded;
 use cfgstore_replica::{MemberConfig, RestoredMember};
 
@@ -13,5 +14,5 @@ pub fn write_store(loaded: &mut Loaded, bump: u64, config: &MemberConfig) -> Res
     // has 32 bits.
     loaded.source.backup ^= bump.rotate_left(32);
     loaded.store.succeed(loaded.source);
-    cfgstore_replica::restore(config, &loaded.store).map_err(|error| Failure::invalid(error.to_string()))
+    cfgstore_replica::restore(config, &loaded.store).map_err(|error| Failure::invalid(cause!("{error}")))
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult, cause};
 
 use crate::clients::seals;
 use crate::value::to_line;
@@ -32,10 +32,8 @@ pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
     match &kv.unopened {
         Some(error) => Err(Error::clone(error)),
         None if is_envelope(&kv.value) => {
-            let message = format!(
-                "key {} is sealed; name its keyring with --keyring",
-                to_line(&kv.key)
-            );
+            let message =
+                cause!("key {} is sealed", to_line(&kv.key)).hint("name its keyring with --keyring");
             Err(Error::new(ErrorKind::Sealed, message))
         }
         None => Ok(()),

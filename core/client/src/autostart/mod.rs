@@ -287,11 +287,8 @@ impl Autostart {
         };
         Error::new(
             ErrorKind::Timeout,
-            format!(
-                "{what} on {}; see {}",
-                self.paths.data_dir().display(),
-                self.paths.log().display()
-            ),
+            cause!("{what} on {}", self.paths.data_dir().display())
+                .hint(format!("see {}", self.paths.log().display())),
         )
     }
 }

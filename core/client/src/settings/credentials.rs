@@ -78,9 +78,9 @@ impl Password {
         match self {
             Password::Text(secret) => Ok(secret.clone()),
             Password::File(path) => File::open(path).and_then(Secret::read_line).map_err(|error| {
-                Error::invalid(format!(
+                Error::invalid(cause!(
                     "cannot read the password file {}: {error}; this process must be able to read it, and \
-                     its first line must be the password",
+                         its first line must be the password",
                     path.display()
                 ))
             }),

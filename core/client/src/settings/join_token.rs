@@ -84,9 +84,12 @@ fn read_file(path: &Path) -> Result<Secret> {
 /// Fails if the server that has answered a process with a token has a private store.
 pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
     paths.has_joined().then_some(()).ok_or_else(|| {
-        Error::invalid(format!(
-            "{VARIABLE} is set, but the server in {} was started without it and has a private store; run `cfgctl join`",
-            paths.data_dir().display()
-        ))
+        Error::invalid(
+            cause!(
+                "{VARIABLE} is set, but the server in {} was started without it and has a private store",
+                paths.data_dir().display()
+            )
+            .hint("run `cfgctl join`"),
+        )
     })
 }

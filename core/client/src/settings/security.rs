@@ -103,10 +103,7 @@ fn absolute(file: Option<PathBuf>) -> Result<Option<PathBuf>> {
         ));
     }
     path::absolute(&file).map(Some).map_err(|error| {
-        Error::invalid(format!(
-            "cannot resolve {}: {error}; use an absolute path",
-            file.display()
-        ))
+        Error::invalid(cause!("cannot resolve {}: {error}", file.display()).hint("use an absolute path"))
     })
 }
 

@@ -113,13 +113,10 @@ fn read(file: &Path) -> Result<Selection> {
                 io::ErrorKind::PermissionDenied => (ErrorKind::Denied, "give it mode 644"),
                 _ => (ErrorKind::InvalidArgument, "correct the path, or create the file"),
             };
-            let message = format!(
-                "cannot read the settings file {}: {error}; {advice}",
-                file.display()
-            );
+            let message = cause!("cannot read the settings file {}: {error}", file.display()).hint(advice);
             Error::new(kind, message)
         })?;
-    parse(&bytes).map_err(|reason| Error::invalid(format!("settings file {}: {reason}", file.display())))
+    parse(&bytes).map_err(|reason| Error::invalid(cause!("settings file {}", file.display()).because(reason)))
 }
 
 fn parse(bytes: &[u8]) -> std::result::Result<Selection, String> {

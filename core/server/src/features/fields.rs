@@ -3,8 +3,9 @@
 use std::ops::ControlFlow;
 
 use cfgstore_client::paths::{json, path};
+use cfgstore_client::{Message, cause};
 use cfgstore_store::{KeyRange, State, prefix_range_end};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::auth::keys_text;
 
@@ -30,17 +31,15 @@ fn document_of<'a>(state: &State, keys: KeyRange<'a>) -> Option<&'a [u8]> {
 }
 
 /// Says why a rule for these keys has no effect, if they name a field.
-pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<String> {
+pub(super) fn objection(state: &State, keys: KeyRange<'_>) -> Option<Message> {
     let [name, document] =
         [keys.start(), document_of(state, keys)?].map(|key| keys_text(KeyRange::Single(key)));
-    Some(format!(
-        "{name} is a path in the document {document}, but rules cover only whole keys; name \
-         {document}, or first store that field as a key of its own"
-    ))
+    let hint = format!("name {document}, or first store that field as a key of its own");
+    Some(cause!("{name} is a path in the document {document}, but rules cover only whole keys").hint(hint))
 }
 
 pub(super) fn check(state: &State, keys: KeyRange<'_>) -> Result<(), Status> {
     objection(state, keys).map_or(Ok(()), |why| {
-        Err(Status::invalid_argument(format!("cfgstore: {why}")))
+        Err(crate::errors::refusal(Code::InvalidArgument, why))
     })
 }

@@ -8,6 +8,7 @@ pub(crate) mod names;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_store::{Auth, AuthCommand, Caller, Command, ROOT};
 use tonic::{Code, Status};
@@ -164,9 +165,11 @@ pub(super) async fn update_user(
 fn plan(auth: &Auth, user: &str, roles: &BTreeSet<String>) -> Result<Vec<AuthCommand>, Status> {
     let (stored, name) = (auth.user(user), || user.to_owned());
     if stored.is_some_and(|stored| stored.password_hash.is_some()) {
-        return Err(Status::permission_denied(format!(
-            "cfgstore: the user {user} has a password, so single sign-on does not use it; ask an administrator to delete it"
-        )));
+        return Err(
+            cause!("cfgstore: the user {user} has a password, so single sign-on does not use it")
+                .hint("ask an administrator to delete it")
+                .into_status(Code::PermissionDenied),
+        );
     }
     let held = BTreeSet::from_iter(stored.iter().flat_map(|stored| &stored.roles));
     let wanted = BTreeSet::from_iter(roles.iter().filter(|role| exists(auth, role)));

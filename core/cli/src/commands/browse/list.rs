@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::browse::{KeyEntry, ListKeysRequest};
-use cfgstore_client::{Client, Error, ErrorKind};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
 use serde_json::{Value, json};
 
 use super::{count_of_keys, json_of_key, shown};
@@ -91,8 +91,8 @@ async fn first_entry(client: &Client, prefix: &[u8], with_sizes: bool) -> Result
 
 /// Returns the failure for a name without keys. It suggests a longer or a similar name.
 async fn absent(client: &Client, name: &[u8]) -> Failure {
-    let failure = |message: String| Failure::from(Error::new(ErrorKind::NotFound, message));
-    let message = format!("\"{}\" is not a key or a folder that you may read", shown(name));
+    let failure = |message| Failure::from(Error::new(ErrorKind::NotFound, message));
+    let message = cause!("\"{}\" is not a key or a folder that you may read", shown(name));
     let other = name
         .strip_prefix(b"/")
         .map_or_else(|| [b"/", name].concat(), <[u8]>::to_vec);
@@ -103,7 +103,7 @@ async fn absent(client: &Client, name: &[u8]) -> Failure {
             } else {
                 &entry.name
             };
-            return failure(format!("{message}; did you mean \"{}\"?", shown(similar)));
+            return failure(cause!("{message}").hint(format!("did you mean \"{}\"?", shown(similar))));
         }
     }
     match hints::did_you_mean(client, &String::from_utf8_lossy(name)).await {

@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use clap::ValueEnum;
 
 use crate::arguments::EditFormat;
@@ -101,10 +102,13 @@ impl Draft {
             .ok()
             .and_then(|file| Draft::kept_in(file.parent()?, key));
         draft.ok_or_else(|| {
-            Failure::invalid(format!(
-                "{} is not a kept edit of key {key:?}; to store a file, use `cfgctl put KEY @FILE`",
-                to_line(file.as_os_str().as_bytes())
-            ))
+            Failure::invalid(
+                cause!(
+                    "{} is not a kept edit of key {key:?}",
+                    to_line(file.as_os_str().as_bytes())
+                )
+                .hint("to store a file, use `cfgctl put KEY @FILE`"),
+            )
         })
     }
 
@@ -183,7 +187,7 @@ impl Draft {
 }
 
 fn failure(verb: &str, path: &Path, error: &io::Error) -> Failure {
-    Failure::new(&format!(
+    Failure::internal(cause!(
         "cannot {verb} {}: {error}",
         to_line(path.as_os_str().as_bytes())
     ))

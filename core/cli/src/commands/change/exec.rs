@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use cfgstore_client::paths::Layers;
 use cfgstore_client::variables::{DOTENV_KEY, Variable, Variables, php, runs_code};
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, Watch, WatchOptions};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, Watch, WatchOptions, cause};
 use cfgstore_common::printable;
 use serde_json::json;
 use tokio::sync::watch;
@@ -101,7 +101,7 @@ pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Resu
             if error.kind() == io::ErrorKind::ArgumentListTooLong {
                 return Err(too_large(&variables));
             }
-            Failure::invalid(format!("cannot run {}: {error}", to_line(program.as_bytes())))
+            Failure::invalid(cause!("cannot run {}: {error}", to_line(program.as_bytes())))
                 .report(output.is_json());
             Ok(ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
                 127
@@ -306,10 +306,14 @@ fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {
         .take(3)
         .map(|variable| variable.origin.as_str())
         .collect();
-    Failure::invalid(format!(
-        "the arguments and {} variables exceed the kernel's limit (`getconf ARG_MAX`); use a longer prefix; the \
-         largest values are {}",
-        variables.len(),
-        largest.join(", ")
-    ))
+    Failure::invalid(
+        cause!(
+            "the arguments and {} variables exceed the kernel's limit (`getconf ARG_MAX`)",
+            variables.len()
+        )
+        .hint(format!(
+            "use a longer prefix; the largest values are {}",
+            largest.join(", ")
+        )),
+    )
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::blocking::Mode;
-use cfgstore_client::{Address, Error, ErrorKind, KeyValue, LiveKeyring, Options};
+use cfgstore_client::{Address, Error, ErrorKind, KeyValue, LiveKeyring, Options, cause};
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_local::{MinRevision, Source, from_mirror};
 use cfgstore_mirror::Snapshot;
@@ -66,7 +66,7 @@ impl HostCopy {
     /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.
     pub fn read(&self, prefix: &[u8], is_exact: bool) -> Result<Vec<KeyValue>, Error> {
         if !(self.snapshot.covers_prefix(prefix) || is_exact && self.snapshot.covers(prefix)) {
-            let message = format!(
+            let message = cause!(
                 "the store is unreachable, and this user may not read all keys below {} in this host's copy",
                 to_line(prefix)
             );

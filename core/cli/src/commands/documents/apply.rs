@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{Client, KeyDifference, KeyValue, Range};
+use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
 use serde::Serialize;
@@ -91,7 +91,9 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     }
     let refusal = prune_refusal(arguments, &plan, &stored.kvs);
     if let Some(why) = refusal.as_ref().filter(|_| !arguments.dry_run) {
-        return Err(Failure::invalid(format!("nothing is written: {why}")));
+        return Err(Failure::invalid(
+            cause!("nothing is written").because(why.clone()),
+        ));
     }
     let txn = plan.txn();
     let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?;
@@ -123,7 +125,7 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     }
     printed?;
     if let Some(why) = refusal.filter(|_| !output.is_json()) {
-        output.warn(&why);
+        output.warn(&why.to_string());
     }
     let differs = arguments.dry_run && !plan.changes.is_empty();
     Ok(if differs {
@@ -200,24 +202,31 @@ fn lacks_slash(arguments: &Apply) -> bool {
 }
 
 /// Returns why the plan's deletions suggest a wrong prefix, or an empty or wrong directory.
-fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Option<String> {
+fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Option<Message> {
     let (prefix, deleted) = (&arguments.prefix, plan.deleted().count());
     let last = plan.deleted().last()?;
     if lacks_slash(arguments) {
-        return Some(format!(
-            "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of its neighbours \
-             ({deleted} keys in all, such as {}); write {:?}, or add --exact-prefix if you mean this",
-            to_line(last),
-            format!("{prefix}/"),
-        ));
+        let hint = format!(
+            "write {:?}, or add --exact-prefix if you mean this",
+            format!("{prefix}/")
+        );
+        return Some(
+            cause!(
+                "the prefix {prefix:?} does not end with /, so --prune would also delete the keys of its \
+                 neighbours ({deleted} keys in all, such as {})",
+                to_line(last)
+            )
+            .hint(hint),
+        );
     }
     let unleased = stored.iter().filter(|kv| kv.lease == 0).count();
     (!arguments.yes && deleted + plan.kept.len() + plan.without_file == unleased).then(|| {
-        format!(
-            "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file for any of them; \
-             add --yes to confirm",
+        cause!(
+            "--prune deletes all {deleted} keys with the prefix {prefix:?}, because {} has no file \
+             for any of them",
             shown(&arguments.directory)
         )
+        .hint("add --yes to confirm")
     })
 }
 

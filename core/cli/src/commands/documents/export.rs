@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use cfgstore_client::services::Instance;
-use cfgstore_client::{Client, KeyValue, Range};
+use cfgstore_client::{Client, KeyValue, Range, cause};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
 use serde_json::json;
 
@@ -195,10 +195,12 @@ fn check_dir(dir: &Path, force: bool) -> Result<(), Failure> {
     if is_empty || force {
         return Ok(());
     }
-    Err(Failure::invalid(format!(
-        "{} is not empty: choose a new directory, or use --force to replace files in it",
-        dir.display()
-    )))
+    Err(Failure::invalid(
+        cause!("{} is not empty", dir.display()).hint_after(
+            ": ",
+            "choose a new directory, or use --force to replace files in it",
+        ),
+    ))
 }
 
 /// Creates a file's directories, and returns its full path. Links are not followed, so nothing outside `root` is modified.
@@ -221,5 +223,5 @@ fn private_owner(path: &Path) -> Option<(u32, u32)> {
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::invalid(format!("cannot write {}: {error}", path.display()))
+    Failure::invalid(cause!("cannot write {}: {error}", path.display()))
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use cfgstore_client::{Message, cause};
 use cfgstore_common::printable;
 use cfgstore_documents::{Budget, Format, MAX_DOCUMENT_BYTES, Omissions, ParseError, Value};
 
@@ -161,16 +162,16 @@ fn read_listed(
         }
     }
     problems.sort();
-    let mut lines: Vec<String> = problems.iter().map(|(file, why)| problem(file, why)).collect();
-    match lines.len() {
-        0 => return Ok(source),
-        1 => {}
-        count => lines.insert(
-            0,
-            format!("nothing is written, because {count} files have errors:"),
+    let lines = Vec::from_iter(problems.iter().map(|(file, why)| problem(file, why).to_string()));
+    Err(Failure::invalid(match &problems[..] {
+        [] => return Ok(source),
+        [(file, why)] => problem(file, why),
+        _ => cause!(
+            "nothing is written, because {} files have errors:\n{}",
+            lines.len(),
+            lines.join("\n")
         ),
-    }
-    Err(Failure::invalid(lines.join("\n")))
+    }))
 }
 
 /// Reads one file: the keys of an export from Consul, or one document.
@@ -235,8 +236,8 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
     input::read_file(path, MAX_DOCUMENT_BYTES).map_err(|error| error.to_string())
 }
 
-fn problem(file: &Path, why: &str) -> String {
-    format!("{}: {why}", shown(file))
+fn problem(file: &Path, why: &str) -> Message {
+    Message::new(shown(file)).because(why)
 }
 
 /// Formats a file name for one line of a message.

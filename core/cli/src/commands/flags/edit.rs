@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use cfgstore_check::Kind;
 use cfgstore_client::paths::{edit, json};
-use cfgstore_client::{Client, ErrorKind, Txn};
+use cfgstore_client::{Client, ErrorKind, Txn, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{Flag, Form, Invalid, audience, summary, switch};
 use serde_json::json;
@@ -50,13 +50,14 @@ pub async fn run(
         let (name, value) = assignment(variant, "on=blue")?;
         let path = format!("variants.{}", name.replace('\\', r"\\").replace('.', r"\."));
         if json::find(&definition, path.as_bytes()).is_none() {
-            return Err(Failure::invalid(format!(
-                "the flag has no variant {}; use --file for variants other than on and off",
-                printable(name)
-            )));
+            return Err(Failure::invalid(
+                cause!("the flag has no variant {}", printable(name))
+                    .hint("use --file for variants other than on and off"),
+            ));
         }
         let edited = edit::set(&definition, path.as_bytes(), value.to_string().as_bytes());
-        definition = edited.map_err(|error| Failure::invalid(format!("{}: {error}", printable(key))))?;
+        definition = edited
+            .map_err(|error| Failure::invalid(cause!("{}", printable(key)).because(error.to_string())))?;
     }
     let definition =
         apply(&edit, name, definition, is_new).map_err(|invalid| refusal(key, &invalid, is_secret))?;

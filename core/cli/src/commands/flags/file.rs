@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
 use std::process::ExitCode;
 
-use cfgstore_client::{Apply, Client, Txn};
+use cfgstore_client::{Apply, Client, Txn, cause};
 use cfgstore_common::printable;
 use cfgstore_flags::{FOLDER, Flag, Invalid, MAX_DEFINITION_BYTES};
 use serde_json::{Map, Value, json};
@@ -164,7 +164,7 @@ pub fn export(stored: &[Stored], output: &mut Output) -> Result<(), Failure> {
         .find_map(|flag| Some((&flag.name, flag.problem.as_ref()?)))
     {
         let text = format!("the flag {name} cannot be exported: {problem}");
-        return Err(Failure::invalid(printable(&text).into_owned()));
+        return Err(Failure::invalid(cause!("{}", printable(&text))));
     }
     let flags = BTreeMap::from_iter(
         stored

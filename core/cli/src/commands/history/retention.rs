@@ -1,7 +1,7 @@
 //! `cfgctl retention`: how much history is kept.
 
 use bytes::Bytes;
-use cfgstore_client::{Client, Retention};
+use cfgstore_client::{Client, Retention, cause};
 use serde_json::json;
 
 use crate::arguments::RetentionCommand;
@@ -25,11 +25,14 @@ pub async fn run(client: &Client, command: RetentionCommand, output: &mut Output
                 max_age_secs: max_age.unwrap_or(0),
             };
             if !yes && needs_confirmation(&rule) {
-                return Err(Failure::invalid(format!(
-                    "nothing is changed: the rule \"{}\" would immediately and permanently delete the rest \
-                     of the history; add --yes to confirm",
-                    text(&rule)
-                )));
+                return Err(Failure::invalid(
+                    cause!(
+                        "nothing is changed: the rule \"{}\" would immediately and permanently \
+                 delete the rest of the history",
+                        text(&rule)
+                    )
+                    .hint("add --yes to confirm"),
+                ));
             }
             client.set_retention(&rule).await?;
             crate::views::paths::warn_if_field(Some(client), &rule.prefix, output).await;

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::cause;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_os::StagedFile;
 
@@ -21,21 +22,21 @@ pub struct KeyringFile {
 pub fn path_of(source: &Source) -> Result<&Path, Failure> {
     match source {
         Source::File(path) => Ok(path),
-        other => Err(Failure::invalid(format!(
-            "the keyring {other} is not a file, so cfgctl cannot change it: change it at its source, then \
-             run `cfgctl keys reseal`"
-        ))),
+        other => Err(Failure::invalid(
+            cause!("the keyring {other} is not a file, so cfgctl cannot change it")
+                .hint_after(": ", "change it at its source, then run `cfgctl keys reseal`"),
+        )),
     }
 }
 
 /// Writes a new file that only its owner may read.
 pub fn create(path: &Path, keyring: &Keyring) -> Result<(), Failure> {
     let failed = |error: io::Error| match error.kind() {
-        io::ErrorKind::AlreadyExists => Failure::invalid(format!(
-            "{} already exists and was not changed; choose another file, or use `cfgctl keys rotate`",
-            path.display()
-        )),
-        _ => Failure::invalid(format!("cannot create {}: {error}", path.display())),
+        io::ErrorKind::AlreadyExists => Failure::invalid(
+            cause!("{} already exists and was not changed", path.display())
+                .hint("choose another file, or use `cfgctl keys rotate`"),
+        ),
+        _ => Failure::invalid(cause!("cannot create {}: {error}", path.display())),
     };
     stage(path, keyring)
         .and_then(StagedFile::commit_new)
@@ -47,24 +48,23 @@ impl KeyringFile {
     pub fn open(source: &Source) -> Result<KeyringFile, Failure> {
         let named = path_of(source)?;
         let unusable =
-            |error: io::Error| Failure::invalid(format!("cannot open {}: {error}", named.display()));
+            |error: io::Error| Failure::invalid(cause!("cannot open {}: {error}", named.display()));
         // Resolve links, so that `save` replaces the target and not the link.
         let path = fs::canonicalize(named).map_err(unusable)?;
         let file = File::open(&path).map_err(unusable)?;
         if !cfgstore_os::try_lock(&file).map_err(unusable)? {
-            return Err(Failure::new(&format!(
-                "another `cfgctl keys` is changing {}; run it again when that one is done",
-                path.display()
-            )));
+            return Err(Failure::internal(
+                cause!("another `cfgctl keys` is changing {}", path.display())
+                    .hint("run it again when that one is done"),
+            ));
         }
         // Another process may have replaced the file between the open and the lock.
         let (opened, current) = (file.metadata(), fs::metadata(&path));
         let (opened, current) = (opened.map_err(unusable)?, current.map_err(unusable)?);
         if opened.ino() != current.ino() || opened.dev() != current.dev() {
-            return Err(Failure::new(&format!(
-                "{} was changed at the same moment; run it again",
-                path.display()
-            )));
+            return Err(Failure::internal(
+                cause!("{} was changed at the same moment", path.display()).hint("run it again"),
+            ));
         }
         let keyring = Source::File(path.clone()).load()?;
         Ok(KeyringFile {
@@ -92,7 +92,7 @@ impl KeyringFile {
                 }
                 staged.commit()
             })
-            .map_err(|error| Failure::invalid(format!("cannot replace {}: {error}", self.path.display())))
+            .map_err(|error| Failure::invalid(cause!("cannot replace {}: {error}", self.path.display())))
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use cfgstore_client::{Client, Lock, LockOptions};
+use cfgstore_client::{Client, Lock, LockOptions, cause};
 use cfgstore_process::Child;
 
 use crate::failure::Failure;
@@ -56,7 +56,7 @@ async fn hold_for_program(
         .env("CFGSTORE_LOCK_KEY", to_text(lock.key()).0.as_ref());
     sys::terminate_with_parent(&mut command);
     let mut child = Child::spawn(&mut command)
-        .map_err(|error| Failure::invalid(format!("cannot run {}: {error}", program.display())))?;
+        .map_err(|error| Failure::invalid(cause!("cannot run {}: {error}", program.display())))?;
     loop {
         tokio::select! {
             ended = child.wait() => {

@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::cause;
 use cfgstore_common::text;
 use cfgstore_tls::{KeyFiles, Subject};
 use serde_json::json;
@@ -25,7 +26,7 @@ pub fn init(arguments: &ClusterInit, output: &mut Output) -> Result<(), Failure>
     let (dir, members) = (&arguments.dir, members(&arguments.members)?);
     let [mut for_clients, mut for_peers] = Directory::open_both(dir)?;
     if arguments.join && for_peers.is_new {
-        return Err(Failure::invalid(format!(
+        return Err(Failure::invalid(cause!(
             "{} has no authority of a cluster: with --join, --dir must name that of the first members",
             dir.display()
         )));
@@ -208,7 +209,7 @@ fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
         .map(|entry| entry.path());
     for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "env")) {
         let unreadable =
-            |reason: String| Failure::invalid(format!("cannot read {}: {reason}", path.display()));
+            |reason: String| Failure::invalid(cause!("cannot read {}: {reason}", path.display()));
         let bytes = std::fs::read(&path).map_err(|error| unreadable(error.to_string()))?;
         let content = text::decode(&bytes).map_err(|error| unreadable(error.to_string()))?;
         let value = |name| content.lines().find_map(|line| line.strip_prefix(name));
@@ -217,11 +218,13 @@ fn first_start(dir: &Path, members: &[Member]) -> Result<String, Failure> {
             continue;
         };
         if value("ETCD_INITIAL_CLUSTER=") != Some(&list) {
-            return Err(Failure::invalid(format!(
-                "{} lists other first members: give the same ones, add --join for a later one, or choose another \
-                 --dir for a new cluster",
-                path.display()
-            )));
+            return Err(Failure::invalid(
+                cause!("{} lists other first members", path.display()).hint_after(
+                    ": ",
+                    "give the same ones, add --join for a later one, or \
+                 choose another --dir for a new cluster",
+                ),
+            ));
         }
         earlier.clone_into(&mut token);
     }
@@ -248,7 +251,7 @@ fn issue_once(
     }
     let named = files
         .hosts()
-        .map_err(|error| Failure::invalid(error.to_string()))?;
+        .map_err(|error| Failure::invalid(cause!("{error}")))?;
     let problem = match hosts.iter().find(|host| !named.contains(host)) {
         _ if directory.is_new => "lacks its authority: restore ca.crt and ca.key".to_owned(),
         Some(host) => format!("is not valid for {host}: remove the files of {name}, also in peer/"),
@@ -262,7 +265,7 @@ fn issue_once(
 
 /// Keeps a file that exists, because its owner may have edited it.
 fn write_once(path: &Path, content: &str, output: &mut Output) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::new(&format!("cannot write {}: {error}", path.display()));
+    let failed = |error: io::Error| Failure::internal(cause!("cannot write {}: {error}", path.display()));
     let is_new = !path.try_exists().map_err(failed)?;
     if is_new {
         cfgstore_os::write_files([(path, content.as_bytes(), 0o644)]).map_err(|(_, error)| failed(error))?;

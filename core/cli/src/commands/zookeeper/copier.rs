@@ -5,7 +5,7 @@ mod transfer;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use cfgstore_client::{Error, ErrorKind};
+use cfgstore_client::{Error, ErrorKind, cause};
 use cfgstore_zookeeper::{ClientError, ErrorCode, Read, Reply, Response, Stat};
 
 use super::Interruption;
@@ -234,13 +234,13 @@ impl<'a> Copier<'a> {
         let absolute = self.scope.source.absolute(path);
         match error {
             ClientError::Refused(ErrorCode::NoNode) if path.is_empty() => {
-                let message = format!("the source has no node {absolute}; check the path in --from");
+                let message = cause!("the source has no node {absolute}").hint("check the path in --from");
                 return Err(Error::new(ErrorKind::NotFound, message).into());
             }
             ClientError::Refused(ErrorCode::NoNode) => {}
             ClientError::Refused(ErrorCode::NoAuth) => self.problems.add(Problem::Unreadable, absolute),
             _ => {
-                return Err(Failure::new(&format!(
+                return Err(Failure::internal(cause!(
                     "cannot read {absolute} at the source: {error}"
                 )));
             }

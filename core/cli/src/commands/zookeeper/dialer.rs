@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Secret};
+use cfgstore_client::{Error, ErrorKind, Secret, cause};
 use cfgstore_tls::{ClientSettings, Connector, HandshakeError};
 use cfgstore_zookeeper::{Client, ClientError, ConnectRequest, Request};
 use tokio::net::TcpStream;
@@ -36,7 +36,7 @@ impl Dialer {
         let logins = import.from_digest_file.as_deref().map(read_logins).transpose()?;
         Ok(Dialer {
             servers: import.from.servers.clone(),
-            tls: tls.map_err(|error| Failure::invalid(error.to_string()))?,
+            tls: tls.map_err(|error| Failure::invalid(cause!("{error}")))?,
             logins: logins.unwrap_or_default(),
             timeout,
         })
@@ -96,7 +96,7 @@ impl Dialer {
 }
 
 fn read_logins(file: &Path) -> Result<Vec<Secret>, Failure> {
-    let invalid = |why: &str| Failure::invalid(format!("cannot use {}: {why}", file.display()));
+    let invalid = |why: &str| Failure::invalid(cause!("cannot use {}", file.display()).because(why));
     let bytes = std::fs::read(file).map_err(|error| invalid(&error.to_string()))?;
     let text =
         Secret::new(cfgstore_common::text::decode(&bytes).map_err(|error| invalid(&error.to_string()))?);

@@ -2,6 +2,8 @@
 //!
 //! The other modules use *relative* paths: `""` is the root of the copied subtree, and `"/a"` is its child.
 
+use cfgstore_client::cause;
+
 use crate::arguments::Import;
 use crate::failure::Failure;
 
@@ -50,9 +52,7 @@ impl Scope {
             let relative = source.relative(path).filter(|relative| !relative.is_empty());
             excluded.push(Root::new(relative.ok_or_else(|| {
                 let root = &import.from.path;
-                Failure::invalid(format!(
-                    "--exclude {path} is not below {root}; give the full path"
-                ))
+                Failure::invalid(cause!("--exclude {path} is not below {root}").hint("give the full path"))
             })?));
         }
         let target = Root::new(import.to.as_ref().unwrap_or(&import.from.path));

@@ -139,10 +139,13 @@ impl Registration {
         check_name("the name of a service", &self.name)?;
         check_name("the id of an instance", &self.id)?;
         if !self.address.is_empty() && !is_address(&self.address) {
-            return Err(Error::invalid(format!(
-                "the address \"{}\" is neither an IP address nor a host name; give the port separately",
-                printable(&self.address)
-            )));
+            return Err(Error::invalid(
+                cause!(
+                    "the address \"{}\" is neither an IP address nor a host name",
+                    printable(&self.address)
+                )
+                .hint("give the port separately"),
+            ));
         }
         if self.tags.len() > MAX_TAGS || self.checks.len() > MAX_CHECKS {
             let message = format!("an instance has at most {MAX_TAGS} tags and {MAX_CHECKS} checks");
@@ -159,7 +162,7 @@ impl Registration {
                 (false, _) => {}
             }
             check_text("the id of a check", &check.id, 2 * MAX_NAME_BYTES)?;
-            let refuse = |reason| Error::invalid(format!("check \"{}\": {reason}", check.id));
+            let refuse = |reason| Error::invalid(cause!("check \"{}\"", check.id).because(reason));
             check.validate().map_err(refuse)?;
             if check.id.starts_with(MAINTENANCE_CHECK) || !ids.insert(check.id.clone()) {
                 return Err(refuse("the id is in use; choose another"));
@@ -239,7 +242,7 @@ pub fn is_address(text: &str) -> bool {
 
 fn wrong(reason: &dyn std::fmt::Display) -> Error {
     let reason = reason.to_string();
-    Error::invalid(format!("the registration is not valid: {}", printable(&reason)))
+    Error::invalid(cause!("the registration is not valid: {}", printable(&reason)))
 }
 
 fn too_large() -> Error {

@@ -4,11 +4,12 @@
 //! of a role may create such a case.
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::namespace::{CANARY_PREFIX, CHANGE_PREFIX};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Access, AuthCommand, Caller, Command, KeyRange, State, prefix_range_end};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{records, turn};
 use crate::context::{Context, Done};
@@ -22,9 +23,12 @@ pub fn check_proposal(state: &State, id: i64, differences: &[pb::Difference]) ->
         if records::keys(id).iter().any(may_read)
             && let Some(hidden) = first_hidden(differences, may_read)
         {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: the role {role:?} may read the proposals below /_cfgstore/change/, but not {hidden}; ask an administrator to narrow the role, or to let it read that key"
-            )));
+            return Err(cause!(
+                "cfgstore: the role {role:?} may read the proposals below /_cfgstore/change/, but \
+                 not {hidden}"
+            )
+            .hint("ask an administrator to narrow the role, or to let it read that key")
+            .into_status(Code::FailedPrecondition));
         }
     }
     Ok(())
@@ -37,9 +41,12 @@ pub fn check_candidates(state: &State, differences: &[pb::Difference]) -> Result
         let access = state.auth().access(&narrowed).map_err(errors::of_auth)?;
         let may_read = |key: &[u8]| access.may_read(KeyRange::Single(key));
         if let Some(hidden) = first_hidden(differences, |key| may_read(key) || !may_read(&canary_key(key))) {
-            return Err(Status::failed_precondition(format!(
-                "cfgstore: the role {role:?} may read the candidates below /_cfgstore/canary/, but not {hidden}; ask an administrator to narrow the role, or to let it read that key"
-            )));
+            return Err(cause!(
+                "cfgstore: the role {role:?} may read the candidates below /_cfgstore/canary/, but \
+                 not {hidden}"
+            )
+            .hint("ask an administrator to narrow the role, or to let it read that key")
+            .into_status(Code::FailedPrecondition));
         }
     }
     Ok(())
@@ -104,11 +111,16 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
             Some(_) => "discard or withdraw the change set, erase it, and compact the store up to its newest revision".to_owned(),
             None => format!("remove the old revisions of that change set with `cfgctl compaction {}`", state.revision()),
         };
-        Err(Status::failed_precondition(format!(
-            "cfgstore: the role would have a permission that covers the {what}, but could not read {} of change set {id}; \
-             let it read that key, or first replace that permission (such as the prefix /) by narrower ones, or {removal}",
+        Err(cause!(
+            "cfgstore: the role would have a permission that covers the {what}, but could not read {} of \
+             change set {id}",
             auth::keys_text(KeyRange::Single(key))
-        )))
+        )
+        .hint(format!(
+            "let it read that key, or first replace that permission (such as the prefix /) by narrower \
+             ones, or {removal}"
+        ))
+        .into_status(Code::FailedPrecondition))
     };
     for record in retained(CANARY_PREFIX) {
         let key = &record.key()[CANARY_PREFIX.len()..];

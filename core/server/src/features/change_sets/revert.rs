@@ -1,10 +1,11 @@
 //! Plans the change set that undoes a published one.
 
+use cfgstore_client::cause;
 use cfgstore_notify::one_line;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Command, TxnOp};
 use pb::change_set_step::Kind;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::forecast::Forecast;
 use super::proposal::Draft;
@@ -50,9 +51,10 @@ pub fn draft(view: &View<'_>, comment: &str, max_bytes: usize) -> Result<(Draft,
         let cause = kept
             .as_deref()
             .unwrap_or("The keys already have their earlier values.");
-        return Err(Status::failed_precondition(format!(
-            "cfgstore: nothing of change set {id} is left to revert. {cause}"
-        )));
+        return Err(
+            cause!("cfgstore: nothing of change set {id} is left to revert. {cause}")
+                .into_status(Code::FailedPrecondition),
+        );
     }
     let title = title("Revert", &view.set);
     let lines = [&title, comment.trim(), kept.as_deref().unwrap_or_default()];

@@ -1,6 +1,7 @@
 //! Plans the steps after a proposal. Each command requires the state that its plan has seen.
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_notify::one_line;
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -38,15 +39,16 @@ pub fn step(kind: Kind, caller: &Caller, comment: &str) -> pb::ChangeSetStep {
 pub fn conflict(key: &[u8], base_revision: i64, effect: &str) -> Status {
     errors::changed_since(
         base_revision,
-        &format!(
-            "{} was {} meanwhile; {effect}, compare the values and propose again",
+        cause!(
+            "{} was {} meanwhile",
             auth::keys_text(KeyRange::Single(key)),
             if base_revision == 0 {
                 "created"
             } else {
                 "modified or deleted"
-            },
-        ),
+            }
+        )
+        .hint(format!("{effect}, compare the values and propose again")),
     )
 }
 

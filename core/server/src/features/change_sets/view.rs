@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use cfgstore_client::{Message, cause};
 use cfgstore_os::now_unix_ms;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{Access, Caller, Consent, KeyRange, Protection, Record, State};
-use prost::Message;
-use tonic::Status;
+use prost::Message as _;
+use tonic::{Code, Status};
 
 use super::{period, records};
 use crate::features::protection;
@@ -35,8 +36,8 @@ pub fn not_found(id: i64) -> Status {
     ))
 }
 
-fn denied(text: impl std::fmt::Display) -> Result<(), Status> {
-    Err(Status::permission_denied(format!("cfgstore: {text}")))
+fn denied(text: impl Into<Message>) -> Result<(), Status> {
+    Err(crate::errors::refusal(Code::PermissionDenied, text))
 }
 
 impl<'a> View<'a> {
@@ -101,10 +102,13 @@ impl<'a> View<'a> {
         let is_refused = |keys: &KeyRange<'_>| self.access.check_write(*keys).is_err();
         match self.keys().map(KeyRange::Single).find(is_refused) {
             None => Ok(()),
-            Some(keys) => denied(format_args!(
-                "this step needs the permission to write {}; ask a user who has it",
-                auth::keys_text(keys)
-            )),
+            Some(keys) => denied(
+                cause!(
+                    "this step needs the permission to write {}",
+                    auth::keys_text(keys)
+                )
+                .hint("ask a user who has it"),
+            ),
         }
     }
 
@@ -132,7 +136,7 @@ impl<'a> View<'a> {
         match rules.first() {
             None => self.check_writer(),
             Some(_) if rules.iter().any(|rule| self.access.has_role(&rule.role)) => Ok(()),
-            Some(rule) => denied(format_args!(
+            Some(rule) => denied(format!(
                 "a review of this change set needs the role {:?}; ask a user who has it",
                 rule.role
             )),

@@ -10,13 +10,14 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
     CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, KeyRange,
     Outcome, Put, Record, Rollback, State, Txn, TxnOp,
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::context::PUT_COST_BYTES;
 use crate::errors;
@@ -182,17 +183,16 @@ fn wanted(request: &pb::ApplyRequest) -> Result<BTreeMap<Bytes, &Bytes>, Status>
             return Err(errors::empty_key());
         }
         if range.is_some_and(|range| !range.contains(&entry.key)) {
-            let text = format!(
+            let text = cause!(
                 "cfgstore: the entry {} is not within the range that is to be applied",
                 name()
             );
-            return Err(Status::invalid_argument(text));
+            return Err(text.into_status(Code::InvalidArgument));
         }
         if wanted.insert(entry.key.clone(), &entry.value).is_some() {
-            return Err(Status::invalid_argument(format!(
-                "cfgstore: there are two entries for {}",
-                name()
-            )));
+            return Err(
+                cause!("cfgstore: there are two entries for {}", name()).into_status(Code::InvalidArgument)
+            );
         }
     }
     Ok(wanted)
@@ -250,12 +250,12 @@ fn check_unchanged(changes: &[pb::Change], since: i64) -> Result<(), Status> {
         None => Ok(()),
         Some(newer) => Err(errors::changed_since(
             since,
-            &format!(
-                "{} was modified at revision {}; nothing was applied, review the change and \
-             apply again",
+            cause!(
+                "{} was modified at revision {}",
                 newer.key.escape_ascii(),
                 newer.previous_revision
-            ),
+            )
+            .hint("nothing was applied, review the change and apply again"),
         )),
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::person::USER_PREFIX;
 use cfgstore_join::{Address, HOST_USER_PREFIX, Kind, Token, now, pb};
 use cfgstore_store::{AuthCommand, Caller, Permission, PermissionKind, ROOT, prefix_range_end};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::Join;
 use super::records::{Records, TokenRecord};
@@ -103,12 +104,18 @@ impl Join {
             match auth.user(&asked.user).map(|user| &user.roles) {
                 Some(held) if roles.is_empty() => roles.extend(held.clone()),
                 Some(held) if !roles.iter().eq(held) => {
-                    return Err(Status::failed_precondition(format!(
-                        "the user {} exists with the roles {held:?} instead of {:?}, and all its logins share them. Omit \
-                         --role and --prefix, choose another name, or first run `cfgctl user grant-role` or `revoke-role`",
+                    return Err(cause!(
+                        "the user {} exists with the roles {held:?} instead of {:?}, and all its \
+                 logins share them",
                         asked.user,
                         Vec::from_iter(&roles)
-                    )));
+                    )
+                    .hint_after(
+                        ". ",
+                        "Omit --role and --prefix, choose another name, or first run \
+                 `cfgctl user grant-role` or `revoke-role`",
+                    )
+                    .into_status(Code::FailedPrecondition));
                 }
                 _ => {}
             }

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use cfgstore_client::cause;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
     Auth, Caller, Command, DeleteRange, KeyRange, Protection, Publication, Put, ROOT, Txn, TxnOp,
     prefix_range_end,
 };
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::fields;
 use crate::context::{Context, PUT_COST_BYTES};
@@ -125,9 +126,10 @@ impl ProtectionService {
         request.describe(|_| format!("prefix {shown}"));
         let state = self.0.read_as_root(&request.caller()).await?;
         if state.protections().iter().all(|rule| rule.prefix != prefix) {
-            return Err(Status::not_found(format!(
-                "cfgstore: there is no protection rule for the prefix {shown}"
-            )));
+            return Err(
+                cause!("cfgstore: there is no protection rule for the prefix {shown}")
+                    .into_status(Code::NotFound),
+            );
         }
         let delete = DeleteRange::single(Protection::key(prefix));
         self.write(request.caller(), TxnOp::DeleteRange(delete), None)

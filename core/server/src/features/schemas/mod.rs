@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cfgstore_client::cause;
 use cfgstore_common::namespace::{CANARY_PREFIX, is_reserved};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::fields;
 use crate::auth;
@@ -42,7 +43,7 @@ impl SchemaService {
         // A schema still checks a key that overrides the field, but a secret must not stay in plain text by mistake.
         match rule.sealed {
             true => fields::check(&state, keys)?,
-            false => warnings.extend(fields::objection(&state, keys)),
+            false => warnings.extend(fields::objection(&state, keys).map(|it| it.to_string())),
         }
         drop(state);
         let rule = Arc::new(rule);
@@ -221,12 +222,13 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
             .extend(of_value.violations.into_iter().take(capacity));
         left = left.saturating_sub(Steps::PER_WRITE - steps.left());
         if left == 0 {
-            return Err(Status::resource_exhausted(format!(
-                "cfgstore: the {} values under {} take too many steps to validate; bind a simpler schema, or bind to narrower \
-                 patterns",
+            return Err(cause!(
+                "cfgstore: the {} values under {} take too many steps to validate",
                 found.records.len(),
                 checked.pattern
-            )));
+            )
+            .hint("bind a simpler schema, or bind to narrower patterns")
+            .into_status(Code::ResourceExhausted));
         }
     }
     match all.count {
