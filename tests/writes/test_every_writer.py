@@ -197,7 +197,8 @@ def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case):
 def test_the_console_warns(world, host, keyring):
     env = host.env(CFGSTORE_KEYRING=keyring and world.dir / keyring)
     ui = world.spawn(harness.BUILD / "cfgctl", "ui", "--port=0", "--no-open", "--timeout=60", env=env)
-    url, code = harness.eventually(lambda: re.search(r"(http\S+)#code=(\S+)\n", ui.log())).groups()
+    harness.eventually(lambda: ui.log().endswith("\n"))
+    url, code = ui.log().split()[-1].split("#code=")
     assert harness.request("POST", f"{url}console/check", {"writes": []}).status == 401
     headers = {"Authorization": harness.request("POST", f"{url}console/session", {"code": code}).json()["token"]}
     for case in (it for it in CASES if applies(it, "console") and it.keyring == keyring):

@@ -46,7 +46,7 @@ def test_a_base_keeps_edits_and_stops_at_a_conflict(world, ctl):
 
     (new / ".env").write_text("NAME=Store\nLEVEL=debug\nADDED=1\n")
     ctl("put /app/prod/removed 2")
-    assert "/app/prod/env.LEVEL, /app/prod/removed" in ctl(f"{APPLY} --prune --base old", 3).stderr
+    assert "/app/prod/env.LEVEL, /app/prod/removed" in ctl(f"{APPLY} --prune --base old", 4).stderr
     assert "ADDED" not in ctl("get /app/prod/env").stdout
 
 
@@ -67,6 +67,7 @@ def test_an_import_names_the_files_that_it_overrides(world, ctl):
         (world.dir / f"new/.env{suffix}").write_text(text)
     for command in APPLY, "apply -f new/.env --prefix /a/", "put /b/env @new/.env --format env":
         assert "those of .env.local (APP_ENV), .env.local.php (APP_ENV);" in ctl(command).stderr
+        assert ".env.local" in ctl(f"{command} --strict", 2).stderr
     assert ctl("apply -f new/.env.local --prefix /c/").stderr == ""
 
 

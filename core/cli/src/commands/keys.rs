@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::input::Input;
 use crate::output::Output;
 use crate::time::seconds;
-use crate::views::check::Check;
+use crate::views::check::{Check, refuse_if};
 use crate::views::paths::{self, Shape};
 use crate::views::wait::{Waiter, report_written};
 use crate::views::{hints, proposal};
@@ -108,10 +108,17 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
                 },
             wait,
         } => {
-            let verb = if proposes { "proposed" } else { "stored" };
+            let verb = if strict {
+                "read"
+            } else if proposes {
+                "proposed"
+            } else {
+                "stored"
+            };
             let (value, warning) = Input::of_argument(&value)?
                 .secret(seals(client, &key))
                 .into_stored(format, verb)?;
+            refuse_if(strict, warning.as_slice())?;
             let if_revision = if if_absent { Some(0) } else { if_revision };
             let warn = |output: &mut Output| {
                 if let Some(warning) = warning {

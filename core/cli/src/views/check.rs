@@ -79,18 +79,14 @@ impl<'a> Check<'a> {
     /// Runs `write`, unless the user declines or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let warnings = self.warnings(0).await?;
-        let is_refused = self.is_strict && !warnings.is_empty();
+        refuse_if(self.is_strict, &warnings)?;
         let has_question =
             warnings.iter().any(|it| self.asks_about.contains(&it.kind)) && is_typed_at_shell();
-        if !is_refused && !has_question {
+        if !has_question {
             // They would only distract from the cause of a failure.
             return write.await.inspect(|_| print(&warnings));
         }
         print(&warnings);
-        if is_refused {
-            let cause = "nothing is written, because --strict accepts no warning";
-            return Err(Error::new(ErrorKind::InvalidArgument, cause).into());
-        }
         confirm_warning("Write it?")?;
         write.await
     }
@@ -148,6 +144,16 @@ pub fn unless_refused<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
         Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => Err(error),
         read => Ok(read.ok()),
     }
+}
+
+/// Applies --strict, also to the warnings about how a file was read.
+pub fn refuse_if(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result<(), Error> {
+    if !is_strict || warnings.is_empty() {
+        return Ok(());
+    }
+    print(warnings);
+    let cause = "nothing is written, because --strict accepts no warning";
+    Err(Error::new(ErrorKind::InvalidArgument, cause))
 }
 
 pub fn print(warnings: &[impl std::fmt::Display]) {

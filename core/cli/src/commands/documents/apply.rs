@@ -19,7 +19,7 @@ use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
 use crate::progress::Progress;
 use crate::value::to_line;
-use crate::views::check::Check;
+use crate::views::check::{Check, refuse_if};
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::sealed;
 use crate::views::secrets::for_log;
@@ -95,6 +95,10 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
             cause!("nothing is written").because(why.clone()),
         ));
     }
+    refuse_if(
+        arguments.intent.strict,
+        &input_warnings(arguments, &source, &plan),
+    )?;
     let txn = plan.txn();
     let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?;
     if base.is_none() && !plan.changes.is_empty() && !stored.kvs.is_empty() {
@@ -230,21 +234,25 @@ fn prune_refusal(arguments: &Apply, plan: &Plan<'_>, stored: &[KeyValue]) -> Opt
     })
 }
 
-fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output) {
+/// Returns the warnings about the arguments and the files.
+fn input_warnings(arguments: &Apply, source: &Source, plan: &Plan<'_>) -> Vec<String> {
+    let mut warnings = source.warnings.clone();
     if let Some(key) = source.documents.keys().next().filter(|_| lacks_slash(arguments)) {
         let (prefix, key) = (printable(&arguments.prefix), printable(key));
-        output.warn(&format!(
-            "warning: the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; add the \
+        warnings.push(format!(
+            "the prefix does not end with /, so a key is {prefix}{key} and not {prefix}/{key}; add the \
              slash, or --exact-prefix if you mean this"
         ));
     }
-    for warning in &source.warnings {
+    let documents = plan.changes.iter().filter_map(|change| change.document);
+    warnings
+        .extend(documents.filter_map(|it| Some(format!("{}: {}", shown(&it.file), it.warning.as_ref()?))));
+    warnings
+}
+
+fn warn(arguments: &Apply, source: &Source, plan: &Plan<'_>, output: &mut Output) {
+    for warning in input_warnings(arguments, source, plan) {
         output.warn(&format!("warning: {warning}"));
-    }
-    for document in plan.changes.iter().filter_map(|change| change.document) {
-        if let Some(warning) = &document.warning {
-            output.warn(&format!("warning: {}: {warning}", shown(&document.file)));
-        }
     }
     let kept = plan.expiring.iter().copied();
     leased::warn(

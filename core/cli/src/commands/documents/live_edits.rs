@@ -116,10 +116,12 @@ pub fn keep(
     }
     if !kept.is_empty() {
         let names = listed(kept);
-        source.warnings.push(format!(
-            "edits in the store are kept, so these keys differ from their files: {}",
-            printable(&names)
-        ));
+        crate::stderr::above_bars(|| {
+            crate::stderr::say(&format!(
+                "edits in the store are kept, so these keys differ from their files: {}",
+                printable(&names)
+            ))
+        });
     }
     source.removed = Some(removed);
     Ok(())
