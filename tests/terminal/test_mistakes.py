@@ -54,7 +54,8 @@ def test_a_terminal_at_which_nobody_sits_does_not_hold_up_a_command(store: Store
     typed.send("cfgctl --timeout=60 put typed 1; exit\r")
     typed.wait_for("Write it?")
     fed.send("cfgctl --timeout=60 put fed 1\nexit $?\n")
-    remote = [store.terminal("cfgctl", "--timeout=60", *it.split()) for it in ("set remote 1", "flag set flags/f --add-user 7")]
+    commands = "set remote 1", "flag set flags/f --add-user 7"
+    remote = [store.terminal("cfgctl", "--timeout=60", *it.split()) for it in commands]
     assert [it.wait() for it in (fed, *remote)] == [0, 0, 0]
     # The question at the shell is the oldest, and still waits.
     typed.send("n\r")

@@ -119,7 +119,8 @@ class Cell:
         number = next(NUMBERS)
         self.name, self.prefix, self.source = case.name, f"/cells/{number}/", f"/sources/{number}/"
         self.key, self.folder = self.prefix + self.name, world.dir / str(number)
-        self.before, self.after = (it(self) if callable(it) else it and json.dumps(it) for it in (case.before, case.after))
+        values = case.before, case.after
+        self.before, self.after = (it(self) if callable(it) else it and json.dumps(it) for it in values)
         self.file, self.prune = self.folder / f"{self.name}.json", "" if self.after else " --prune --yes"
         self.file.parent.mkdir(parents=True)
         if self.after:
@@ -185,7 +186,8 @@ def test_cfgctl_warns_and_writes_unless_it_is_strict(world, host, case):
         for mode, code in (modes | {"": 0}).items():
             done = cell.run(command + mode)
             said = done.stdout + done.stderr
-            if done.returncode != code or not cell.has_warning(said if writer == "show" or cell.numbers else done.stderr):
+            is_review = writer == "show" or cell.numbers
+            if done.returncode != code or not cell.has_warning(said if is_review else done.stderr):
                 wrong.append(f"{writer}{mode}: {done.returncode} {said}")
             assert writer == "show" or PASSWORD not in said, (writer, mode)
             if code:
@@ -205,5 +207,5 @@ def test_the_console_warns(world, host, keyring):
         cell = Cell(world, host, case)
         key, value = (it and base64.b64encode(it.encode()).decode() for it in (cell.key, cell.after))
         found = harness.request("POST", f"{url}console/check", {"writes": [{"key": key, "value": value}]}, headers)
-        assert any(it["kind"] == case.kind and cell.has_warning(it["cause"]) for it in found.json()), (case, found.json())
+        assert any(it["kind"] == case.kind and cell.has_warning(it["cause"]) for it in found.json()), found.text
     assert harness.request("POST", f"{url}console/check", {"writes": [{"key": key}] * 17}, headers).status == 400
