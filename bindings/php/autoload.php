@@ -16,3 +16,5 @@ spl_autoload_register(static function (string $class): void {
         }
     }
 });
+
+require_once __DIR__ . '/src/Laravel/before-providers.php';

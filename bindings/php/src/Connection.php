@@ -178,17 +178,8 @@ final class Connection
     public static function isSealed(#[\SensitiveParameter] array $options, ReaderInterface $view, string $key): bool
     {
         return self::option($options, 'fake', 'array', 'string') === null
-            && self::withoutKeyring($options)->get($key, null) !== $view->get($key, null);
-    }
-
-    /**
-     * @param array<string, mixed> $options
-     *
-     * @internal
-     */
-    public static function withoutKeyring(#[\SensitiveParameter] array $options): ClientInterface
-    {
-        return self::client($options, ...self::arguments($options), keyring: '');
+            && self::client($options, ...self::arguments($options), keyring: '')->get($key, null)
+                !== $view->get($key, null);
     }
 
     /**

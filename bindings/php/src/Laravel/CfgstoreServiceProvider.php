@@ -41,10 +41,14 @@ final class CfgstoreServiceProvider extends ServiceProvider
         $isKept = $old?->get() !== null && $old->get() !== $new;
         if ($isKept && ReplacedRepository::connect($this->app, $old->get(), $new)) {
             Warning::log(
-                'A package has kept the config repository from before CfgstoreServiceProvider, so every request reads '
-                . 'all stored values as it starts, and counts in every canary release. Add the package to '
-                . '"dont-discover" in composer.json, and register its provider in the application.',
+                'A package has kept the config repository from before CfgstoreServiceProvider, so its all() returns '
+                . 'no array. Call Cfgstore\Laravel\EarlyRepository::register($app) in bootstrap/app.php, or add the '
+                . 'package to "dont-discover" in composer.json and register its provider in the application.',
             );
+        }
+        if (ConfigRepository::isEarly($new)) {
+            $new = null;
+            EarlyRepository::remove($this->app);
         }
         // Pennant merges its default stores only if there are none, so ours must come after its register().
         $this->app->booting($this->addPennantStore(...));
@@ -100,7 +104,9 @@ final class CfgstoreServiceProvider extends ServiceProvider
             if (!$cached && Caller::isCachingConfig()) {
                 $source->suspendWhileCaching();
             }
-            $config = new ConfigRepository($items, $source);
+            $config = ConfigRepository::isEarly($config)
+                ? $config->readFrom($source)
+                : new ConfigRepository($items, $source);
         }
         if ($settings['maintenance'] || ($items['app']['maintenance']['driver'] ?? null) === 'cfgstore') {
             if (interface_exists(MaintenanceMode::class)) {

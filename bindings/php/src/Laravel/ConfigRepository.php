@@ -41,11 +41,6 @@ class ConfigRepository extends Repository
     private array $results = [];
     /** @var array<array-key, array<array-key, true>> The keys that were given to set(), by section. */
     private array $overridden = [];
-    /** See shareItemsWith(). */
-    private ?Repository $replaced = null;
-    /** @var array<array-key, mixed> The items that $replaced was last given. */
-    private array $copy = [];
-    private bool $isCopyStale = false;
     /** Whether a value has arrived sealed, because there is no keyring. */
     private bool $hasEnvelopes = false;
 
@@ -59,16 +54,30 @@ class ConfigRepository extends Repository
     /** Octane clones the repository for each request. */
     public function __clone()
     {
-        $this->adoptChanges();
-        $this->replaced = null;
         $this->source->attach($this);
     }
 
-    /** @return array<string, mixed> */
-    public function all()
+    /**
+     * Returns whether EarlyRepository has installed $config, and it still has only the files.
+     *
+     * @internal
+     */
+    public static function isEarly(?object $config): bool
     {
-        $this->adoptChanges();
-        return $this->items;
+        return $config instanceof self && isset($config->source) && !$config->source->options();
+    }
+
+    /**
+     * Connects an early repository. What was set until now counts as a file.
+     *
+     * @internal
+     */
+    public function readFrom(Source $source): self
+    {
+        [$this->source, $this->overridden] = [$source, []];
+        $source->attach($this);
+        $this->forgetReads();
+        return $this;
     }
 
     public function get($key, $default = null): mixed
@@ -114,7 +123,6 @@ class ConfigRepository extends Repository
 
     public function set($key, #[\SensitiveParameter] $value = null): void
     {
-        $this->adoptChanges();
         parent::set($key, $value);
         $this->results = [];
         $overrides = !\is_array($value) || !Caller::isMergingDefaults();
@@ -123,11 +131,6 @@ class ConfigRepository extends Repository
             unset($this->sections[$name]);
             if ($overrides) {
                 $this->overridden[$name][(string) $path] = true;
-            }
-            if ($this->replaced !== null) {
-                $section = $this->source->hasView() ? $this->copyOf($name) : null;
-                $this->copy[$name] = ($section ?? $this->items)[$name];
-                $this->replaced->items = $this->copy;
             }
         }
     }
@@ -142,77 +145,20 @@ class ConfigRepository extends Repository
         return isset($this->overridden[explode('.', $key, 2)[0]][$key]);
     }
 
-    /**
-     * @param bool $isIdle Whether a job or request has ended, so that nothing should be read in advance.
-     *
-     * @internal
-     */
-    public function forgetReads(bool $isIdle = false): void
+    /** @internal */
+    public function forgetReads(): void
     {
         $this->sections = $this->results = [];
-        $this->isCopyStale = true;
-        if ($this->replaced !== null && !$isIdle) {
-            $this->refreshCopy();
-        }
     }
 
-    private function refreshCopy(): void
-    {
-        $this->isCopyStale = false;
-        $this->adoptChanges();
-        $sections = [];
-        foreach ($this->source->read('', quiet: true) ?? [] as $key => $value) {
-            $name = \substr("$key", 0, \strcspn("$key", './'));
-            $sections += isset($sections[$name]) ? [] : $this->copyOf($name) ?? [];
-        }
-        $this->replaced->items = $this->copy = \array_replace($this->items, $sections);
-    }
-
-    /** @return array<array-key, mixed>|null Like combine(), for the other repository. */
-    private function copyOf(string $name): ?array
-    {
-        $ofFiles = $this->items[$name] ?? null;
-        try {
-            $section = $this->sections[$name] ?? $this->combine($name, quiet: true);
-        } catch (SealedException $error) {
-            Warning::log("config('$name') cannot be decrypted: {$error->getMessage()}");
-            return [$name => new SealedItem($error->getMessage(), $ofFiles)];
-        }
-        if ($this->hasEnvelopes && isset($section[$name])) {
-            $section[$name] = SealedItem::guard($section[$name], $ofFiles, $name);
-        }
-        return $section;
-    }
-
-    /**
-     * Gives another repository the stored values, and makes set() on either one visible in both.
-     *
-     * Its all() must return a plain array, so every section is read in advance. Without a store, it keeps the values of
-     * the files. It gets a copy, because its clones would share a reference.
-     *
-     * @internal
-     */
+    /** @internal */
     public function shareItemsWith(Repository $replaced): void
     {
-        [$this->replaced, $this->copy] = [$replaced, $replaced->items];
-        $this->forgetReads();
-    }
-
-    private function adoptChanges(): void
-    {
-        // PHP compares an array with its unchanged copy in constant time.
-        if ($this->replaced !== null && $this->replaced->items !== $this->copy) {
-            [$old, $this->copy] = [$this->copy, $this->replaced->items];
-            $this->set(ReplacedRepository::changes($old, $this->copy));
-        }
+        $replaced->items = &$this->items;
     }
 
     private function find(string $key, mixed $default): mixed
     {
-        // The other repository can change at any time, so no result is remembered.
-        if ($isShared = $this->replaced !== null) {
-            $this->isCopyStale ? $this->refreshCopy() : $this->adoptChanges();
-        }
         // mergeConfigFrom() writes back what it reads, and always passes this default.
         if ($default === [] && Caller::isMergingDefaults()) {
             return parent::get($key, $default);
@@ -237,7 +183,7 @@ class ConfigRepository extends Repository
                 return $default instanceof \Closure ? $default() : $default;
             }
         }
-        if (!$isShared && \is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
+        if (\is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
             $this->results[$key] = $value;
         }
         return $value;
@@ -265,10 +211,10 @@ class ConfigRepository extends Repository
     }
 
     /** @return array<array-key, mixed>|null Null if the caller gets only the files. */
-    private function combine(string $name, bool $quiet = false): ?array
+    private function combine(string $name): ?array
     {
         $storable = $name !== '' && $name !== 'cfgstore' && !\str_contains($name, '/');
-        $stored = $storable ? $this->source->read($name, $quiet) : [];
+        $stored = $storable ? $this->source->read($name) : [];
         if ($stored === null) {
             return null;
         }

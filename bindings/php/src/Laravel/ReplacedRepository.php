@@ -11,14 +11,28 @@ use Illuminate\Support\ServiceProvider;
 /**
  * Connects those who took Laravel's repository before it was replaced, such as the session manager, to the new one.
  *
- * Services and providers get the new object. Closures, readonly properties and other holders cannot be reached, and
- * keep the old one; see ConfigRepository::shareItemsWith().
+ * This is needed only where EarlyRepository came too late. Services and providers get the new object. Closures,
+ * readonly properties and other holders cannot be reached, so an instance of this class takes the place of the old
+ * repository's array, and passes each access on. Their all() returns this object: an array would have to be read in
+ * advance, which would decrypt every secret and count the request in every canary release.
  *
  * @internal
+ *
+ * @implements \ArrayAccess<array-key, mixed>
+ * @implements \IteratorAggregate<array-key, mixed>
  */
-final class ReplacedRepository
+final class ReplacedRepository implements \ArrayAccess, \IteratorAggregate, \JsonSerializable
 {
-    /** Returns whether anybody, including the caller, still holds the old repository. */
+    /** @var \WeakMap<self, ConfigRepository> In a property, a dump of all() would show the secrets that were read. */
+    private static \WeakMap $successors;
+
+    private function __construct(ConfigRepository $new)
+    {
+        self::$successors ??= new \WeakMap();
+        self::$successors[$this] = $new;
+    }
+
+    /** Returns whether anybody, including the caller, is left with a limited repository. */
     public static function connect(Application $app, object $old, ConfigRepository $new): bool
     {
         $services = (new \ReflectionProperty($app, 'instances'))->getValue($app);
@@ -36,34 +50,58 @@ final class ReplacedRepository
         $weak = \WeakReference::create($old);
         unset($old, $services, $one);
         if (($old = $weak->get()) instanceof Repository) {
-            $new->shareItemsWith($old);
+            // config:cache boots a second application, which gets no stored value.
+            if (Caller::isCachingConfig()) {
+                $new->shareItemsWith($old);
+                return false;
+            }
+            (new \ReflectionProperty(Repository::class, 'items'))->setValue($old, new self($new));
         }
         return $old !== null;
     }
 
-    /**
-     * Returns the argument of set() that turns one array of items into another.
-     *
-     * @param array<array-key, mixed> $old
-     * @param array<array-key, mixed> $new
-     *
-     * @return array<array-key, mixed>
-     */
-    public static function changes(array $old, array $new, string $prefix = ''): array
+    /** @return array<array-key, mixed> */
+    public function jsonSerialize(): array
     {
-        $changes = [];
-        foreach ($new as $name => $value) {
-            if (array_key_exists($name, $old) && $old[$name] === $value) {
-                continue;
-            }
-            // No path can name this item, so its whole map was set.
-            if ($prefix !== '' && str_contains("$name", '.')) {
-                return [substr($prefix, 0, -1) => $new];
-            }
-            $was = ($old[$name] ?? null) instanceof SealedItem ? [] : $old[$name] ?? [];
-            $isExtended = is_array($was) && is_array($value) && !array_is_list($value) && !array_diff_key($was, $value);
-            $changes += $isExtended ? self::changes($was, $value, "$prefix$name.") : ["$prefix$name" => $value];
+        return self::$successors[$this]->all();
+    }
+
+    public function offsetExists(mixed $offset): bool
+    {
+        return self::$successors[$this]->has($offset);
+    }
+
+    /** Arr::set() descends by reference. It gets an array that nobody keeps. */
+    public function &offsetGet(mixed $offset): mixed
+    {
+        $value = $this->passOnSet() ? [] : self::$successors[$this]->get($offset);
+        return $value;
+    }
+
+    public function offsetSet(mixed $offset, #[\SensitiveParameter] mixed $value): void
+    {
+        $this->passOnSet() || self::$successors[$this]->set($offset, $value);
+    }
+
+    public function offsetUnset(mixed $offset): void
+    {
+        self::$successors[$this]->offsetUnset($offset);
+    }
+
+    public function getIterator(): \Iterator
+    {
+        return new \ArrayIterator(self::$successors[$this]->all());
+    }
+
+    /** An access shows only the first name of a path, so the whole path and its value come from the callers' frames. */
+    private function passOnSet(): bool
+    {
+        // The frames are this method, the access, Arr::set() and the repository's set().
+        [2 => $inner, 3 => $outer] = debug_backtrace(DEBUG_BACKTRACE_PROVIDE_OBJECT, 4) + [2 => [], 3 => []];
+        if (!($outer['object'] ?? null) instanceof Repository || $outer['function'] !== 'set') {
+            return false;
         }
-        return $changes;
+        self::$successors[$this]->set($outer['args'][0], $inner['args'][2]);
+        return true;
     }
 }

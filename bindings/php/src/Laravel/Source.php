@@ -32,7 +32,7 @@ final class Source
     private \WeakMap $repositories;
 
     /**
-     * @param array<string, mixed> $settings See config/cfgstore.php.
+     * @param array<string, mixed> $settings See config/cfgstore.php. Without any, config() gets only the files.
      * @param bool $held Whether a request or job is running, whose reads stay at one revision.
      */
     public function __construct(#[\SensitiveParameter] private array $settings, public bool $held)
@@ -83,7 +83,7 @@ final class Source
     public function hold(bool $held): void
     {
         $this->held = $held;
-        $this->reset(isIdle: !$held);
+        $this->reset();
     }
 
     /** Outside a unit of work: drops what was read if the store or the lot in a release has changed. */
@@ -100,14 +100,13 @@ final class Source
     }
 
     /**
-     * Returns the stored keys that begin with $name, or null if this caller gets only the files. With $quiet, an
-     * error gives null too, except a SealedException. For an empty $name, values may stay sealed.
+     * Returns the stored keys that begin with $name, or null if this caller gets only the files.
      *
      * @return array<array-key, mixed>|null
      */
-    public function read(string $name, bool $quiet = false): ?array
+    public function read(string $name): ?array
     {
-        if ($this->suspended && ($this->suspended = Caller::isCachingConfig())) {
+        if (!$this->settings || ($this->suspended && ($this->suspended = Caller::isCachingConfig()))) {
             return null;
         }
         try {
@@ -115,23 +114,14 @@ final class Source
             try {
                 return $view->all($name);
             } catch (SealedException) {
-                if ($name === '') {
-                    return Connection::withoutKeyring($this->settings)->all();
-                }
                 // The value may belong to another name, as `mailer` does for `mail`.
                 $below = $view->all("$name/") + $view->all("$name.");
                 return $view->has($name) ? [$name => $view->get($name)] + $below : $below;
             }
         } catch (ExceptionInterface $error) {
-            $quiet || Failure::raise($error);
-            return $quiet && $error instanceof SealedException ? throw $error : null;
+            Failure::raise($error);
+            return null;
         }
-    }
-
-    /** Returns whether read() can answer without waiting for the store. */
-    public function hasView(): bool
-    {
-        return $this->view !== null;
     }
 
     /**
@@ -183,11 +173,11 @@ final class Source
         }
     }
 
-    private function reset(bool $isIdle = false): void
+    private function reset(): void
     {
         $this->view = $this->failure = null;
         foreach ($this->repositories as $repository => $attached) {
-            $repository->forgetReads($isIdle);
+            $repository->forgetReads();
         }
     }
 }

@@ -7,13 +7,13 @@ namespace Cfgstore\Tests\Laravel;
 use Cfgstore\Tests\Support\Php;
 use Cfgstore\Tests\Support\Scratch;
 
-/** A package that is registered before ours may keep Laravel's own repository. */
+/** A package that is registered before ours may keep the config repository. */
 final class EarlierProviderTest extends ShopTestCase
 {
     public function testEveryHolderReadsAndWritesTheOneConfiguration(): void
     {
         $this->store->put('/shop/prod/session/driver', 'cookie');
-        $seen = self::withEarlierProvider($this->shop)->run('
+        $seen = self::preloaded(self::withEarlierProvider($this->shop))->run('
             [$provider, $session] = [app()->getProvider(Illuminate\Earlier::class), app("session")];
             $seen = [$session->getDefaultDriver(), $provider->config()->all() === config()->all()];
             foreach (["closure" => app("held")(), "readonly" => $provider->fixed] as $name => $held) {
@@ -31,7 +31,7 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertSame(['cookie', true, 'closure' => $held, 'readonly' => $held, 'array', 'array'], $seen);
     }
 
-    public function testAKeptRepositoryFulfilsLaravelsContractAndIsReported(): void
+    public function testAKeptRepositoryFulfilsLaravelsContract(): void
     {
         $this->store->put('/shop/prod/shop/theme', ['colour' => 'red', 'font' => 'mono']);
         $seen = self::withEarlierProvider($this->shop)->run('
@@ -44,7 +44,7 @@ final class EarlierProviderTest extends ShopTestCase
             }
             return [...$seen, config("shop.theme"), $held["shop.theme.colour"], is_array($held->all())];');
         $this->assertSame(['red', 'green', ['colour' => 'green', 'font' => 'mono'], 'green', true], $seen);
-        $this->assertStringContainsString('"dont-discover"', $this->shop->read('storage/logs/laravel.log'));
+        $this->assertFileDoesNotExist("{$this->shop->path}/storage/logs/laravel.log");
     }
 
     public function testASetOnAKeptRepositoryLeavesTheRestOfItsMapLive(): void
@@ -58,7 +58,7 @@ final class EarlierProviderTest extends ShopTestCase
 
     public function testNothingIsReportedIfEveryHolderGetsTheNewRepository(): void
     {
-        $provider = self::withEarlierProvider($this->shop)->read('config/earlier.php');
+        $provider = self::preloaded(self::withEarlierProvider($this->shop))->read('config/earlier.php');
         $provider = str_replace(['readonly', 'fn () => $config'], ['', '1'], $provider);
         file_put_contents("{$this->shop->path}/config/earlier.php", $provider);
         $this->assertTrue($this->shop->run('return app()->getProvider("Illuminate\Earlier")->fixed === config();'));
@@ -87,7 +87,7 @@ final class EarlierProviderTest extends ShopTestCase
             file_put_contents("$ini/keyring.ini", "cfgstore.keyring=$keyring\n");
             $this->assertSame(1, $this->shop->run('
                 try { return app("held")()->get("mail.from.address"); }
-                catch (\Cfgstore\Exception\SealedException) { return app("held")()->all()["only"]["stored"]; }'));
+                catch (\Cfgstore\Exception\SealedException) { return app("held")()->get("only.stored"); }'));
         }
     }
 
@@ -111,9 +111,59 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertArrayNotHasKey('set-cookie', $next->headers);
     }
 
+    public function testAKeptRepositoryIsLiveAndReadsNothingInAdvance(): void
+    {
+        $this->store->put('/shop/prod/only/released', 'old');
+        $this->store->release('/shop/prod/only/released', 'new', 'users:100%');
+        $this->store->put('/shop/prod/earlier/set', 'stored');
+        $shop = self::withEarlierProvider($this->shop);
+        $probe = '
+            $held = app("held")();
+            event("Laravel\\Octane\\Events\\TaskReceived", new stdClass());
+            Cfgstore::setSubject("ann");
+            $seen = [$held->get("only.released"), $held->get("earlier.set")];
+            event("Laravel\\Octane\\Events\\TaskTerminated", new stdClass());
+            Cfgstore::put("payment/key", $secret = uniqid());
+            $seen[] = $held->get("payment.key") === $secret;
+            $dumps = json_encode([$held->all(), [...$held->all()]]) . print_r($held->all(), true);
+            return [...$seen, str_contains($dumps, $secret), $held === config()];';
+        $this->assertSame(['new', 'stored', true, false, true], $shop->run($probe));
+        $this->assertSame(['new', 'stored', true, false, false], self::preloaded($shop)->run($probe));
+
+        $remedy = 'Cfgstore\Laravel\EarlyRepository::register($app)';
+        $this->assertStringContainsString($remedy, $shop->read('storage/logs/laravel.log'));
+        self::addToBootstrap($shop, $remedy);
+        $this->assertSame(['new', 'stored', true, false, true], $shop->run($probe));
+    }
+
+    public function testAKeptRepositoryListsAnArrayWhileTheConfigurationIsCached(): void
+    {
+        $shop = self::withEarlierProvider($this->shop);
+        self::addToBootstrap($shop, '$app->booted(fn () => app("held")()->set("n", count(app("held")()->all())))');
+        // config:cache loads the configuration files twice.
+        rename("$shop->path/config/earlier.php", "$shop->path/earlier.php");
+        self::addToBootstrap($shop, 'require_once __DIR__ . "/../earlier.php"');
+        $shop->artisan('config:cache');
+        $this->assertGreaterThan(0, (require "$shop->path/bootstrap/cache/config.php")['n']);
+        $this->assertFileDoesNotExist("$shop->path/storage/logs/laravel.log");
+    }
+
     public function testWithoutAHolderNobodyIsSearched(): void
     {
         $this->assertFalse($this->shop->run('return class_exists("Cfgstore\Laravel\ReplacedRepository", false);'));
+    }
+
+    /** As after opcache.preload, no autoloader notices when the providers are registered. */
+    private static function preloaded(Shop $shop): Shop
+    {
+        return self::addToBootstrap($shop, 'class_exists(Foundation\ProviderRepository::class)');
+    }
+
+    private static function addToBootstrap(Shop $shop, string $statement): Shop
+    {
+        $code = str_replace('return $app;', "$statement; return \$app;", $shop->read('bootstrap/app.php'));
+        file_put_contents("$shop->path/bootstrap/app.php", $code);
+        return $shop;
     }
 
     /** Laravel registers the providers of its own namespace before all packages. */
@@ -126,6 +176,7 @@ final class EarlierProviderTest extends ShopTestCase
                 public function config() { return $this->config; }
                 public function register() {
                     $this->fixed = $this->config = $config = $this->app["config"];
+                    $config->set("earlier.set", "default");
                     $this->app->instance("held", fn () => $config);
                     $this->app->register(Session\SessionServiceProvider::class);
                     $this->app["session"]->extend("other", fn () => null);

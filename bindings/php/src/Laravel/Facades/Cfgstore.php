@@ -28,7 +28,9 @@ final class Cfgstore extends Facade
     {
         $source = self::$app->make(Source::class);
         $config = self::$app->make('config');
-        if (!$config instanceof ConfigRepository) {
+        if (ConfigRepository::isEarly($config)) {
+            $config->readFrom($source);
+        } elseif (!$config instanceof ConfigRepository) {
             self::$app->instance('config', $new = new ConfigRepository($config->all(), $source));
             self::clearResolvedInstance('config');
             ReplacedRepository::connect(self::$app, $config, $new);

@@ -42,7 +42,7 @@ final class ImportCommand extends Command
     public function handle(): int
     {
         $config = $this->laravel->make('config');
-        if (!$config instanceof ConfigRepository) {
+        if (!$config instanceof ConfigRepository || ConfigRepository::isEarly($config)) {
             return $this->refuse('Set CFGSTORE_PREFIX in .env first, and run "php artisan config:clear".');
         }
         $files = array_diff_key($config->all(), ['cfgstore' => true, '' => true]);

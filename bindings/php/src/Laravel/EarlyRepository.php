@@ -1,0 +1,59 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Cfgstore\Laravel;
+
+use Illuminate\Config\Repository;
+use Illuminate\Contracts\Container\Container;
+use Illuminate\Foundation\Application;
+use Illuminate\Foundation\Bootstrap\LoadConfiguration;
+use Illuminate\Support\Facades\Facade;
+
+/**
+ * Puts our config repository in place before any provider can keep Laravel's. It has only the values of the files
+ * until CfgstoreServiceProvider connects it, so the order of the providers keeps its meaning.
+ */
+final class EarlyRepository
+{
+    /** Call this in bootstrap/app.php if Laravel is preloaded, or if one process boots several applications. */
+    public static function register(Application $app): void
+    {
+        $app->afterBootstrapping(LoadConfiguration::class, static fn () => self::install($app));
+    }
+
+    /** @internal */
+    public static function install(Container $app): void
+    {
+        if ($app->bound('config') && self::current($app)::class === Repository::class) {
+            /** @var array<string, mixed> $items */
+            $items = self::current($app)->all();
+            self::replaceUnlessKept($app, new ConfigRepository($items, new Source([], held: true)));
+        }
+    }
+
+    /**
+     * Returns Laravel's own repository to an application that reads only its files.
+     *
+     * @internal
+     */
+    public static function remove(Container $app): void
+    {
+        self::replaceUnlessKept($app, new Repository(self::current($app)->all()));
+    }
+
+    private static function replaceUnlessKept(Container $app, Repository $new): void
+    {
+        $old = \WeakReference::create(self::current($app));
+        Facade::clearResolvedInstance('config');
+        $app->extend('config', static fn (): object => $new);
+        $app->extend('config', static fn (): object => $old->get() ?? $new);
+    }
+
+    /** @return \Illuminate\Contracts\Config\Repository */
+    private static function current(Container $app): object
+    {
+        /** @var \Illuminate\Contracts\Config\Repository */
+        return $app->make('config');
+    }
+}
