@@ -192,14 +192,22 @@ def test_one_apache_worker_keeps_virtual_hosts_and_their_secrets_apart(world):
     command = "/usr/sbin/apache2", "-DFOREGROUND", "-d", world.dir, "-f", "apache.conf"
     apache = world.spawn(*command, env=harness.environment(PHP_INI_SCAN_DIR=""))
 
-    def page(name):
-        response = harness.request("GET", f"http://127.0.0.1:{port}/page.php", headers={"Host": name})
+    def page(name, path="page.php"):
+        response = harness.request("GET", f"http://127.0.0.1:{port}/{path}", headers={"Host": name})
         return response.text if response.status == 200 else response.status
 
     eventually(lambda: page("plain"))
     for value in "first", "second":
         apply(host, f"A={value}")
         assert [page(name) for name in sites] == [f"{value}!", "-!", "hunter2!", 500, 500]
+    (own := site / "own").mkdir()
+    shutil.copy(PAGE, own)
+    (own / "style.css").write_text("p {}")
+    (own / ".htaccess").write_text(f"php_value cfgstore.data_dir {store}\n<Files *.css>\nSetHandler None\n</Files>\n")
+    for name in "plain", "shop":
+        for path, expected in ("own/style.css", "p {}"), ("own/missing.php", 404):
+            assert [page(name, path), page("shop")] == [expected, "second!"]
+    assert page("shop", "own/page.php") == 500
     apache.send_signal(signal.SIGHUP)
     eventually(lambda: (world.dir / "error.log").read_text().count("resuming normal operations") == 2)
     assert page("shop") == "second!"

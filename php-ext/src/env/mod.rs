@@ -19,7 +19,9 @@ use std::sync::atomic::Ordering;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::types::{ZendHashTable, ZendStr, Zval};
 
-use crate::engine::sys::{FAILURE, INI_STAGE_HTACCESS, SUCCESS, cfg_is_preload_request};
+use crate::engine::sys::{
+    FAILURE, INI_STAGE_DEACTIVATE, INI_STAGE_HTACCESS, INI_STAGE_SHUTDOWN, SUCCESS, cfg_is_preload_request,
+};
 use crate::engine::{self, protect, zval};
 use crate::failure::{Failure, Result, ignore_panic, invalid};
 use crate::module::globals;
@@ -73,7 +75,10 @@ impl Environment {
     /// variables. Apache may set `cfgstore.env` only afterwards, so the attempt is remembered in any case.
     pub fn refuses_store(&self, entry: &zend_ini_entry, stage: c_int) -> bool {
         let is_by_request = stage == INI_STAGE_HTACCESS || sys::cfg_is_fastcgi_change(entry, stage);
-        self.has_own_store.set(self.has_own_store.get() || is_by_request);
+        // Apache applies and undoes a directory's settings for a static file too, for which no PHP request ends.
+        let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
+        self.has_own_store
+            .set(is_by_request || (self.has_own_store.get() && !is_undone));
         is_by_request && !self.keys.borrow().is_empty()
     }
 
