@@ -40,7 +40,18 @@ pub fn shared_words(count: usize) -> Option<&'static [AtomicU64]> {
 /// Returns whether a process has the stream socket open, even a frozen one. A datagram socket finds that out without
 /// blocking, and without filling the server's backlog.
 pub(crate) fn is_bound(socket: &Path) -> bool {
+    probe(socket) == Some(libc::EPROTOTYPE)
+}
+
+/// Like [`is_bound`], but also true if this process may not use the socket.
+pub(crate) fn is_bound_or_denied(socket: &Path) -> bool {
+    matches!(probe(socket), Some(libc::EPROTOTYPE | libc::EACCES))
+}
+
+fn probe(socket: &Path) -> Option<i32> {
     UnixDatagram::unbound()
-        .and_then(|own| own.connect(socket))
-        .is_err_and(|error| error.raw_os_error() == Some(libc::EPROTOTYPE))
+        .ok()?
+        .connect(socket)
+        .err()?
+        .raw_os_error()
 }

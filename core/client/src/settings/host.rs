@@ -204,15 +204,14 @@ impl HostPaths {
     pub fn rule_links(&self) -> Vec<PathBuf> {
         let entries = self.data_dir.read_dir().into_iter().flatten().flatten();
         entries
-            .filter(|entry| {
-                entry
-                    .file_name()
-                    .as_bytes()
-                    .starts_with(RULE_LINK_PREFIX.as_bytes())
-            })
             .map(|entry| entry.path())
-            .filter(|link| link.is_symlink())
+            .filter(|link| Self::is_rule_link(link) && link.is_symlink())
             .collect()
+    }
+
+    /// Returns whether a path has the name of an access rule's link. It need not exist.
+    pub fn is_rule_link(path: &Path) -> bool {
+        (path.file_name()).is_some_and(|name| name.as_bytes().starts_with(RULE_LINK_PREFIX.as_bytes()))
     }
 
     /// Searches for the link of the access rule that applies to this process.
