@@ -1,6 +1,8 @@
 """Idle PHP processes keep no outdated copy of the mirror, and busy ones keep their revision."""
 
 import os
+import resource
+import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -128,6 +130,44 @@ def test_a_sleeping_script_keeps_no_outdated_copy(world: World, store: Host) -> 
         assert script.step() == word
 
 
+def test_a_script_without_free_descriptors_reads_after_its_copy_was_freed(world: World, store: Host) -> None:
+    read = "pause($c->get('/0')[0]);"
+    exhausted = f"while ($files[] = @fopen('/dev/null', 'r')); {read}"
+    script = Script(world, store, f"{read} {exhausted * 2} $files = []; $c->sync(); {read}")
+    assert script.word() == "a"
+    resource.prlimit(script.process.pid, resource.RLIMIT_NOFILE, (64, 64))
+    rewrite(store, "b")
+    expect_freed(script.process.pid)
+    assert script.step() == "b"
+    rewrite(store, "c")
+    assert [script.step(), script.step()] == ["b", "c"]
+
+
+@pytest.mark.parametrize("begin", ["", "$c->pin();"])
+def test_only_one_watch_fails_for_history_that_was_lost_while_idle(world: World, begin: str) -> None:
+    store = world.store()
+    store.ctl("put", "/k", "1")
+    code = f"""{begin} pause($c->get('/k'));
+        for (;;) try {{ $watch = $c->subscribe('/k'); pause('open'); pause($watch->next(60)->value); }}
+        catch (Cfgstore\\Exception\\CompactedException) {{ pause('lost'); }}"""
+    script = Script(world, store, code)
+    assert script.word() == "1"
+
+    def compact() -> None:
+        store.ctl("compact", store.php("$c = new Cfgstore\\Client; $c->put('/k', 2); echo $c->put('/k', 3);"))
+
+    def replace() -> None:
+        store.stop()
+        shutil.rmtree(store.dir)
+        store.start()
+
+    for lose in compact, replace:
+        lose()
+        assert [script.step() for _ in range(3)] == ["open", "lost", "open"]
+        store.ctl("put", "/k", "4")
+        assert script.step() == "4"
+
+
 @pytest.mark.parametrize(
     ("begin", "end"),
     [
@@ -158,3 +198,23 @@ def test_a_view_survives_its_end_in_the_other_process_of_a_fork(world: World, st
     rewrite(store, "b")
     assert script.step() == "a"
     expect_freed(pid)
+
+
+@pytest.mark.root
+def test_a_worker_follows_the_rules_of_a_new_data_directory(world: World) -> None:
+    world.dir.chmod(0o755)
+    member = world.store("--listen-client-urls", "http://127.0.0.1:0")
+    member.ctl("role", "add", "web")
+    member.ctl("role", "grant-permission", "web", "read", "--prefix", "/")
+    agent = world.host("agent")
+    php = Fpm(world, f"cfgstore.endpoints={agent.socket}", workers=1, config="user = www-data")
+    script = page(world, "try { echo $c->get('/k'); } catch (Exception $error) { echo $error::class; }")
+    for number, rule in enumerate(["user:www-data", "group:www-data", "user:nobody", "user:www-data", ""]):
+        member.ctl("put", "/k", number)
+        agent.flags = ["--endpoints", member.url, *([f"--local-access={rule}=web"] if rule else [])]
+        agent.start()
+        expected = str(number) if "www-data" in rule else "Cfgstore\\Exception\\AccessDeniedException"
+        eventually(lambda expected=expected: php.respond(script)[1] == expected, f"{expected} under the rule {rule}")
+        agent.stop()
+        shutil.rmtree(agent.dir)
+        assert "www-data" not in rule or php.respond(script)[1] == expected

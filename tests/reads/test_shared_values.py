@@ -20,6 +20,13 @@ from harness import ROOT, Fpm, eventually, fpm
 PAGE = Path(__file__).with_name("page.php")
 CLONE_NEWIPC = 0x08000000
 JIT = "zend_extension=opcache", "opcache.jit=tracing", "opcache.jit_buffer_size=32M", "opcache.protect_memory=1"
+# Makes any write to the two shared values of hazards.inc a crash.
+PROTECT = r"""
+    $client->get('document'); $client->get('list');
+    preg_match_all('/^(\w+)-(\w+) .*SYSV/m', file_get_contents('/proc/self/maps'), $ranges, PREG_SET_ORDER);
+    foreach ($ranges as [, $from, $to]) {
+        FFI::cdef('int mprotect(size_t, size_t, int);')->mprotect(hexdec($from), hexdec($to) - hexdec($from), 1);
+    }"""
 
 
 def document(version, count=500):
@@ -49,19 +56,33 @@ def existing_segments():
     return {line.split()[1] for line in Path("/proc/sysvipc/shm").read_text().splitlines()[1:]}
 
 
-@pytest.mark.parametrize(("settings", "expected"), [((), "rw-s"), (JIT, "r--s")], ids=["plain", "protected"])
-def test_workers_share_one_copy_that_ends_with_them(world, settings, expected):
+def test_workers_share_one_copy_that_ends_with_them(world):
     store = world.store()
-    pool, copies = Fpm(world, f"cfgstore.data_dir={store.dir}", *settings, workers=3), set()
+    pool, copies = Fpm(world, f"cfgstore.data_dir={store.dir}", workers=3), set()
     for version in 1, 2:
         store.ctl("put", "/large", "-", stdin=document(version))
         store.ctl("put", "/small", "-", stdin=document(version, 5))
         reports = of_each_worker(pool, 3, "/large,/small")
         assert all(report["versions"] == {"/large": version, "/small": version} for report in reports)
         copies |= {segment for report in reports for segment in report["segments"].items()}
-        assert [access for _, access in copies] == [expected] * version
+        assert len(copies) == version
     os.killpg(pool.process.pid, signal.SIGKILL)
     eventually(lambda: not existing_segments() & dict(copies).keys(), "the end of the segments")
+
+
+def test_an_outdated_copy_ends_after_its_grace_without_further_changes(world):
+    store, clock = world.store(), world.dir / "clock"
+    clock.write_text("+0")
+    (library,) = Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1")
+    variables = {"FAKETIME_TIMESTAMP_FILE": str(clock), "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "0"}
+    # PHP would load the extension with RTLD_DEEPBIND, which gives it the real clock.
+    variables["LD_PRELOAD"] = f"{library} {harness.BUILD}/cfgstore.so"
+    pool = Fpm(world, f"cfgstore.data_dir={store.dir}", workers=1, config="clear_env = no", env=store.env(**variables))
+    for version in 1, 2, 3:
+        store.ctl("put", "/large", "-", stdin=document(version))
+        assert read(pool.address, "/large")["segments"]
+    clock.write_text("+2m")
+    assert len(read(pool.address, "/large")["segments"]) == 1
 
 
 def test_many_values_are_each_shared(world):
@@ -75,12 +96,24 @@ def test_no_operation_writes_to_a_shared_value(world):
     hazards = (ROOT / "php-ext/tests/hazards.inc").read_text()
     large = hazards.replace("'name' => 'shop',", "'name' => 'shop', 'padding' => range(1, 3000),", 1)
     large = large.replace("[5, 4, [1, 2], 'x']", "[5, 4, [1, 2], 'x', ...range(1, 3000)]")
-    large += "echo substr_count(file_get_contents('/proc/self/maps'), '/SYSV'), \" segments\\n\";"
+    large = large.replace("\n$client->get('document');", PROTECT, 1)
+    large += "echo preg_match_all('/r--s.*SYSV/', file_get_contents('/proc/self/maps')), \" segments\\n\";"
     shutil.copy(ROOT / "php-ext/tests/setup.inc", world.dir)
     (world.dir / "hazards.php").write_text(large)
-    pool = Fpm(world, f"cfgstore.data_dir={world.store().dir}", "cfgstore.timeout=60", *JIT, workers=1)
+    settings = "cfgstore.timeout=60", "extension=ffi", "ffi.enable=1", *JIT
+    pool = Fpm(world, f"cfgstore.data_dir={world.store().dir}", *settings, workers=1)
     output = pool.respond(world.dir / "hazards.php")[1]
     assert "NOT OK" not in output and "ok - the end\n2 segments" in output, output
+
+
+def test_a_shared_string_can_be_the_path_of_an_included_file(world):
+    store, page = world.store(), world.dir / "index.php"
+    (world.dir / "routes.php").write_text("loaded")
+    (world.dir / "current").symlink_to(world.dir)
+    store.ctl("put", "/app", json.dumps({"routes": f"{world.dir}/current/routes.php", "more": "x" * 9000}))
+    page.write_text("<?php require cfgstore_get('/app.routes');")
+    pool = Fpm(world, f"cfgstore.data_dir={store.dir}", "opcache.file_update_protection=0", *JIT, workers=1)
+    assert pool.respond(page)[1] == "loaded"
 
 
 def test_a_secret_stays_in_its_worker(world):

@@ -68,7 +68,8 @@ pub(crate) struct Holds(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
-    file: File,
+    /// `None` once a hold was refused.
+    file: Option<File>,
     /// The value of [`sys::forks`] before `file` was opened.
     forks: u64,
     count: usize,
@@ -81,17 +82,24 @@ impl State {
     fn make_private(&mut self) -> bool {
         let forks = sys::forks();
         if forks != self.forks
-            && let Ok(file) = File::open(format!("/proc/self/fd/{}", self.file.as_raw_fd()))
+            && let Some(shared) = &self.file
+            && let Ok(file) = File::open(format!("/proc/self/fd/{}", shared.as_raw_fd()))
         {
-            (self.file, self.forks) = (file, forks);
+            (self.file, self.forks) = (Some(file), forks);
         }
         forks == self.forks
+    }
+
+    fn set_lock(&self, lock: Lock) -> bool {
+        self.file
+            .as_ref()
+            .is_some_and(|file| sys::lock_file(file, lock).is_ok())
     }
 
     fn unlock(&mut self) {
         if self.make_private() {
             // A lock that remains only keeps the file's memory.
-            let _ = sys::lock_file(&self.file, Lock::None);
+            self.set_lock(Lock::None);
         }
     }
 }
@@ -102,7 +110,7 @@ impl Holds {
         let (file, metadata) = trust::open_file(path, Some(owner)).ok()?;
         sys::lock_file(&file, Lock::Shared).ok()?;
         let state = State {
-            file,
+            file: Some(file),
             forks,
             count: 1,
             locks_taken: 1,
@@ -116,8 +124,10 @@ impl Holds {
         if state.count == 0 {
             state.locks_taken += 1;
             state.make_private();
-            if !shared::may_use(|| sys::lock_file(&state.file, Lock::Shared).is_ok(), is_marked) {
+            if !shared::may_use(|| state.set_lock(Lock::Shared), is_marked) {
                 state.unlock();
+                // A process without free descriptors needs this one to open the successor.
+                state.file = None;
                 return false;
             }
         }

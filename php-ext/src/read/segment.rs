@@ -52,10 +52,6 @@ static STARTUP: AtomicU64 = AtomicU64::new(0);
 /// The process that has made the table. If it serves requests itself, it has nobody to share with.
 static MASTER: AtomicU32 = AtomicU32::new(0);
 
-unsafe extern "C" {
-    fn zend_ini_long(name: *const u8, length: usize, is_original: c_int) -> i64;
-}
-
 thread_local! {
     /// This process's segments by their hints. Two of its stores may want the same, which has only one address.
     static ATTACHED: RefCell<Vec<(u64, Weak<Segment>)>> = RefCell::default();
@@ -69,6 +65,9 @@ pub fn share_values() {
 }
 
 /// An attached segment: the value, the length of its label, the label, and then the value's strings and tables.
+///
+/// It stays writable, because PHP makes harmless writes to immutable values. Opcache counts a reference to the path of
+/// an included file, and `ldap_search()` rewinds an array.
 pub struct Segment {
     start: *mut u8,
     pub size_bytes: usize,
@@ -217,15 +216,6 @@ impl Place {
 }
 
 fn remember(hint: u64, segment: Segment) -> Rc<Segment> {
-    // Extensions make harmless writes to immutable arrays, as `ldap_search()` does when it rewinds one. So opcache
-    // protects its own only on request.
-    let setting = "opcache.protect_memory";
-    // SAFETY: the pointer and the length come from a string, and the range is the segment.
-    unsafe {
-        if zend_ini_long(setting.as_ptr(), setting.len(), 0) != 0 {
-            libc::mprotect(segment.start.cast(), segment.size_bytes, libc::PROT_READ);
-        }
-    }
     let segment = Rc::new(segment);
     ATTACHED.with_borrow_mut(|all| {
         all.retain(|own| own.1.strong_count() > 0);

@@ -29,6 +29,8 @@ pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     pub stats: StoreStats,
     pub services: Lookups,
+    /// The first revision and the cluster of the last watch that began after a read, and found its history gone.
+    pub lost_watch_start: Cell<Option<(i64, u64)>>,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -79,6 +81,7 @@ impl Store {
             keyring: settings.keyring.clone(),
             stats: StoreStats::default(),
             services: Lookups::default(),
+            lost_watch_start: Cell::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
@@ -296,7 +299,6 @@ impl Store {
             return false;
         }
         let (generation, revision) = (changed.generation(), changed.revision());
-        globals().registry.retired.count_view();
         self.stats.slot().inspect(|slot| slot.set_revision(revision));
         self.validity.set((self.validity.get().0, generation));
         self.view.set(View {
@@ -342,9 +344,6 @@ impl Store {
                 cluster_id: newest.cluster_id,
                 ..min
             }));
-        }
-        if newest.number != self.view() {
-            globals().registry.retired.count_view();
         }
         let snapshot = self.snapshot()?;
         (self.cache.changes.borrow_mut()).follow(newest.number, &snapshot.changed());

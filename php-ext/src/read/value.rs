@@ -21,7 +21,6 @@ use crate::failure::{Failure, Result};
 use crate::module::globals;
 
 const GRACE_MS: u64 = 60_000;
-const GRACE_VIEWS: u64 = 2;
 /// Above this total size, new values are refcounted.
 const MAX_RETIRED_BYTES: usize = 64 << 20;
 /// Above this total size, the grace period does not apply. That leaves a request room for a [sweep](super::cache).
@@ -141,7 +140,6 @@ impl Drop for Value {
 struct Retired {
     block: Block,
     until_ms: u64,
-    until_views: u64,
 }
 
 /// Blocks that the cache no longer uses, but a PHP variable still may.
@@ -149,8 +147,6 @@ struct Retired {
 pub struct RetiredBlocks {
     oldest_first: RefCell<VecDeque<Retired>>,
     bytes: Cell<usize>,
-    /// Number of views that all stores have taken.
-    views: Cell<u64>,
 }
 
 impl RetiredBlocks {
@@ -159,32 +155,26 @@ impl RetiredBlocks {
         self.oldest_first.borrow_mut().push_back(Retired {
             block,
             until_ms: now_ms() + GRACE_MS,
-            until_views: self.views.get() + GRACE_VIEWS,
         });
-    }
-
-    pub fn count_view(&self) {
-        self.views.set(self.views.get() + 1);
     }
 
     /// Frees the blocks whose grace period is over. It may be called only between requests.
     #[inline(always)]
     pub fn free_expired(&self) {
         if self.bytes.get() > 0 {
-            self.free_expired_at(now_ms(), self.views.get());
+            self.free_expired_at(now_ms());
         }
     }
 
     /// Frees all blocks. It may be called only between requests.
     pub fn free_all(&self) {
-        self.free_expired_at(u64::MAX, u64::MAX);
+        self.free_expired_at(u64::MAX);
     }
 
-    fn free_expired_at(&self, now_ms: u64, views: u64) {
+    fn free_expired_at(&self, now_ms: u64) {
         let (mut blocks, bytes_before) = (self.oldest_first.borrow_mut(), self.bytes.get());
         while let Some(oldest) = blocks.front() {
-            let expired = now_ms >= oldest.until_ms && views >= oldest.until_views;
-            if !expired && self.bytes.get() <= MAX_GRACE_BYTES {
+            if now_ms < oldest.until_ms && self.bytes.get() <= MAX_GRACE_BYTES {
                 break;
             }
             self.bytes.set(self.bytes.get() - oldest.block.size_bytes());

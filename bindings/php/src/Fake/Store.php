@@ -17,6 +17,8 @@ final class Store
 {
     private const POLL_MICROS = 10_000;
 
+    /** @internal The revision that a watch last found discarded. */
+    public int $lostRevision = 0;
     private readonly State|SharedFile $content;
     private bool $isPinned = false;
     /** The pinned revision. A unit of work has none before its first read. */
@@ -108,6 +110,9 @@ final class Store
      */
     public function lastRead(): int
     {
+        if ($this->lastRead === $this->lostRevision - 1) {
+            $this->refresh();
+        }
         return $this->lastRead ?? $this->snapshot()->revision;
     }
 

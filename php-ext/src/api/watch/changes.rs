@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
-use cfgstore_client::{Result as ClientResult, WatchOptions, blocking};
+use cfgstore_client::{ErrorKind, Result as ClientResult, WatchOptions, blocking};
 
 use super::Change;
 use super::readiness::Readiness;
 use crate::api::session::Session;
-use crate::failure::{Result, invalid};
+use crate::failure::{Failure, Result, invalid};
 use crate::interrupts;
 
 /// A signal that arrives just before `poll` does not interrupt it, so each wait is limited.
@@ -18,6 +18,8 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Changes {
     session: Session,
+    /// The first revision and its cluster, if they come from the last read.
+    start: Option<(i64, u64)>,
     queue: RefCell<Queue>,
 }
 
@@ -34,7 +36,16 @@ impl Changes {
     pub fn open(session: Session, prefix: &[u8], from_revision: Option<i64>) -> Result<Changes> {
         let store = &session.scope.store;
         let (revision, cluster_id) = match from_revision {
-            None => (store.last_read_revision()? + 1, store.cluster_id()),
+            None => {
+                let start = (store.last_read_revision()? + 1, store.cluster_id());
+                // The script has been told of the gap, and the same start could only fail again.
+                if store.lost_watch_start.get() == Some(start) {
+                    session.catch_up()?;
+                    store.refresh()?;
+                    store.lost_watch_start.set(None);
+                }
+                (store.revision() + 1, store.cluster_id())
+            }
             Some(revision @ 1..) => (revision, store.request_cluster_id()),
             Some(revision) => {
                 return Err(invalid(format!(
@@ -47,7 +58,10 @@ impl Changes {
             .from_revision(revision)
             .of_cluster(cluster_id)
             .with_previous();
-        Changes::with_options(session, options)
+        Ok(Changes {
+            start: from_revision.is_none().then_some((revision, cluster_id)),
+            ..Changes::with_options(session, options)?
+        })
     }
 
     pub fn with_options(session: Session, options: WatchOptions) -> Result<Changes> {
@@ -57,7 +71,11 @@ impl Changes {
             pending: VecDeque::new(),
             readiness: None,
         });
-        Ok(Changes { session, queue })
+        Ok(Changes {
+            session,
+            start: None,
+            queue,
+        })
     }
 
     /// Waits for the next change until `deadline`, if there is one. Signal handlers run during the wait.
@@ -76,7 +94,13 @@ impl Changes {
 
     fn wait(&self, deadline: Option<Instant>) -> Result<Option<cfgstore_client::Change>> {
         loop {
-            if let Some(change) = interrupts::deferring(|| self.queue.borrow_mut().pop())? {
+            let next = interrupts::deferring(|| self.queue.borrow_mut().pop());
+            if self.start.is_some()
+                && matches!(&next, Err(Failure::Store(error)) if error.kind == ErrorKind::Compacted)
+            {
+                self.session.scope.store.lost_watch_start.set(self.start);
+            }
+            if let Some(change) = next? {
                 self.session.scope.store.record_change(change.revision);
                 return Ok(Some(change));
             }
