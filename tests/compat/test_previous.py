@@ -1,14 +1,16 @@
 """Runs the last release's own tests, from git's history, against this build."""
 
+import itertools
 import os
 import re
 import shutil
 import sys
 import tomllib
+from pathlib import Path
 
 import pytest
 from compat.workspace import RELEASES
-from harness import BUILD, ROOT, native, run
+from harness import BUILD, ROOT, native, run, rust
 
 COMMIT = list(RELEASES)[-1]
 # The parts of the product that the tests take from the source instead of the build, and the scripts that package them.
@@ -21,6 +23,11 @@ SUITES = {
     "Phpt": ["php-ext/tests", "-k", "not valgrind"],
     "Python": ["bindings/python/tests"],
     "Conformance": ["tests/conformance"],
+    "Terminal": ["tests/terminal"],
+    "Cfgctl": [
+        "tests/flags/test_cfgctl.py", "tests/discovery/test_cfgctl.py", "tests/environments", "tests/values",
+        "tests/test_error_messages.py", "tests/test_other_programs.py",
+    ],
     **{name: [f"bindings/php/tests/{name}"] for name in ("Package", "Laravel", "Symfony", "WordPress")},
 }
 # The release's own pytest bounds each of its tests.
@@ -61,10 +68,26 @@ def test_c(world, source):
             run(program, world.store("--listen-client-urls", "http://127.0.0.1:0").url)
 
 
+@pytest.mark.root
+@pytest.mark.timeout(1800)
+def test_cfgctl_in_rust(world, source):
+    """Only the test program is compiled. It uses this build's libraries, whose paths checked-rustc.sh has recorded."""
+    main, program, crate = "core/cli/tests/cli/main.rs", world.dir / "cli", source / "core/cli"
+    assert ROOT / main in rust.programs(), f"{BUILD} lacks Rust's tests. Run this without CFGSTORE_BUILD_DIR"
+    recorded = Path(rust.programs()[ROOT / main]["executable"]).parents[1] / "cfgctl-tests.args"
+    pairs = itertools.pairwise(recorded.read_text().splitlines())
+    libraries = [word for pair in pairs if pair[0] in ("--extern", "-L") for word in pair]
+    env = os.environ | {"CARGO_BIN_EXE_cfgctl": str(BUILD / "cfgctl"), "CARGO_MANIFEST_DIR": str(crate)}
+    native.run("rustc", "--edition=2024", "--test", "-Awarnings", "-o", program, source / main, *libraries, env=env)
+    assert ": test" in run(program, "--list").stdout
+    native.run("env", "-C", crate, program, "--test-threads=1")
+
+
 def class_for(arguments):
     class Suite:
         def test(self, source):
             env = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
+            env.pop("UPDATE_TRANSCRIPTS", None)
             native.run("env", "-C", source, sys.executable, "-m", "pytest", "-q", *arguments, env=env)
 
     return Suite
