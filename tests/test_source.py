@@ -4,7 +4,7 @@ import os
 import re
 import subprocess
 
-from harness import BUILD, ROOT
+from harness import BUILD, ROOT, fetch
 
 
 def check(*command, **variables):
@@ -34,3 +34,7 @@ def test_dependencies_follow_the_policy(record_property):
     assert done.returncode == 0, done.stdout
     for reason in re.findall("^NOT CHECKED: (.*)", done.stdout, re.MULTILINE):
         record_property("not checked", reason)
+
+
+def test_workflows_pass_actionlint():
+    check(fetch("scripts/fetch/actionlint.sh").stdout.strip())

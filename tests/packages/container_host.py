@@ -195,7 +195,7 @@ class Container:
 def tools():
     """Returns the directory of the programs from conda-forge."""
     prefix = FOREIGN / "container-tools"
-    packages = ["docker-compose=5", "kubernetes-server=1.34", "kubernetes-client=1.34", "actionlint=1.7", "shellcheck"]
+    packages = ["docker-compose=5", "kubernetes-server=1.34", "kubernetes-client=1.34"]
     done = prefix / "made-from"
     if not done.exists() or done.read_text().split() != packages:
         if not shutil.which("micromamba"):

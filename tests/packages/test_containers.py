@@ -417,9 +417,8 @@ def test_pods():
 
 
 def test_workflow():
-    """Lints the workflow, and runs the steps that need neither Docker nor GitHub."""
+    """Runs the steps of the release workflow that need neither Docker nor GitHub."""
     file = ROOT / ".github/workflows/release.yml"
-    run(tools() / "actionlint", f"-shellcheck={tools() / 'shellcheck'}", file, cwd=ROOT)
     steps = {step.get("id"): step for job in yaml.safe_load(file.read_text())["jobs"].values() for step in job["steps"]}
 
     def passes(step, directory, **variables):
