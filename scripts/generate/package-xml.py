@@ -23,8 +23,9 @@ SOURCES = [
 ]
 TESTS = re.compile(r"/(\w+_)?tests(/|\.rs$)|/fuzz/|/mirror/model/")
 # Cargo refuses a workspace in which a member or a declared target lacks its file, even if it builds neither.
+UNBUILT_MEMBERS = "ffi", "bindings/python", "tests", "tests/support"
 WORKSPACE = [
-    *(f"{member}/{name}" for member in ("ffi", "bindings/python", "tests") for name in ("Cargo.toml", "src/lib.rs")),
+    *(f"{member}/{name}" for member in UNBUILT_MEMBERS for name in ("Cargo.toml", "src/lib.rs")),
     "core/mirror/tests/processes.rs",
 ]
 

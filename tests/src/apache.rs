@@ -1,10 +1,10 @@
 //! Runs Apache with mod_php (mpm_prefork) and unprivileged workers.
 
 use crate::fpm::{copy_scripts, own_by_www_data};
-use crate::free_port::free_port;
+use crate::free_port;
 use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
-use crate::process::{Process, children, wait_until};
+use crate::{Process, children, wait_until};
 use std::fmt::Write as _;
 use std::process::Command;
 

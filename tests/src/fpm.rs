@@ -1,9 +1,9 @@
 //! Runs php-fpm with unprivileged workers behind nginx.
 
-use crate::free_port::free_port;
+use crate::free_port;
 use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
-use crate::process::{Process, children, is_root, wait_until};
+use crate::{Process, children, is_root, wait_until};
 use std::fmt::Write as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};

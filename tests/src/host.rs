@@ -1,6 +1,6 @@
 //! A simulated host: a temporary directory with a data directory, the built programs and PHP settings.
 
-use crate::process::{Process, TIMEOUT, processes_matching};
+use crate::{Process, TIMEOUT, processes_matching};
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::{Address, Options};
 use std::os::unix::fs::PermissionsExt;

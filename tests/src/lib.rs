@@ -9,7 +9,6 @@
 mod apache;
 mod cluster;
 mod fpm;
-mod free_port;
 mod host;
 mod http;
 mod load;
@@ -17,26 +16,24 @@ mod netns;
 mod paused_requests;
 mod process;
 mod remote;
-mod sink;
 mod stop;
 mod tls;
 mod zookeeper;
 
 pub use apache::Apache;
+pub use cfgstore_test_support::{HttpSink, Mail, Posted, SmtpSink, TIMEOUT, free_port, wait_for, wait_until};
 pub use cluster::{Calls, ClientCertificates, Cluster, Kind, Member, MemberClient, Read};
 pub use fpm::{Fpm, FpmOptions};
-pub use free_port::free_port;
 pub use host::{Host, build_dir, client_of, etcdctl_command, foreign, succeed};
 pub use http::{HttpConnection, HttpResponse};
 pub use load::{Load, LoadOptions, LoadReport};
 pub use netns::{Bridge, Namespace};
 pub use paused_requests::PausedRequests;
 pub use process::{
-    Process, TIMEOUT, all_threads_in_state, children, descriptors, is_root, mappings, memory_kib,
-    monotonic_ns, processes_in_group, processes_matching, sockets, wait_for, wait_until,
+    Process, all_threads_in_state, children, descriptors, is_root, mappings, memory_kib, monotonic_ns,
+    processes_in_group, processes_matching, sockets,
 };
 pub use remote::Remote;
-pub use sink::{HttpSink, Mail, Posted, SmtpSink};
 pub use stop::StopOnDrop;
 pub use tls::{Authority, TlsMode, TlsProxy};
 pub use zookeeper::{Ensemble, zookeeper_mode, zookeeper_session};

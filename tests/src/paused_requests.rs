@@ -2,7 +2,7 @@
 
 use crate::host::Host;
 use crate::http::{HttpConnection, HttpResponse};
-use crate::process::wait_until;
+use crate::wait_until;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
 

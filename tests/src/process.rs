@@ -1,14 +1,12 @@
-//! Child processes that are killed with their test, polling helpers, and process statistics from `/proc`.
+//! Child processes that are killed with their test, and process statistics from `/proc`.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
 
-/// Time limit for an expected event. It is generous because only a failing test waits this long.
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::{TIMEOUT, wait_for};
 
 /// A child process whose standard output can be read line by line. It has its own process group, so dropping
 /// it also kills its children, such as the workers of php-fpm and nginx.
@@ -128,30 +126,6 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.end();
-    }
-}
-
-/// Polls `done` until it returns true.
-///
-/// # Panics
-/// Panics after three times [`TIMEOUT`].
-#[track_caller]
-pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    wait_for(what, || done().then_some(()));
-}
-
-/// Like [`wait_until`], but waits for a value and returns it.
-#[track_caller]
-pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
-    // A condition may need many calls, or the transfer of a snapshot.
-    let (start, bound) = (Instant::now(), 3 * TIMEOUT);
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(start.elapsed() < bound, "waited {bound:?} for {what}");
-        // Long waits poll less often, which leaves the CPU to the processes under test.
-        std::thread::sleep((start.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(20)));
     }
 }
 

@@ -1,7 +1,7 @@
 //! A host whose PHP uses a remote member. One `cfgstored` on a TCP port represents the cluster, and the first
 //! use starts the host's agent.
 
-use crate::free_port::free_port;
+use crate::free_port;
 use crate::host::{Host, client_of, etcdctl_command};
 use crate::process::Process;
 use cfgstore_client::Address;

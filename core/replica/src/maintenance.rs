@@ -200,12 +200,6 @@ impl Maintenance {
         self.shared.snapshots.disk().free_bytes(&self.shared.data_dir)
     }
 
-    /// Returns the snapshots, oldest first.
-    #[cfg(test)]
-    pub(crate) fn snapshots(&self) -> Vec<crate::snapshot::SnapshotInfo> {
-        self.shared.snapshots.list()
-    }
-
     /// Schedules maintenance until the member stops. Runs as a task.
     pub(crate) async fn run(self, raft: Raft) {
         let shared = &self.shared;

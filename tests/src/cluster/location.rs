@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::free_port::free_port;
+use crate::free_port;
 use crate::netns::Namespace;
 
 /// The addresses of one member. They stay reserved while the member is down.

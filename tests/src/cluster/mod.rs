@@ -16,7 +16,7 @@ pub use tls::ClientCertificates;
 
 use crate::http::HttpConnection;
 use crate::netns::Bridge;
-use crate::process::{Process, all_threads_in_state, wait_for, wait_until};
+use crate::{Process, all_threads_in_state, wait_for, wait_until};
 use location::Location;
 use member::ClusterFlags;
 use tls::ClusterTls;

@@ -172,14 +172,13 @@ fn status_and_no_start_start_nothing() {
             .arg(directory.path())
             .args(arguments)
             .env("CFGSTORE_CFGSTORED", &fake)
-            .env_remove("CFGSTORE_ENDPOINTS")
             .output()
             .unwrap();
         assert_eq!(output.status.code(), Some(3), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
     for command in ["status", "hosts", "metrics"] {
-        assert!(run(&[command]).contains("this command does not start one\ncfgctl: hint: start cfgstored"));
+        assert!(run(&[command]).contains("start cfgstored"));
     }
     run(&["get", "k", "--no-start", "--timeout", "0.3"]);
     assert!(!directory.path().join("starts").exists());

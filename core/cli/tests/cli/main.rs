@@ -1,11 +1,5 @@
 //! Tests `cfgctl` against real servers.
 
-#[allow(dead_code, reason = "these tests only delay requests")]
-#[path = "../../../client/tests/client/support/proxy.rs"]
-mod proxy;
-#[allow(dead_code, reason = "a part is used here")]
-#[path = "../../../../tests/src/sink.rs"]
-mod sink;
 mod support;
 
 mod browse;

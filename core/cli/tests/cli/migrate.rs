@@ -204,7 +204,7 @@ fn leases_outlive_a_slow_copy() {
         from.etcdctl(&["put", key, "v", "--lease", &lease]);
     }
     // At least 8 seconds pass between the first key and the last.
-    let slow = crate::proxy::Proxy::start(to.endpoint.rsplit_once(':').unwrap().1.parse().unwrap());
+    let slow = cfgstore_test_support::Proxy::start(to.endpoint.rsplit_once(':').unwrap().1.parse().unwrap());
     slow.delay_requests(b"value-50", std::time::Duration::from_millis(500));
     let target = format!("http://127.0.0.1:{}", slow.port());
     let output = to.run(&["--endpoints", &target, "migrate", "--from", &from.endpoint]);

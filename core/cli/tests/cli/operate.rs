@@ -1,6 +1,7 @@
 //! Tests the administration commands, comparing their output with etcdctl's on the same etcd.
 
-use crate::sink::HttpSink;
+use cfgstore_test_support::HttpSink;
+
 use crate::support::*;
 
 #[test]
@@ -305,8 +306,9 @@ fn notifications_are_set_listed_retried_and_removed() {
     server.ok(&["put", "app/b", "1"]);
     server.ok(&["del", "app/a"]);
     server.ok(&["put", "app/c", "1"]);
-    let revision =
-        |posted: crate::sink::Posted| json(std::str::from_utf8(&posted.body).unwrap())["revision"].as_i64();
+    let revision = |posted: cfgstore_test_support::Posted| {
+        json(std::str::from_utf8(&posted.body).unwrap())["revision"].as_i64()
+    };
     assert_eq!(
         [(); 3].map(|()| revision(sink.next())),
         [Some(2), Some(3), Some(5)]

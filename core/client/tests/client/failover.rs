@@ -7,8 +7,7 @@ use cfgstore_client::{
     Address, Client, DeleteOptions, ErrorKind, LockOptions, Options, PutOptions, WatchOptions,
 };
 
-use crate::support::proxy::Proxy;
-use crate::support::{Etcd, TIMEOUT, free_port, options_for, wait_until};
+use crate::support::{Etcd, Proxy, TIMEOUT, free_port, options_for, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 

@@ -7,9 +7,8 @@ use cfgstore_client::{Address, ErrorKind, LockOptions, Options, Range};
 use cfgstore_proto::cfgstore::v1::hold_response::Response;
 use cfgstore_proto::cfgstore::v1::{Acquired, Lost, TimedOut};
 
-use crate::support::proxy::Proxy;
 use crate::support::scripted::{Scripted, Seen};
-use crate::support::{Etcd, TIMEOUT, options_for, socket_in, wait_until};
+use crate::support::{Etcd, Proxy, TIMEOUT, options_for, socket_in, wait_until};
 
 const MODES: [Mode; 2] = [Mode::NoThread, Mode::BackgroundThread];
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use cfgstore_client::blocking::{self, Mode, Watch};
 use cfgstore_client::{Address, ErrorKind, Options, PutOptions, Txn, WatchOptions};
 
-use crate::support::proxy::Proxy;
 use crate::support::scripted::Scripted;
-use crate::support::{Etcd, TIMEOUT, free_port, is_readable, options_for, socket_in, wait_until, worker};
+use crate::support::{
+    Etcd, Proxy, TIMEOUT, free_port, is_readable, options_for, socket_in, wait_until, worker,
+};
 
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,

@@ -10,9 +10,8 @@ use cfgstore_client::{
 };
 use cfgstore_proto::{etcdserverpb as pb, mvccpb};
 
-use crate::support::proxy::Proxy;
 use crate::support::scripted::{Scripted, Seen, WatchResult};
-use crate::support::{Etcd, TIMEOUT, options_for, socket_in};
+use crate::support::{Etcd, Proxy, TIMEOUT, options_for, socket_in};
 
 const PLAIN: PutOptions = PutOptions {
     if_revision: None,

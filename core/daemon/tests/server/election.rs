@@ -80,7 +80,7 @@ async fn leaders_follow_each_other_and_are_observed() {
     assert_status(leader(&server).await, Code::Unknown, "election: no leader");
     let mut observing = observe(&server).await;
 
-    let (first, second) = (server.grant(60).await, server.grant(60).await);
+    let (first, second) = (server.grant(3600).await, server.grant(3600).await);
     let won = campaign(&server, first, "one").await.unwrap();
     let key = won.leader.unwrap();
     assert_eq!(key.key, format!("boss/{first:x}"));
@@ -117,7 +117,7 @@ async fn leaders_follow_each_other_and_are_observed() {
 #[tokio::test]
 async fn the_same_session_campaigns_again_with_another_value() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     let first = campaign(&server, lease, "one").await.unwrap().leader.unwrap();
     let again = campaign(&server, lease, "one").await.unwrap().leader.unwrap();
     assert_eq!(again, first);
@@ -132,7 +132,7 @@ async fn an_observer_sees_every_leader_of_a_quick_succession() {
     let server = TestServer::start().await;
     let mut observing = observe(&server).await;
     for value in ["one", "two", "three"] {
-        let lease = server.grant(60).await;
+        let lease = server.grant(3600).await;
         let key = campaign(&server, lease, value).await.unwrap().leader.unwrap();
         if value != "three" {
             resign(&server, key).await;
@@ -159,14 +159,14 @@ async fn a_candidate_without_a_lease_gets_one_of_a_minute() {
         keys: false,
     };
     let found = server.leases().lease_time_to_live(request).await.unwrap();
-    assert_eq!(found.into_inner().granted_ttl, 60);
+    assert_eq!(found.into_inner().granted_ttl, 3600);
 }
 
 #[tokio::test]
 async fn a_campaign_fails_when_its_lease_is_revoked() {
     let server = TestServer::start().await;
-    campaign(&server, server.grant(60).await, "one").await.unwrap();
-    let lease = server.grant(60).await;
+    campaign(&server, server.grant(3600).await, "one").await.unwrap();
+    let lease = server.grant(3600).await;
     let waiting = wait_in_line(&server, lease, "two").await;
     let revoke = pb::LeaseRevokeRequest { id: lease };
     server.leases().lease_revoke(revoke).await.unwrap();
@@ -180,8 +180,8 @@ async fn a_campaign_fails_when_its_lease_is_revoked() {
 #[tokio::test]
 async fn a_cancelled_campaign_leaves_the_queue() {
     let server = TestServer::start().await;
-    campaign(&server, server.grant(60).await, "one").await.unwrap();
-    let waiting = wait_in_line(&server, server.grant(60).await, "two").await;
+    campaign(&server, server.grant(3600).await, "one").await.unwrap();
+    let waiting = wait_in_line(&server, server.grant(3600).await, "two").await;
     waiting.abort();
     eventually("it is gone", async || candidates(&server).await == 1).await;
     assert_eq!(leader(&server).await.unwrap(), "one");

@@ -228,13 +228,13 @@ fn watches() {
 #[test]
 fn leases() {
     let (_dir, _process, ctl, _) = start();
-    let granted = ctl.run(&["lease", "grant", "60"]);
+    let granted = ctl.run(&["lease", "grant", "3600"]);
     let lease = granted.split(' ').nth(1).unwrap();
     assert_eq!(granted, format!("lease {lease} granted with TTL(60s)"));
     ctl.run(&["put", "k", "v", "--lease", lease]);
     assert_eq!(
         ctl.run(&["lease", "keep-alive", "--once", lease]),
-        format!("lease {lease} keepalived with TTL(60)")
+        format!("lease {lease} keepalived with TTL(3600)")
     );
     let alive = ctl.run(&["lease", "timetolive", lease, "--keys"]);
     assert!(

@@ -56,7 +56,7 @@ async fn write_and_compact(channel: Channel) {
 
 #[tokio::test]
 async fn completes_despite_continuous_compaction() {
-    for member in [Member::cfgstored(), Member::etcd().await] {
+    for member in [Member::cfgstored(), Member::etcd()] {
         let direct = member.client();
         // More than a page.
         for first in (0..600).step_by(100) {
@@ -64,7 +64,7 @@ async fn completes_despite_continuous_compaction() {
             let txn = keys.fold(Txn::new(), |txn, key| txn.put(key, "v"));
             direct.txn(txn).await.unwrap();
         }
-        let host = Host::start(&[&Proxy::to(compacting_proxy(member.address()).await).await]).await;
+        let host = Host::start(&[&Proxy::to(compacting_proxy(member.address()).await)]).await;
         let mut reader = host.reader();
         mirrored(&mut reader, "k/0000", Some("changed")).await;
         mirrored(&mut reader, "k/0599", Some("v")).await;

@@ -6,13 +6,13 @@ use std::process::Command;
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::cluster_client::ClusterClient;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
+use cfgstore_test_support::{Etcd, free_port};
 use tempfile::TempDir;
+use tonic::transport::Channel;
 use tonic::transport::Endpoint;
 
 use crate::binary::{Process, command, refusal};
 use crate::common::put;
-use crate::etcd::Etcd;
-use crate::free_port::free_port;
 
 /// The directory and flags of a member.
 struct MemberSetup {
@@ -75,9 +75,10 @@ async fn names_of_members(process: &Process) -> Vec<String> {
 
 #[tokio::test]
 async fn the_discovery_store_is_needed_only_for_the_first_start() {
-    let store = Etcd::start().await;
+    let store = Etcd::start();
+    let url = store.url();
     let flags = [
-        ("discovery-endpoints", store.url.as_str()),
+        ("discovery-endpoints", url.as_str()),
         ("discovery-token", "token"),
     ];
     let [a, b, c] = ["a", "b", "c"]
@@ -86,7 +87,8 @@ async fn the_discovery_store_is_needed_only_for_the_first_start() {
     assert!(text.contains("/_etcd/registry/token/_config/size"), "{text}");
 
     let size = put("/_etcd/registry/token/_config/size", "2");
-    KvClient::new(store.channel.clone()).put(size).await.unwrap();
+    let channel = Channel::from_shared(store.url()).unwrap().connect_lazy();
+    KvClient::new(channel).put(size).await.unwrap();
     let directory = tempfile::tempdir().unwrap();
     let both = start_both(directory.path(), [&a, &b]);
     assert_eq!(names_of_members(&both[0]).await, ["a", "b"]);

@@ -201,8 +201,8 @@ async fn a_timeout_header_ends_a_waiting_call_and_a_stream() {
 
 #[tokio::test]
 async fn an_agent_serves_it_with_a_limit_and_ends_its_streams_when_it_stops() {
-    let member = Member::etcd().await;
-    let mut host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let member = Member::etcd();
+    let mut host = Host::start(&[&Proxy::to(member.address())]).await;
     let mut http = HttpClient::connect_socket(host.agent().socket()).await;
     assert_eq!(http.get("/version").await.status, 200);
     assert_eq!(

@@ -1,9 +1,9 @@
 //! Checks that the JSON gateway returns the same bytes as Debian's etcd (3.4).
 
+use cfgstore_test_support::Etcd;
 use serde_json::Value;
 
 use crate::common::TestServer;
-use crate::etcd::Etcd;
 use crate::http_client::{HttpClient, HttpResponse};
 
 /// These requests are sent in order to an empty store.
@@ -51,8 +51,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ("/v3/kv/compaction", r#"{"revision":"3"}"#),
     ("/v3/kv/compaction", r#"{"revision":"100"}"#),
     ("/v3/kv/range", r#"{"key":"Zm9v","revision":"2"}"#),
-    ("/v3/lease/grant", r#"{"TTL":"100","ID":"7"}"#),
-    ("/v3/lease/grant", r#"{"TTL":"100","ID":"7"}"#),
+    ("/v3/lease/grant", r#"{"TTL":"3600","ID":"7"}"#),
+    ("/v3/lease/grant", r#"{"TTL":"3600","ID":"7"}"#),
     ("/v3/kv/put", r#"{"key":"bA==","value":"MQ==","lease":"7"}"#),
     ("/v3/kv/range", r#"{"key":"bA=="}"#),
     ("/v3/lease/keepalive", r#"{"ID":"7"}"#),
@@ -131,10 +131,10 @@ fn comparable(path: &str, mut response: HttpResponse) -> (u16, Option<String>, S
 
 #[tokio::test]
 async fn the_same_requests_get_the_same_responses() {
-    let etcd = Etcd::start().await;
+    let etcd = Etcd::start();
     let server = TestServer::start_with(|config| config.cors = vec!["*".to_owned()]).await;
     let mut ours = HttpClient::connect(&server).await;
-    let mut theirs = HttpClient::connect_to(&etcd.url).await;
+    let mut theirs = HttpClient::connect_to(&etcd.url()).await;
     let mut differing = Vec::new();
     for (path, body) in REQUESTS {
         let (found, expected) = (ours.post(path, body).await, theirs.post(path, body).await);
@@ -162,10 +162,10 @@ async fn the_same_requests_get_the_same_responses() {
 
 #[tokio::test]
 async fn the_same_watches_see_the_same_lines() {
-    let etcd = Etcd::start().await;
+    let etcd = Etcd::start();
     let server = TestServer::start().await;
     let mut seen = Vec::new();
-    for url in [&server.server.urls()[0], &etcd.url] {
+    for url in [&server.server.urls()[0], &etcd.url()] {
         let mut http = HttpClient::connect_to(url).await;
         for (path, body) in &REQUESTS[..3] {
             http.post(path, body).await;

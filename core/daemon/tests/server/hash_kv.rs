@@ -5,12 +5,12 @@ use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::lease_client::LeaseClient;
 use cfgstore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use cfgstore_server::AutoCompaction;
+use cfgstore_test_support::Etcd;
 use pb::request_op::Request;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::common::{TestServer, assert_status, prefix_end, put};
-use crate::etcd::Etcd;
 
 /// Applies each operation to both etcd and cfgstore.
 struct Both {
@@ -87,9 +87,12 @@ impl Both {
 
 #[tokio::test]
 async fn the_hash_is_etcds() {
-    let (etcd, server) = (Etcd::start().await, TestServer::start().await);
+    let (etcd, server) = (Etcd::start(), TestServer::start().await);
     let both = Both {
-        channels: [etcd.channel.clone(), server.channel.clone()],
+        channels: [
+            Channel::from_shared(etcd.url()).unwrap().connect_lazy(),
+            server.channel.clone(),
+        ],
     };
     both.assert_same(1).await;
     for channel in &both.channels {
@@ -217,7 +220,7 @@ async fn the_legacy_hash_covers_keys_and_leases() {
     let empty = hash().await;
     server.put("k", "v").await;
     let one = hash().await;
-    server.grant(60).await;
+    server.grant(3600).await;
     let leased = hash().await;
     assert!(empty != one && one != leased);
     assert_eq!(leased, hash().await);

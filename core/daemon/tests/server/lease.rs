@@ -12,20 +12,20 @@ async fn grant_chooses_an_id_and_raises_the_ttl() {
     let server = TestServer::start().await;
     let mut leases = server.leases();
     let chosen = leases
-        .lease_grant(pb::LeaseGrantRequest { ttl: 60, id: 0 })
+        .lease_grant(pb::LeaseGrantRequest { ttl: 3600, id: 0 })
         .await
         .unwrap()
         .into_inner();
-    assert!(chosen.id > 0 && chosen.ttl == 60 && chosen.error.is_empty());
+    assert!(chosen.id > 0 && chosen.ttl == 3600 && chosen.error.is_empty());
     let given = leases
-        .lease_grant(pb::LeaseGrantRequest { ttl: 60, id: 77 })
+        .lease_grant(pb::LeaseGrantRequest { ttl: 3600, id: 77 })
         .await
         .unwrap()
         .into_inner();
     assert_eq!(given.id, 77);
 
     let again = leases
-        .lease_grant(pb::LeaseGrantRequest { ttl: 60, id: 77 })
+        .lease_grant(pb::LeaseGrantRequest { ttl: 3600, id: 77 })
         .await;
     assert_status(
         again,
@@ -58,7 +58,8 @@ async fn grant_chooses_an_id_and_raises_the_ttl() {
 #[tokio::test]
 async fn revoke_deletes_the_keys_in_one_revision() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let began = std::time::Instant::now();
+    let lease = server.grant(3600).await;
     for key in ["a", "b"] {
         server
             .kv()
@@ -81,9 +82,10 @@ async fn revoke_deletes_the_keys_in_one_revision() {
         .into_inner();
     assert_eq!(
         (alive.id, alive.granted_ttl, &alive.keys[..]),
-        (lease, 60, &["a", "b"].map(bytes::Bytes::from)[..])
+        (lease, 3600, &["a", "b"].map(bytes::Bytes::from)[..])
     );
-    assert!(alive.ttl > 50 && alive.ttl <= 60, "{}", alive.ttl);
+    let passed_secs = began.elapsed().as_secs() as i64 + 1;
+    assert!((3600 - passed_secs..=3600).contains(&alive.ttl), "{}", alive.ttl);
 
     let revoked = server
         .leases()
@@ -115,7 +117,7 @@ async fn revoke_deletes_the_keys_in_one_revision() {
 #[tokio::test]
 async fn keep_alive_renews_and_returns_zero_for_an_unknown_lease() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     let (requests, stream) = mpsc::unbounded_channel();
     let mut responses = server
         .leases()
@@ -123,7 +125,7 @@ async fn keep_alive_renews_and_returns_zero_for_an_unknown_lease() {
         .await
         .unwrap()
         .into_inner();
-    for (id, ttl) in [(lease, 60), (lease + 1, 0), (lease, 60)] {
+    for (id, ttl) in [(lease, 3600), (lease + 1, 0), (lease, 3600)] {
         requests.send(pb::LeaseKeepAliveRequest { id }).unwrap();
         let response = soon(responses.message()).await.unwrap().unwrap();
         assert_eq!((response.id, response.ttl), (id, ttl));

@@ -53,7 +53,7 @@ async fn shutdown_fails_waiting_calls_with_unavailable() {
         TestServer::start_with(|config| config.shutdown_grace = std::time::Duration::from_secs(5)).await;
     let mut watches = server.watches().await;
     watches.create(watch_prefix("k")).await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     let lock = || cfgstore_proto::v3lockpb::LockRequest {
         name: "l".into(),
         lease: 0,

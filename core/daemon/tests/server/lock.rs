@@ -42,7 +42,7 @@ async fn waiting(server: &TestServer, name: &str) -> usize {
 #[tokio::test]
 async fn the_key_is_the_name_and_the_lease_in_hexadecimal() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     let first = lock(&server, "deploy", lease).await.unwrap();
     assert_eq!(first.key, format!("deploy/{lease:x}"));
     assert_eq!(first.header.unwrap().revision, 2);
@@ -87,17 +87,17 @@ async fn without_a_lease_the_server_makes_one_of_a_minute() {
             .unwrap()
             .into_inner()
             .granted_ttl,
-        60
+        3600
     );
 }
 
 #[tokio::test]
 async fn holders_follow_each_other_in_order() {
     let server = TestServer::start().await;
-    let first = lock(&server, "l", server.grant(60).await).await.unwrap();
+    let first = lock(&server, "l", server.grant(3600).await).await.unwrap();
     let mut others = Vec::new();
     for number in 1..=3 {
-        let lease = server.grant(60).await;
+        let lease = server.grant(3600).await;
         let mut locks = server.locks();
         others.push(tokio::spawn(async move {
             locks
@@ -126,9 +126,9 @@ async fn holders_follow_each_other_in_order() {
 #[tokio::test]
 async fn a_lock_is_freed_when_its_lease_ends() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     lock(&server, "l", lease).await.unwrap();
-    let other = server.grant(60).await;
+    let other = server.grant(3600).await;
     let mut locks = server.locks();
     let waiter = tokio::spawn(async move {
         locks
@@ -150,8 +150,8 @@ async fn a_lock_is_freed_when_its_lease_ends() {
 #[tokio::test]
 async fn a_wait_fails_when_its_lease_is_revoked() {
     let server = TestServer::start().await;
-    lock(&server, "l", server.grant(60).await).await.unwrap();
-    let lease = server.grant(60).await;
+    lock(&server, "l", server.grant(3600).await).await.unwrap();
+    let lease = server.grant(3600).await;
     let mut locks = server.locks();
     let waiter = tokio::spawn(async move {
         locks
@@ -177,8 +177,8 @@ async fn a_wait_fails_when_its_lease_is_revoked() {
 #[tokio::test]
 async fn a_waiter_that_goes_away_leaves_the_queue() {
     let server = TestServer::start().await;
-    let held = lock(&server, "l", server.grant(60).await).await.unwrap();
-    let lease = server.grant(60).await;
+    let held = lock(&server, "l", server.grant(3600).await).await.unwrap();
+    let lease = server.grant(3600).await;
     let mut locks = server.locks();
     let waiter = tokio::spawn(async move {
         locks
@@ -212,8 +212,8 @@ async fn a_waiter_that_goes_away_leaves_the_queue() {
 #[tokio::test]
 async fn removing_a_queue_entry_is_retried() {
     let server = TestServer::start().await;
-    lock(&server, "l", server.grant(60).await).await.unwrap();
-    let lease = server.grant(60).await;
+    lock(&server, "l", server.grant(3600).await).await.unwrap();
+    let lease = server.grant(3600).await;
     let mut locks = server.locks();
     let waiter = tokio::spawn(async move {
         let name = "l".into();
@@ -233,10 +233,10 @@ async fn removing_a_queue_entry_is_retried() {
 #[tokio::test]
 async fn a_deadline_ends_the_wait() {
     let server = TestServer::start().await;
-    lock(&server, "l", server.grant(60).await).await.unwrap();
+    lock(&server, "l", server.grant(3600).await).await.unwrap();
     let mut request = tonic::Request::new(LockRequest {
         name: "l".into(),
-        lease: server.grant(60).await,
+        lease: server.grant(3600).await,
     });
     request.set_timeout(std::time::Duration::from_millis(50));
     let status = soon(server.locks().lock(request)).await.unwrap_err();
@@ -253,8 +253,8 @@ async fn a_deadline_ends_the_wait() {
 #[tokio::test]
 async fn a_lock_below_anothers_name_is_another_lock() {
     let server = TestServer::start().await;
-    lock(&server, "l/deeper", server.grant(60).await).await.unwrap();
-    soon(lock(&server, "l", server.grant(60).await)).await.unwrap();
+    lock(&server, "l/deeper", server.grant(3600).await).await.unwrap();
+    soon(lock(&server, "l", server.grant(3600).await)).await.unwrap();
 }
 
 #[tokio::test]
@@ -263,7 +263,7 @@ async fn keys_below_a_locks_name_do_not_hold_it() {
     // Keys that are not queue entries are ignored, even if they have a lease.
     server.put("l/setting", "v").await;
     server.put("l/1a", "v").await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     let attached = pb::PutRequest {
         lease,
         ..put("l/worker", "v")

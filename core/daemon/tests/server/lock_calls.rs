@@ -35,7 +35,7 @@ impl Routes {
         let server = TestServer::start().await;
         let url = server.server.urls()[0].clone();
         let address: std::net::SocketAddr = url.strip_prefix("http://").unwrap().parse().unwrap();
-        let proxy = Proxy::to(address).await;
+        let proxy = Proxy::to(address);
         let host = Host::start(&[&proxy]).await;
         let socket = format!("unix://{}", server.server.socket().display());
         Routes {
@@ -92,8 +92,8 @@ async fn the_losers_of_a_race_never_join_the_queue() {
 
 #[tokio::test]
 async fn a_race_has_one_winner_at_etcd_and_beside_a_longer_name() {
-    for member in [Member::cfgstored(), Member::etcd().await] {
-        let proxy = Proxy::to(member.address()).await;
+    for member in [Member::cfgstored(), Member::etcd()] {
+        let proxy = Proxy::to(member.address());
         let host = Host::start(&[&proxy]).await;
         let client = host.client();
         let is_etcd = matches!(member, Member::Etcd { .. });

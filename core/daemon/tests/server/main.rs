@@ -7,12 +7,9 @@ mod bounded;
 mod collector;
 mod common;
 mod election;
-mod etcd;
 mod etcdctl;
 mod first_copy;
 mod first_members;
-#[path = "../../../../tests/src/free_port.rs"]
-mod free_port;
 mod gateway;
 mod gateway_etcd;
 mod hash_kv;

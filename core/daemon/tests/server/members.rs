@@ -1,14 +1,6 @@
-//! Fixtures for agent tests: a `cfgstored` or etcd member, and a proxy that can be disconnected or
-//! redirected.
-
-#[path = "../../../../tests/src/etcd_command.rs"]
-mod etcd_command;
+//! Fixtures for agent tests: a `cfgstored` or etcd member, and an agent that reaches it through proxies.
 
 use std::net::SocketAddr;
-use std::process::{Child, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use cfgstore_client::{Address, Client, KeyValue, MemberAddress, Options, PutOptions};
@@ -16,23 +8,16 @@ use cfgstore_mirror::{Reader, Snapshot};
 use cfgstore_replica::MemberConfig;
 use cfgstore_server::{Agent, AgentConfig, Config, ListenAddress, ServerThread};
 use cfgstore_store::Store;
+use cfgstore_test_support::Etcd;
+pub use cfgstore_test_support::Proxy;
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt, copy, copy_bidirectional};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Barrier, watch};
 
-use crate::common::{TIMEOUT, config_in, eventually, soon};
-use crate::free_port::free_port;
+use crate::common::{TIMEOUT, config_in, eventually};
 
 /// A single-member cluster that stops on drop.
-#[expect(clippy::large_enum_variant, reason = "a test has only one or two")]
 pub enum Member {
     Cfgstored(Option<ServerThread>, TempDir),
-    Etcd {
-        child: Child,
-        address: SocketAddr,
-        _dir: TempDir,
-    },
+    Etcd(Etcd),
 }
 
 impl Member {
@@ -51,23 +36,8 @@ impl Member {
     }
 
     /// Debian's etcd.
-    pub async fn etcd() -> Member {
-        let dir = tempfile::tempdir().unwrap();
-        let [client, peer] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let child = etcd_command::etcd_command(&dir.path().join("etcd"), &client, &peer)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("these tests need Debian's etcd-server");
-        let address = client.strip_prefix("http://").unwrap().parse().unwrap();
-        let etcd = Member::Etcd {
-            child,
-            address,
-            _dir: dir,
-        };
-        let client = etcd.client();
-        eventually("etcd serves", async || client.get("x").await.is_ok()).await;
-        etcd
+    pub fn etcd() -> Member {
+        Member::Etcd(Etcd::start())
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -76,7 +46,7 @@ impl Member {
                 let url = &server.as_ref().expect("it runs").urls()[0];
                 url.strip_prefix("http://").unwrap().parse().unwrap()
             }
-            Member::Etcd { address, .. } => *address,
+            Member::Etcd(etcd) => ([127, 0, 0, 1], etcd.port()).into(),
         }
     }
 
@@ -104,15 +74,6 @@ impl Member {
     }
 }
 
-impl Drop for Member {
-    fn drop(&mut self) {
-        if let Member::Etcd { child, .. } = self {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 fn start_cfgstored(dir: &TempDir) -> ServerThread {
     let mut config: Config = config_in(dir);
     config.listen = ListenAddress::parse("http://127.0.0.1:0").unwrap();
@@ -127,115 +88,6 @@ pub fn client(address: &str) -> Client {
         ..Options::default()
     };
     Client::new(options).unwrap()
-}
-
-/// A TCP proxy whose target can be changed or removed. Clones control the same proxy.
-#[derive(Clone)]
-pub struct Proxy {
-    port: u16,
-    target: Arc<watch::Sender<Option<SocketAddr>>>,
-}
-
-impl Proxy {
-    pub async fn to(target: impl Into<Option<SocketAddr>>) -> Proxy {
-        Proxy::with_gate(target.into(), None).await
-    }
-
-    /// Like [`Proxy::to`], but `gate` pauses the first connection that reaches its byte count.
-    pub async fn gated(target: SocketAddr, gate: &Arc<Gate>) -> Proxy {
-        Proxy::with_gate(Some(target), Some(gate.clone())).await
-    }
-
-    async fn with_gate(target: Option<SocketAddr>, gate: Option<Arc<Gate>>) -> Proxy {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let target = watch::Sender::new(target);
-        let mut changes = target.subscribe();
-        tokio::spawn(async move {
-            // Ends with the test's runtime.
-            while let Ok((mut downstream, _)) = listener.accept().await {
-                let Some(address) = *changes.borrow_and_update() else {
-                    continue;
-                };
-                let mut changes = changes.clone();
-                let gate = gate.clone();
-                tokio::spawn(async move {
-                    if let Ok(mut upstream) = TcpStream::connect(address).await {
-                        tokio::select! {
-                            () = forward(&mut downstream, &mut upstream, gate) => {}
-                            _ = changes.changed() => {}
-                        }
-                    }
-                });
-            }
-        });
-        Proxy {
-            port,
-            target: Arc::new(target),
-        }
-    }
-
-    /// Closes all connections and forwards new ones to `target`. If `None`, new ones are closed too.
-    pub fn redirect(&self, target: Option<SocketAddr>) {
-        self.target.send_replace(target);
-    }
-
-    /// Forwards new connections to `target` and keeps the existing ones.
-    pub fn redirect_new_connections(&self, target: SocketAddr) {
-        self.target.send_if_modified(|present| {
-            *present = Some(target);
-            false
-        });
-    }
-
-    pub fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
-    }
-}
-
-/// Pauses the member's responses on one connection after `bytes` bytes.
-pub struct Gate {
-    bytes: u64,
-    was_reached: AtomicBool,
-    barrier: Barrier,
-}
-
-impl Gate {
-    pub fn after(bytes: u64) -> Arc<Gate> {
-        Arc::new(Gate {
-            bytes,
-            was_reached: AtomicBool::new(false),
-            barrier: Barrier::new(2),
-        })
-    }
-
-    /// Waits until a connection is paused.
-    pub async fn reached(&self) {
-        soon(self.barrier.wait()).await;
-    }
-
-    /// Resumes the connection.
-    pub async fn open(&self) {
-        soon(self.barrier.wait()).await;
-    }
-}
-
-async fn forward(downstream: &mut TcpStream, upstream: &mut TcpStream, gate: Option<Arc<Gate>>) {
-    let Some(gate) = gate else {
-        let _ = copy_bidirectional(downstream, upstream).await;
-        return;
-    };
-    let ((mut requests, mut to_downstream), (mut responses, mut to_upstream)) =
-        (downstream.split(), upstream.split());
-    let back = async {
-        let passed = copy(&mut (&mut responses).take(gate.bytes), &mut to_downstream).await?;
-        if passed == gate.bytes && !gate.was_reached.swap(true, Relaxed) {
-            gate.barrier.wait().await;
-            gate.barrier.wait().await;
-        }
-        copy(&mut responses, &mut to_downstream).await
-    };
-    let _ = tokio::join!(copy(&mut requests, &mut to_upstream), back);
 }
 
 pub fn members(proxies: &[&Proxy]) -> Vec<MemberAddress> {
@@ -256,7 +108,7 @@ impl Host {
         let mut config = AgentConfig::new(dir.path().join("agent"), members(proxies));
         config.mirror_dir = Some(dir.path().join("mirror"));
         config.shutdown_grace = Duration::from_millis(500);
-        if proxies.iter().all(|proxy| proxy.target.borrow().is_some()) {
+        if proxies.iter().all(|proxy| proxy.target().is_some()) {
             // Tests read the mirror right after the start, however long the first copy takes.
             config.first_copy_timeout = TIMEOUT;
         }

@@ -6,11 +6,11 @@ mod push;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cfgstore_client::{BoundSchema, Client};
+use cfgstore_test_support::Etcd;
 use http_body_util::BodyExt;
 use hyper::Request;
 
 use crate::common::{TestServer, eventually, get, put, watch_prefix};
-use crate::etcd::Etcd;
 use crate::http_client::HttpClient;
 use crate::members::client;
 
@@ -175,10 +175,14 @@ async fn extensive_metrics_can_be_enabled() {
 
 #[tokio::test]
 async fn names_that_the_real_etcd_has_too_have_its_types() {
-    let etcd = Etcd::start().await;
+    let etcd = Etcd::start();
     let server = TestServer::start().await;
     let ours = page(&mut HttpClient::connect(&server).await).await;
-    let theirs = HttpClient::connect_to(&etcd.url).await.get("/metrics").await.body;
+    let theirs = HttpClient::connect_to(&etcd.url())
+        .await
+        .get("/metrics")
+        .await
+        .body;
     let types = theirs
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
@@ -205,7 +209,7 @@ async fn metrics_track_requests() {
     kv.txn(cfgstore_proto::etcdserverpb::TxnRequest::default())
         .await
         .unwrap();
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     server
         .leases()
         .lease_revoke(cfgstore_proto::etcdserverpb::LeaseRevokeRequest { id: lease })
@@ -236,7 +240,7 @@ async fn metrics_track_requests() {
         ("etcd_debugging_mvcc_watcher_total", 2.0),
         ("etcd_debugging_mvcc_watch_stream_total", 1.0),
         ("etcd_debugging_lease_granted_total", 1.0),
-        ("etcd_debugging_lease_ttl_total_sum", 60.0),
+        ("etcd_debugging_lease_ttl_total_sum", 3600.0),
         ("etcd_server_lease_expired_total", 0.0),
         ("cfgstore_store_keys", 3.0),
         ("cfgstore_store_revision", 5.0),

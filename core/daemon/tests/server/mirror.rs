@@ -11,10 +11,10 @@ use cfgstore_proto::etcdserverpb::PutRequest;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_server::{Config, ListenAddress, MirrorUse, Server, ServerThread};
+use cfgstore_test_support::free_port;
 use tonic::transport::Channel;
 
 use crate::common::{TestServer, config_in, connect_socket, eventually, put};
-use crate::free_port::free_port;
 use crate::members::value;
 
 async fn at_revision(reader: &mut Reader, revision: i64) -> Arc<Snapshot> {

@@ -13,10 +13,10 @@ use cfgstore_proto::etcdserverpb::{CompactionRequest, PutRequest};
 use cfgstore_releases::{Candidate, Running, Share, Target, canary_key, release_key};
 use cfgstore_replica::{Bootstrap, InitialMember};
 use cfgstore_store::{Ancestor, Caller, Command, Publication, Put, Store, TxnOp};
+use cfgstore_test_support::free_port;
 use futures_util::future::join_all;
 
 use crate::common::{TestServer, eventually};
-use crate::free_port::free_port;
 use crate::http_client::authority;
 use crate::members::{Host, Member, Proxy, client, mirrored, put};
 
@@ -82,7 +82,7 @@ async fn counted(client: &Client, id: i64, expected: [u64; 3]) {
 }
 
 async fn agent_of(server: &TestServer, labels: &[&str]) -> (Host, Proxy) {
-    let proxy = Proxy::to(authority(&server.server.urls()[0]).parse().ok()).await;
+    let proxy = Proxy::to(authority(&server.server.urls()[0]).parse().ok());
     let labels = labels.iter().map(ToString::to_string).collect();
     (
         Host::start_with(&[&proxy], |config| config.labels = labels).await,
@@ -198,8 +198,8 @@ fn stored_release(cluster_id: u64) -> [(Vec<u8>, Vec<u8>); 2] {
 
 #[tokio::test]
 async fn records_that_a_client_has_written_reach_no_mirror() {
-    for member in [Member::etcd().await, Member::cfgstored()] {
-        let (client, proxy) = (member.client(), Proxy::to(member.address()).await);
+    for member in [Member::etcd(), Member::cfgstored()] {
+        let (client, proxy) = (member.client(), Proxy::to(member.address()));
         let early = Host::start(&[&proxy]).await;
         let mut kv = KvClient::connect(format!("http://{}", member.address()))
             .await
@@ -234,7 +234,7 @@ async fn records_that_a_client_has_written_reach_no_mirror() {
 #[tokio::test]
 async fn the_steps_of_a_restored_store_are_void() {
     let mut member = Member::cfgstored();
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let host = Host::start(&[&proxy]).await;
     let mirror = host.dir.path().join("mirror");
     release(&member.client(), Txn::new().put("a", "1"), &["1%"]).await;
@@ -330,7 +330,7 @@ async fn every_member_learns_the_pools_labels_and_counts_of_every_host() {
     let clients = Vec::from_iter(servers.iter().map(|server| client(&server.server.urls()[0])));
     eventually("a leader is elected", async || clients[0].get("a").await.is_ok()).await;
     let shm = tempfile::tempdir_in("/dev/shm").unwrap();
-    let proxy = Proxy::to(authority(&servers[1].server.urls()[0]).parse().ok()).await;
+    let proxy = Proxy::to(authority(&servers[1].server.urls()[0]).parse().ok());
     let mirrors = [shm.path().join("mirror"), servers[2].dir.path().join("mirror")];
     let _host = Host::start_with(&[&proxy], |config| {
         (config.mirror_dir, config.labels) = (Some(mirrors[0].clone()), vec!["ring=0".into()]);

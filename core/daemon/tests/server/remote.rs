@@ -15,7 +15,7 @@ use crate::members::{Host, Member, Proxy, mirrored, put, same, value};
 macro_rules! of_each_kind {
     ($($(#[$doc:meta])* $name:ident),+ $(,)?) => {
         mod cfgstored { $(#[tokio::test] async fn $name() { super::$name(super::Member::cfgstored()).await })+ }
-        mod etcd { $(#[tokio::test] async fn $name() { super::$name(super::Member::etcd().await).await })+ }
+        mod etcd { $(#[tokio::test] async fn $name() { super::$name(super::Member::etcd()).await })+ }
     };
 }
 
@@ -45,7 +45,7 @@ async fn copies_all_existing_keys(member: Member) {
     }
     put(&direct, "/_cfgstore/x", "hidden").await;
     direct.delete("k/0/0", &DeleteOptions::default()).await.unwrap();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let snapshot = host.reader().snapshot().unwrap();
     let there = direct.range(&Range::prefix("")).await.unwrap();
     assert!(same(&snapshot, &there.kvs));
@@ -55,7 +55,7 @@ async fn copies_all_existing_keys(member: Member) {
 }
 
 async fn an_acknowledged_write_is_in_the_mirror(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let (client, mut reader) = (host.client(), host.reader());
     for n in 0..100 {
         let n = n.to_string();
@@ -75,7 +75,7 @@ async fn an_acknowledged_write_is_in_the_mirror(member: Member) {
 }
 
 async fn calls_are_forwarded(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let (client, direct) = (host.client(), member.client());
     put(&client, "k", "1").await;
     assert_eq!(direct.get("k").await.unwrap().unwrap().value, "1");
@@ -112,7 +112,7 @@ async fn calls_are_forwarded(member: Member) {
 }
 
 async fn watches_are_forwarded(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let (client, direct) = (host.client(), member.client());
     // These unread watches would fill the flow-control window if they shared it.
     let mut idle = Vec::new();
@@ -139,9 +139,9 @@ async fn watches_are_forwarded(member: Member) {
 }
 
 async fn leases_are_kept_alive_through_it(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let mut leases = LeaseClient::new(connect_socket(host.agent().socket()).await);
-    let grant = pb::LeaseGrantRequest { ttl: 30, id: 0 };
+    let grant = pb::LeaseGrantRequest { ttl: 3600, id: 0 };
     let id = leases.lease_grant(grant).await.unwrap().into_inner().id;
     let (requests, stream) = tokio::sync::mpsc::unbounded_channel();
     let mut responses = leases
@@ -153,7 +153,7 @@ async fn leases_are_kept_alive_through_it(member: Member) {
         .unwrap()
         .into_inner();
     for _ in 0..3 {
-        assert_eq!(soon(responses.message()).await.unwrap().unwrap().ttl, 30);
+        assert_eq!(soon(responses.message()).await.unwrap().unwrap().ttl, 3600);
         requests.send(pb::LeaseKeepAliveRequest { id }).unwrap();
     }
     host.client().lease_revoke(id).await.unwrap();
@@ -167,7 +167,7 @@ fn waiting(wait: Duration) -> LockOptions {
 }
 
 async fn locks_are_bound_to_their_connection(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let (client, other) = (host.client(), host.client());
     let mut first = client.lock("l", &waiting(Duration::ZERO)).await.unwrap();
     assert_ne!(first.lease(), 0, "the agent reports the lease");
@@ -192,7 +192,7 @@ async fn locks_are_bound_to_their_connection(member: Member) {
 }
 
 async fn a_lock_whose_key_is_deleted_is_lost(member: Member) {
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let mut lock = host.client().lock("l", &waiting(Duration::ZERO)).await.unwrap();
     let key = lock.key().to_vec();
     member
@@ -205,7 +205,7 @@ async fn a_lock_whose_key_is_deleted_is_lost(member: Member) {
 }
 
 async fn shuts_down_gracefully_and_resumes(member: Member) {
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     // The agent must detach from its lock within the grace period.
     let mut host = Host::start_with(&[&proxy], |config| config.shutdown_grace = Duration::from_secs(5)).await;
     let client = host.client();
@@ -248,7 +248,7 @@ async fn shuts_down_gracefully_and_resumes(member: Member) {
 /// The next process binds its socket as soon as the directory is free.
 #[tokio::test]
 async fn the_socket_is_removed_before_the_directory_is_free() {
-    let mut host = Host::start(&[&Proxy::to(None).await]).await;
+    let mut host = Host::start(&[&Proxy::to(None)]).await;
     let left = ReleasedFiles::record(host.agent().data_dir());
     host.stop().await;
     left.assert_order("cfgstore.sock", "lock");
@@ -257,7 +257,7 @@ async fn the_socket_is_removed_before_the_directory_is_free() {
 #[tokio::test]
 async fn a_data_directory_cannot_be_shared() {
     let member = Member::cfgstored();
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let host = Host::start(&[&proxy]).await;
     let error = Agent::start(Host::config(&host.dir, &[&proxy]))
         .await
@@ -278,7 +278,7 @@ async fn a_data_directory_cannot_be_shared() {
 #[tokio::test]
 async fn the_forwarded_watch_of_a_vanished_client_ends_at_the_member() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let direct = member.client();
     let has_watchers = async |count: u32| {
         let line = format!("\netcd_debugging_mvcc_watcher_total {count}\n");

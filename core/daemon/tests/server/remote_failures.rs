@@ -11,7 +11,7 @@ use cfgstore_store::{Ancestor, Caller, Command, Put, Store};
 use tonic::Code;
 
 use crate::common::{connect_socket, eventually, soon};
-use crate::members::{Gate, Host, Member, Proxy, mirrored, put, same, value};
+use crate::members::{Host, Member, Proxy, mirrored, put, same, value};
 
 async fn compact(member: &Member, revision: i64) {
     let mut kv = KvClient::connect(format!("http://{}", member.address()))
@@ -44,8 +44,8 @@ async fn wait_for_recovery(host: &Host) {
 
 #[tokio::test]
 async fn the_mirror_stays_readable_while_members_are_unreachable() {
-    for member in [Member::cfgstored(), Member::etcd().await] {
-        let (proxy, direct) = (Proxy::to(member.address()).await, member.client());
+    for member in [Member::cfgstored(), Member::etcd()] {
+        let (proxy, direct) = (Proxy::to(member.address()), member.client());
         let host = Host::start(&[&proxy]).await;
         let (client, mut reader) = (host.client(), host.reader());
         put(&client, "a", "1").await;
@@ -86,8 +86,8 @@ async fn the_mirror_stays_readable_while_members_are_unreachable() {
 
 #[tokio::test]
 async fn compacted_history_causes_a_full_resync() {
-    for member in [Member::cfgstored(), Member::etcd().await] {
-        let (proxy, direct) = (Proxy::to(member.address()).await, member.client());
+    for member in [Member::cfgstored(), Member::etcd()] {
+        let (proxy, direct) = (Proxy::to(member.address()), member.client());
         let host = Host::start(&[&proxy]).await;
         let mut reader = host.reader();
         put(&host.client(), "a", "1").await;
@@ -110,11 +110,8 @@ async fn compacted_history_causes_a_full_resync() {
 
 #[tokio::test]
 async fn another_member_takes_over() {
-    let member = Member::etcd().await;
-    let (first, second) = (
-        Proxy::to(member.address()).await,
-        Proxy::to(member.address()).await,
-    );
+    let member = Member::etcd();
+    let (first, second) = (Proxy::to(member.address()), Proxy::to(member.address()));
     let host = Host::start(&[&first, &second]).await;
     let (client, mut reader) = (host.client(), host.reader());
     for round in 0..6 {
@@ -141,8 +138,8 @@ async fn another_member_takes_over() {
 
 #[tokio::test]
 async fn another_store_behind_the_same_address_is_refused() {
-    let (first, second) = (Member::etcd().await, Member::cfgstored());
-    let proxy = Proxy::to(first.address()).await;
+    let (first, second) = (Member::etcd(), Member::cfgstored());
+    let proxy = Proxy::to(first.address());
     let mut host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "first").await;
@@ -177,7 +174,7 @@ async fn another_store_behind_the_same_address_is_refused() {
 #[tokio::test]
 async fn a_store_that_was_restored_from_a_backup_is_copied_again() {
     let mut member = Member::cfgstored();
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let host = Host::start(&[&proxy]).await;
     let mut reader = host.reader();
     put(&host.client(), "a", "before").await;
@@ -229,7 +226,7 @@ fn backup_of(cluster_id: u64, revision: i64) -> Store {
 #[tokio::test]
 async fn a_restored_cluster_replaces_its_ancestor() {
     let mut member = Member::cfgstored();
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let mut host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "saved").await;
@@ -270,7 +267,7 @@ async fn a_restored_cluster_replaces_its_ancestor() {
 #[tokio::test]
 async fn all_connections_leave_a_replaced_cluster_that_is_still_running() {
     let old = Member::cfgstored();
-    let proxy = Proxy::to(old.address()).await;
+    let proxy = Proxy::to(old.address());
     let host = Host::start(&[&proxy]).await;
     let (client, mut reader) = (host.client(), host.reader());
     put(&client, "a", "saved").await;
@@ -292,9 +289,9 @@ async fn all_connections_leave_a_replaced_cluster_that_is_still_running() {
 
 #[tokio::test]
 async fn starts_without_members_and_reports_an_error_until_they_respond() {
-    let member = Member::etcd().await;
+    let member = Member::etcd();
     put(&member.client(), "a", "1").await;
-    let proxy = Proxy::to(None).await;
+    let proxy = Proxy::to(None);
     let mut host = Host::start(&[&proxy]).await;
     let mut reader = host.reader();
     assert!(reader.snapshot().is_err(), "nothing is known yet");
@@ -329,7 +326,7 @@ async fn starts_without_members_and_reports_an_error_until_they_respond() {
 #[tokio::test]
 async fn a_lost_mirror_directory_is_recreated() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     put(&host.client(), "a", "1").await;
     let directory = host.dir.path().join("mirror");
     std::fs::remove_dir_all(&directory).unwrap();
@@ -351,7 +348,7 @@ async fn a_lost_mirror_directory_is_recreated() {
 #[tokio::test]
 async fn a_mirror_directory_that_is_lost_before_a_member_has_answered_is_recreated() {
     let member = Member::cfgstored();
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let mut host = Host::start(&[&proxy]).await;
     put(&host.client(), "a", "1").await;
     host.stop().await;
@@ -370,8 +367,8 @@ async fn a_mirror_directory_that_is_lost_before_a_member_has_answered_is_recreat
 
 #[tokio::test]
 async fn a_lock_is_lost_when_its_lease_can_no_more_be_renewed() {
-    let member = Member::etcd().await;
-    let proxy = Proxy::to(member.address()).await;
+    let member = Member::etcd();
+    let proxy = Proxy::to(member.address());
     let host = Host::start(&[&proxy]).await;
     let options = LockOptions {
         ttl: Duration::from_secs(1),
@@ -386,16 +383,16 @@ async fn a_lock_is_lost_when_its_lease_can_no_more_be_renewed() {
 async fn a_lock_that_is_newer_than_the_copy_is_not_lost() {
     let member = Member::cfgstored();
     put(&member.client(), "a", &"x".repeat(200_000)).await;
-    let gate = Gate::after(100_000);
-    // Only the first copy transfers enough bytes to reach the gate.
-    let proxy = Proxy::gated(member.address(), &gate).await;
+    let proxy = Proxy::to(member.address());
+    // Only the first copy transfers this many bytes.
+    proxy.pause_after(100_000);
     let host = Host::start_with(&[&proxy], |config| config.first_copy_timeout = Duration::ZERO).await;
-    gate.reached().await;
+    eventually("the copy is paused", async || proxy.is_paused()).await;
     let client = host.client();
     let mut kept = client.lock("kept", &for_an_hour()).await.unwrap();
     let mut deleted = client.lock("deleted", &for_an_hour()).await.unwrap();
     assert_ne!(host.last_error().await, "", "the copy is still being read");
-    gate.open().await;
+    proxy.resume();
     wait_for_recovery(&host).await;
     // This would fail if the agent had wrongly reported the lock as lost.
     kept.release().await.unwrap();
@@ -409,7 +406,7 @@ async fn a_lock_that_is_newer_than_the_copy_is_not_lost() {
 #[tokio::test]
 async fn peer_calls_are_not_forwarded() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let channel = connect_socket(host.agent().socket()).await;
     let mut raft = cfgstore_proto::cfgstore::peer::v1::join_client::JoinClient::new(channel);
     let status = raft
@@ -453,7 +450,7 @@ async fn a_copy_is_kept_until_the_host_has_space_for_it() {
     let member = Member::cfgstored();
     let value = "x".repeat(600_000);
     put(&member.client(), "large", &value).await;
-    let proxy = Proxy::to(member.address()).await;
+    let proxy = Proxy::to(member.address());
     let disk = SmallDisk::new("1m");
     let filler = disk.0.path().join("filler");
     std::fs::write(&filler, vec![0; 700_000]).unwrap();
@@ -471,10 +468,10 @@ async fn a_copy_is_kept_until_the_host_has_space_for_it() {
 /// As after a migration, the etcd has the same keys with the same revisions.
 #[tokio::test]
 async fn an_agent_of_cfgstore_does_not_take_an_etcd_for_a_restore() {
-    let (cfgstored, etcd) = (Member::cfgstored(), Member::etcd().await);
+    let (cfgstored, etcd) = (Member::cfgstored(), Member::etcd());
     let revision = put(&etcd.client(), "a", "same").await;
     assert_eq!(put(&cfgstored.client(), "a", "same").await, revision);
-    let proxy = Proxy::to(cfgstored.address()).await;
+    let proxy = Proxy::to(cfgstored.address());
     let host = Host::start(&[&proxy]).await;
     proxy.redirect(None);
     wait_for_error(&host, &proxy.url()).await;

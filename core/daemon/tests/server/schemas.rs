@@ -390,7 +390,7 @@ async fn schemas_outlive_a_restart() {
 #[tokio::test]
 async fn an_agent_forwards_schema_calls_and_violations() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     let client = host.client();
     bind(&client, "n/*", r#"{"type": "integer"}"#).await;
     assert_eq!(client.schemas().await.unwrap().len(), 1);

@@ -214,7 +214,7 @@ async fn the_events_of_a_revision_come_together() {
 async fn a_large_revision_is_sent_in_fragments_if_allowed() {
     let server = TestServer::start_with(|config| config.max_request_bytes = 300_000).await;
     let limit = 300_000 + 512 * 1024;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     for i in 0..20 {
         let request = pb::PutRequest {
             lease,
@@ -300,7 +300,7 @@ async fn filters_and_previous_values() {
 #[tokio::test]
 async fn a_delete_event_has_key_and_revision_only() {
     let server = TestServer::start().await;
-    let lease = server.grant(60).await;
+    let lease = server.grant(3600).await;
     server
         .kv()
         .put(pb::PutRequest {

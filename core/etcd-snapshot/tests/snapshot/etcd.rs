@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::etcd::{self, Etcd};
+use crate::support::etcd;
 use crate::support::*;
 use cfgstore_client::{Address, Client, DeleteOptions, Options, Range, Txn};
 use cfgstore_etcd_snapshot::SnapshotFile;
@@ -13,10 +13,11 @@ use cfgstore_store::tree::{Acl, AclEntry, Id, Import, ImportedNode, Session, Sta
 use cfgstore_store::{
     AuthCommand, Caller, Command, CommandError, FeatureLevel, KeyRange, Secret, State, Store,
 };
+use cfgstore_test_support::Etcd;
 
 fn client(etcd: &Etcd) -> Client {
     Client::new(Options {
-        address: Address::parse(&etcd.endpoint).unwrap(),
+        address: Address::parse(&etcd.url()).unwrap(),
         call_timeout: Duration::from_secs(60),
         ..Options::default()
     })
@@ -103,7 +104,7 @@ async fn etcd_restores_our_snapshot() {
     assert!(compacted.unwrap_err().message.contains("compacted"));
 
     // A snapshot that etcd saves now must have the original content.
-    assert!(content(&load(&etcd.save(directory.path())).state()) == content(&state));
+    assert!(content(&load(&etcd::save(&etcd, directory.path())).state()) == content(&state));
 }
 
 /// 100,000 keys, large values, leases, deletes, history before and after a compaction.
@@ -111,7 +112,7 @@ async fn etcd_restores_our_snapshot() {
 async fn an_etcd_snapshot_survives_a_round_trip() {
     const KEYS: usize = 100_000;
     const PER_TXN: usize = 5_000;
-    let etcd = Etcd::start();
+    let etcd = Etcd::with_flags(&["--max-txn-ops=10000"]);
     let client = client(&etcd);
     let lease = client.lease_grant(Duration::from_secs(3000)).await.unwrap();
     client.lease_grant(Duration::from_secs(7000)).await.unwrap();
@@ -146,7 +147,7 @@ async fn an_etcd_snapshot_survives_a_round_trip() {
     }
 
     let directory = tempfile::tempdir().unwrap();
-    let path = etcd.save(directory.path());
+    let path = etcd::save(&etcd, directory.path());
     assert_same_status(&path);
     let state = load(&path).state();
     assert_eq!(state.leases().map(LeaseView::of).count(), 2);
@@ -164,8 +165,8 @@ async fn an_etcd_snapshot_survives_a_round_trip() {
     // There is no HashKV at the compacted revision itself.
     for revision in revisions.skip(1) {
         assert_eq!(
-            restored.hash_kv(revision),
-            etcd.hash_kv(revision),
+            etcd::hash_kv(&restored, revision),
+            etcd::hash_kv(&etcd, revision),
             "at {revision}"
         );
     }
@@ -179,14 +180,14 @@ fn a_compacted_delete_is_read() {
     etcd.ctl(&["del", "k"]);
     etcd.ctl(&["compact", "--physical", "3"]);
     let directory = tempfile::tempdir().unwrap();
-    let state = load(&etcd.save(directory.path())).state();
+    let state = load(&etcd::save(&etcd, directory.path())).state();
     assert_eq!(
         (state.revision(), state.compact_revision(), state.key_count()),
         (3, 3, 0)
     );
 
     let empty = Etcd::start();
-    assert_eq!(load(&empty.save(directory.path())).state().revision(), 1);
+    assert_eq!(load(&etcd::save(&empty, directory.path())).state().revision(), 1);
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn users_and_roles_survive_the_way_from_etcd_and_back() {
     let directory = tempfile::tempdir().unwrap();
     let etcd = Etcd::start();
     assert_eq!(
-        load(&etcd.save(directory.path())).state().feature_level(),
+        load(&etcd::save(&etcd, directory.path())).state().feature_level(),
         FeatureLevel::Keys
     );
     for line in [
@@ -252,7 +253,7 @@ fn users_and_roles_survive_the_way_from_etcd_and_back() {
         ("get motd", false),
         ("--user=root:pw user get certified", true),
     ] {
-        assert_eq!(etcd.try_ctl(&words(line)).0, is_allowed, "{line}");
+        assert_eq!(etcd.try_ctl(&words(line)).status.success(), is_allowed, "{line}");
     }
 }
 
@@ -318,7 +319,7 @@ fn the_tree_survives_a_backup_and_changes_by_etcd() {
     etcd.ctl(&["put", "/changed", "new"]);
     etcd.ctl(&["del", "/deleted", "/kept"]);
     etcd.ctl(&["put", "/implied/n-0000000099", "new"]);
-    let state = restore(&load(&etcd.save(directory.path())).state());
+    let state = restore(&load(&etcd::save(&etcd, directory.path())).state());
     let nodes = nodes_of(&state);
     assert_eq!(state.tree().unwrap().zxid(), restored.tree().unwrap().zxid() + 3);
     assert!(!nodes.contains_key("/deleted"));

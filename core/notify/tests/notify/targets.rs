@@ -1,16 +1,12 @@
 //! Tests the requests that targets receive and the handling of their responses.
 
-#[allow(dead_code, reason = "a part is used here")]
-#[path = "../../../../tests/src/sink.rs"]
-mod sink;
-
 use std::time::Duration;
 
 use cfgstore_notify::{
     AllowedTargets, Author, Change, DELIVERY_HEADER, Email, Failure, Kind, Message, Rule, SIGNATURE_HEADER,
     Secrets, Sender, Slack, Target, Webhook, signature,
 };
-use sink::{HttpSink, SmtpSink};
+use cfgstore_test_support::{HttpSink, SmtpSink};
 
 const NOW_MS: i64 = 1_795_698_000_123;
 const SECRET: &str = "correct-horse-battery-staple";

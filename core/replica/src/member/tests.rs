@@ -38,7 +38,7 @@ async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let started = Instant::now();
     while !condition() {
         assert!(
-            started.elapsed() < Duration::from_secs(20),
+            started.elapsed() < cfgstore_test_support::TIMEOUT,
             "timed out waiting until {what}"
         );
         tokio::time::sleep(Duration::from_millis(1)).await;

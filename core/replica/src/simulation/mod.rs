@@ -25,6 +25,7 @@ mod scenarios;
 mod sessions;
 mod set_times;
 mod syscalls;
+mod timing;
 mod workload;
 mod world;
 

@@ -20,6 +20,8 @@ use super::clock;
 
 /// Maximum of in-flight and unread bytes in each direction of a connection.
 const BUFFERED_BYTES: usize = 512 << 10;
+/// A connection with its own bandwidth delivers a write in parts of this size.
+const PACKET_BYTES: usize = 16 << 10;
 /// Retransmission delay of a lost packet.
 const RESENT_AFTER_MS: u64 = 200;
 /// Retransmission delay of a connection request.
@@ -32,6 +34,8 @@ pub(super) struct Link {
     pub(super) jitter_ms: u64,
     /// Bandwidth. `u64::MAX` is unlimited.
     pub(super) bytes_per_ms: u64,
+    /// Bandwidth of each connection, as behind a router that queues fairly.
+    pub(super) connection_bytes_per_ms: Option<u64>,
     /// Percentage of packets that are lost and retransmitted.
     pub(super) lost_percent: u32,
     /// Larger writes block their connection, as with a wrong MTU.
@@ -47,6 +51,7 @@ impl Default for Link {
             latency_ms: 0,
             jitter_ms: 2,
             bytes_per_ms: u64::MAX,
+            connection_bytes_per_ms: None,
             lost_percent: 0,
             max_bytes: usize::MAX,
             is_cut: false,
@@ -70,6 +75,7 @@ struct LinkState {
 struct Pipe {
     in_flight: VecDeque<(u64, Bytes)>,
     bytes_in_flight: usize,
+    last_arrival_us: u64,
     arrived: BytesMut,
     /// The sender has closed it, or is gone.
     is_closed: bool,
@@ -442,12 +448,17 @@ impl AsyncWrite for Stream {
             };
             let (from, to) = (connection.hosts[self.side], connection.hosts[1 - self.side]);
             let arrival = network.arrival(from, to, len);
+            let bandwidth = network.links[&(from, to)].link.connection_bytes_per_ms;
             if let Some(connection) = network.connections.get_mut(&self.id) {
                 let pipe = &mut connection.pipes[self.side];
-                // Data arrives in order.
-                let last = pipe.in_flight.back().map_or(0, |(arrival, _)| *arrival);
-                pipe.in_flight
-                    .push_back((arrival.max(last), Bytes::copy_from_slice(&bytes[..len])));
+                for packet in bytes[..len].chunks(bandwidth.map_or(usize::MAX, |_| PACKET_BYTES)) {
+                    let sending_us =
+                        bandwidth.map_or(0, |bytes_per_ms| packet.len() as u64 * 1_000 / bytes_per_ms);
+                    // Data arrives in order.
+                    pipe.last_arrival_us = pipe.last_arrival_us.max(arrival * 1_000) + sending_us;
+                    pipe.in_flight
+                        .push_back((pipe.last_arrival_us / 1_000, Bytes::copy_from_slice(packet)));
+                }
                 pipe.bytes_in_flight += len;
             }
         });

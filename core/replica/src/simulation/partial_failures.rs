@@ -1,19 +1,9 @@
 //! Members that still respond to heartbeats, but have lost a link, a disk or their last write.
 
-use super::scenarios::{highest_term, scenario};
+use super::scenarios::{highest_term, roles, scenario, wait};
 use super::world::{FIRST, World};
 use super::{faults, workload};
 use crate::{Member, Stall};
-
-/// Returns the leader and the two followers.
-fn roles(world: &World) -> [usize; 3] {
-    let leader = world.leader().unwrap();
-    [0, 1, 2].map(|step| (leader + step) % FIRST)
-}
-
-fn wait(world: &mut World, millis: u64) {
-    world.run(world.now_ms + millis);
-}
 
 /// Returns whether the member is current, and its stall.
 fn health(world: &World, host: usize) -> (bool, Option<Stall>) {

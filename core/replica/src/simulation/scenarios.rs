@@ -5,11 +5,28 @@ use std::sync::mpsc;
 use super::runs::in_virtual_time;
 use super::world::{FIRST, World, random};
 use super::{checks, faults, network, workload};
+use crate::MemberConfig;
 
 /// Runs a scenario on a cluster that has started, and checks the invariants.
 pub(super) fn scenario(steps: impl FnOnce(&mut World) + Send + 'static) {
+    run(World::new, steps);
+}
+
+/// Like [`scenario`], but without clients, and with these changes to the default settings.
+pub(super) fn idle_scenario(
+    settings: fn(&mut MemberConfig),
+    steps: impl FnOnce(&mut World) + Send + 'static,
+) {
+    let start = move || {
+        workload::rest(true);
+        World::with(settings)
+    };
+    run(start, steps);
+}
+
+fn run(start: impl FnOnce() -> World + Send + 'static, steps: impl FnOnce(&mut World) + Send + 'static) {
     let violation = in_virtual_time(1, || {
-        let mut world = World::new();
+        let mut world = start();
         world.run(15_000);
         steps(&mut world);
         let violation = checks::violation();
@@ -18,6 +35,16 @@ pub(super) fn scenario(steps: impl FnOnce(&mut World) + Send + 'static) {
         violation
     });
     assert_eq!(violation, None);
+}
+
+/// Returns the leader and the two followers.
+pub(super) fn roles(world: &World) -> [usize; 3] {
+    let leader = world.leader().unwrap();
+    [0, 1, 2].map(|step| (leader + step) % FIRST)
+}
+
+pub(super) fn wait(world: &mut World, millis: u64) {
+    world.run(world.now_ms + millis);
 }
 
 /// A leader that has lost its quorum refuses writes until the quorum returns, possibly in the same term.

@@ -53,9 +53,20 @@ pub(super) struct World {
     pub(super) token: String,
     /// The only machine whose files may be damaged. Two such machines could be a majority.
     pub(super) damaged: Option<usize>,
+    settings: fn(&mut MemberConfig),
 }
 
-fn url(host: usize) -> String {
+/// With these limits, segment rotation, snapshots and snapshot transfers occur within minutes.
+fn small_limits(config: &mut MemberConfig) {
+    config.max_request_bytes = 4 << 10;
+    config.max_batch_bytes = 4 << 10;
+    config.segment_size_bytes = 96 << 10;
+    config.entry_cache_bytes = 8 << 10;
+    config.snapshot_log_bytes = 32 << 10;
+    config.max_log_bytes_for_followers = 48 << 10;
+}
+
+pub(super) fn url(host: usize) -> String {
     format!("http://{}", network::address(host))
 }
 
@@ -73,6 +84,11 @@ pub(super) fn random(from: u64, to: u64) -> u64 {
 impl World {
     /// Returns a new cluster.
     pub(super) fn new() -> World {
+        World::with(small_limits)
+    }
+
+    /// Returns a new cluster with these changes to the default settings.
+    pub(super) fn with(settings: fn(&mut MemberConfig)) -> World {
         let mut world = World {
             now_ms: 0,
             turn_ms: TURN_MS,
@@ -83,6 +99,7 @@ impl World {
             actions: 0,
             token: "first".to_owned(),
             damaged: None,
+            settings,
         };
         for host in 0..FIRST {
             world.roles[host] = world.first_role();
@@ -99,8 +116,6 @@ impl World {
         })
     }
 
-    /// Returns settings with small limits, so that segment rotation, snapshots and snapshot transfers occur
-    /// within minutes.
     pub(super) fn config(&self, host: usize, bootstrap: Bootstrap) -> MemberConfig {
         let mut config = MemberConfig::new("/simulated");
         config.name = format!("m{host}");
@@ -108,12 +123,7 @@ impl World {
         config.listen_peers = vec![network::address(host)];
         config.bootstrap = bootstrap;
         config.max_learners = HOSTS;
-        config.max_request_bytes = 4 << 10;
-        config.max_batch_bytes = 4 << 10;
-        config.segment_size_bytes = 96 << 10;
-        config.entry_cache_bytes = 8 << 10;
-        config.snapshot_log_bytes = 32 << 10;
-        config.max_log_bytes_for_followers = 48 << 10;
+        (self.settings)(&mut config);
         config
     }
 

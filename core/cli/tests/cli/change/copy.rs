@@ -17,12 +17,7 @@ fn keys_and_prefixes_are_copied_and_moved() {
                 "put /new/a 4",
             ],
         );
-        refused(
-            &server,
-            "mv --prefix /prod /new",
-            4,
-            "\"/new/a\" exists\ncfgctl: hint: --force",
-        );
+        refused(&server, "mv --prefix /prod /new", 4, "/new/a");
         refused(&server, "cp /prod/a /new/", 4, "--force");
         refused(&server, "mv /prod/a /prod/a --force", 2, "both source and target");
         refused(&server, "mv --prefix /prod /prod/old", 2, "overlap");

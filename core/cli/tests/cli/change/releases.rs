@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use cfgstore_client::fleet::ReportStream;
 use cfgstore_client::{Address, Client, Options};
 use cfgstore_proto::cfgstore::v1::{HostReport, ReleaseCounts, RequestCounts};
+use cfgstore_test_support::HttpSink;
 
 use super::sets::{outcome, prints, propose};
 use super::*;
-use crate::sink::HttpSink;
 
 /// Reports, as the agent of a host would, that 100 requests have used release 1 in a step, and 900 have not.
 fn report(server: &Server, step: u32, failed: u64) {
@@ -108,12 +108,7 @@ fn a_release_is_steered_by_hand_and_each_step_is_notified() {
     prints(server, "protect list --json", r#""require_release":true"#);
     propose(server, "put /p/a 2");
     propose(server, "put /p/a 3");
-    refused(
-        server,
-        "change publish 1",
-        9,
-        "hint: run `cfgctl release start ID`",
-    );
+    refused(server, "change publish 1", 9, "`cfgctl release start ID`");
     let idle = server.command(&words("release status")).output().unwrap();
     assert!(idle.status.success() && idle.stdout.is_empty());
     assert!(String::from_utf8_lossy(&idle.stderr).contains("no release is running"));
@@ -132,7 +127,7 @@ fn a_release_is_steered_by_hand_and_each_step_is_notified() {
         "release start 2",
         "change publish 2 --emergency now",
     ] {
-        refused(server, line, 9, "hint: `cfgctl release status 1 --follow`");
+        refused(server, line, 9, "`cfgctl release status 1 --follow`");
     }
     prints(server, "change list", "1  releasing, step 1 of 3");
     prints(server, "release pause 1", "(label:ring=0), paused");
@@ -316,7 +311,10 @@ fn a_key_of_the_keyring_stays_while_a_release_needs_it() {
     );
     let (code, output) = outcome(server, &with("keys reseal"));
     assert!(
-        code == 10 && output.contains("change set 1 seals /a with key old; wait until its release"),
+        code == 10
+            && ["change set 1", "/a", "key old"]
+                .iter()
+                .all(|fact| output.contains(fact)),
         "{output}"
     );
     prepare(

@@ -1,18 +1,12 @@
 //! Starts etcd or this build's `cfgstored` for a test, and runs `cfgctl` against it.
 
-#[path = "../../../../../tests/src/etcd_command.rs"]
-mod etcd_command;
-#[path = "../../../../../tests/src/free_port.rs"]
-mod free_port;
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
+use cfgstore_test_support::{etcd_command, free_port};
+pub use cfgstore_test_support::{etcdctl, wait_until};
 use tempfile::TempDir;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running server, killed on drop.
 pub struct Server {
@@ -30,8 +24,7 @@ impl Server {
     /// Starts etcd with its data in the subdirectory `etcd` of `dir`.
     pub fn etcd_on(dir: TempDir, peer: &str) -> Server {
         let endpoint = free_url();
-        let mut command = etcd_command::etcd_command(&dir.path().join("etcd"), &endpoint, peer);
-        command.args(["--bcrypt-cost", "4"]);
+        let command = etcd_command(&dir.path().join("etcd"), &endpoint, peer);
         Server::start(command, dir, endpoint)
     }
 
@@ -73,12 +66,6 @@ impl Server {
     }
 
     fn spawn(mut command: Command, dir: TempDir, endpoint: String) -> Server {
-        for (name, _) in std::env::vars_os() {
-            // Both servers read these variables as flags.
-            if name.to_string_lossy().starts_with("ETCD_") {
-                command.env_remove(name);
-            }
-        }
         let child = command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -206,26 +193,7 @@ fn cfgstored_on(dir: &TempDir) -> Command {
 
 /// Returns a URL with an unused port that is reserved for this process.
 pub fn free_url() -> String {
-    format!("http://127.0.0.1:{}", free_port::free_port())
-}
-
-/// Runs etcdctl and returns its stdout.
-pub fn etcdctl(arguments: &[&str]) -> String {
-    let output = Command::new("etcdctl")
-        .env("ETCDCTL_API", "3")
-        .args(arguments)
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "etcdctl {arguments:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    format!("http://127.0.0.1:{}", free_port())
 }
 
 pub fn line(from: &mut impl BufRead) -> String {

@@ -10,8 +10,7 @@ use std::time::Duration;
 use cfgstore_client::blocking::{self, Client, Lock, Mode};
 use cfgstore_client::{ErrorKind, LockOptions, Range, Result, Txn};
 
-use crate::support::proxy::Proxy;
-use crate::support::{Etcd, TIMEOUT, options_for, wait_until};
+use crate::support::{Etcd, Proxy, TIMEOUT, options_for, wait_until};
 
 const NOW: &LockOptions = &LockOptions {
     ttl: Duration::from_secs(600),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cfgstore_daemon::Flags;
+use cfgstore_test_support::free_port;
 use clap::Parser;
 use futures_util::future::join_all;
 use serde_json::json;
@@ -11,7 +12,6 @@ use tokio::net::TcpStream;
 
 use super::session::*;
 use crate::common::{TestServer, eventually};
-use crate::free_port::free_port;
 use crate::http_client::authority;
 
 const LOGIN_FAILED: &str = "InvalidArgument: etcdserver: authentication failed, invalid user ID or password";

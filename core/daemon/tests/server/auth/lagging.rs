@@ -3,6 +3,7 @@
 use cfgstore_proto::cfgstore::peer::v1::VoteRequest;
 use cfgstore_proto::cfgstore::peer::v1::raft_client::RaftClient;
 use cfgstore_proto::etcdserverpb::StatusRequest;
+use cfgstore_test_support::free_port;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tonic::transport::Endpoint;
@@ -10,7 +11,6 @@ use tonic::{Code, Request};
 
 use super::session::*;
 use crate::common::TestServer;
-use crate::free_port::free_port;
 use crate::leaderless::start_with_peer_address;
 
 const READ: &str = "'key':<k>,'serializable':true";

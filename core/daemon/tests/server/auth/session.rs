@@ -80,7 +80,7 @@ pub async fn start(change: impl FnOnce(&mut Config)) -> (TestServer, Session) {
 /// Starts an agent that logs in to `server` as `user`.
 pub async fn start_agent(server: &TestServer, user: &str, local_access: &[&str]) -> Host {
     let address = authority(&server.server.urls()[0]).parse().ok();
-    Host::start_with(&[&Proxy::to(address).await], |config| {
+    Host::start_with(&[&Proxy::to(address)], |config| {
         config.local_access = local_access.iter().map(ToString::to_string).collect();
         config.credentials = Some(Credentials {
             user: user.to_owned(),

@@ -84,7 +84,7 @@ async fn counts_writes_and_locks(local: &Client, member: &Client) {
 #[tokio::test]
 async fn an_agent_counts_writes_and_locks() {
     let member = Member::cfgstored();
-    let host = Host::start(&[&Proxy::to(member.address()).await]).await;
+    let host = Host::start(&[&Proxy::to(member.address())]).await;
     counts_writes_and_locks(&host.client(), &member.client()).await;
     let socket = host.agent().socket().to_str().unwrap();
     let page = Page::parse(&curl(&["--unix-socket", socket, "http://localhost/metrics"]).await);
@@ -107,7 +107,7 @@ async fn a_member_reports_a_mirror_only_once_it_has_one() {
 
 #[tokio::test]
 async fn an_agent_without_members_is_unhealthy_but_ready_and_its_mirror_ages() {
-    let (member, proxy) = (Member::cfgstored(), Proxy::to(None).await);
+    let (member, proxy) = (Member::cfgstored(), Proxy::to(None));
     let listen = ListenAddress::parse("http://127.0.0.1:0").unwrap();
     let mut host = Host::start_with(&[&proxy], |config| config.listen_metrics = listen).await;
     let mut http = HttpClient::connect_to(&host.agent().listening().of("metrics")[0]).await;
@@ -160,7 +160,7 @@ async fn an_agent_without_members_is_unhealthy_but_ready_and_its_mirror_ages() {
 async fn a_process_with_a_rule_gets_metrics_only_at_the_addresses_for_them() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("metrics.sock");
-    let host = Host::start_with(&[&Proxy::to(None).await], |config| {
+    let host = Host::start_with(&[&Proxy::to(None)], |config| {
         config.local_access = vec![format!("user:{NOBODY}=shop")];
         config.listen_metrics = ListenAddress::parse("https://127.0.0.1:0").unwrap();
         config.listen_metrics.push(ListenAddress::Unix(socket.clone()));

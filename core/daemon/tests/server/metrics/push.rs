@@ -58,7 +58,7 @@ async fn a_member_sends_events_and_pushes_at_shutdown() {
 async fn an_agent_counts_what_it_drops_until_the_socket_exists() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("dsd.socket");
-    let host = Host::start_with(&[&Proxy::to(None).await], |config| {
+    let host = Host::start_with(&[&Proxy::to(None)], |config| {
         config.metrics.dogstatsd = format!("unix://{}", path.display()).parse().ok();
         config.metrics.push_interval = Some(Duration::from_millis(100));
     })

@@ -1,16 +1,14 @@
-//! Tests that a leader's decisions are valid only in its term, and tests of leader handover and readiness.
+//! Votes, readiness, and what a leader decides by itself.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Caller, Command, Compact, LeaseGrant, Put};
+use cfgstore_store::{Alarm, AlarmChange, AlarmKind, Caller, Command, LeaseGrant, Put};
 use openraft::raft::VoteRequest;
 
-use super::support::{CONNECTED, CUT, Cluster, put, wait_for, write};
+use super::support::{Cluster, wait_for, write};
+use crate::Member;
 use crate::raft::types::{from_wal_id, from_wal_vote};
 use crate::wal::format::{LogId, Vote};
-use crate::{Member, ProposeError};
 
 async fn apply(member: &Member, command: Command) {
     let applied = member.propose(Caller::default(), command).await.unwrap();
@@ -23,46 +21,6 @@ fn put_with_lease(key: &str, lease: i64) -> Command {
         lease,
         ..Put::default()
     })
-}
-
-/// A lease's deadline passes on a partitioned leader, while the new leader has renewed it.
-#[tokio::test]
-async fn a_deposed_leader_cannot_revoke_leases_or_compact() {
-    const TTL: Duration = Duration::from_secs(3);
-    let cluster = Cluster::start(3).await;
-    let old = cluster.leader().await;
-    let ttl_secs = TTL.as_secs() as i64;
-    apply(
-        cluster.member(old),
-        Command::LeaseGrant(LeaseGrant { id: 7, ttl_secs }),
-    )
-    .await;
-    apply(cluster.member(old), put_with_lease("lock", 7)).await;
-    cluster.agree().await;
-    let mandate = cluster.member(old).mandate().unwrap();
-    cluster.isolate(old, CUT);
-    let cut_off = Instant::now();
-    let new = cluster.leader_except(Some(old)).await;
-    while cut_off.elapsed() < TTL + Duration::from_millis(500) {
-        assert_eq!(cluster.member(new).lease_keep_alive(7).await.unwrap(), ttl_secs);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    // This compaction is decided during the partition.
-    let stale = cluster.member(old).clone();
-    let compact = Command::Compact(Compact { revision: 2 });
-    let stale = tokio::spawn(async move { stale.propose_as_leader(mandate, compact).await });
-    cluster.isolate(old, CONNECTED);
-    // This write is queued behind the stale commands.
-    write(cluster.member(old), "after", "v").await;
-    assert!(matches!(stale.await.unwrap(), Err(ProposeError::NoLeader { .. })));
-    cluster.agree().await;
-    for (_, member) in cluster.running() {
-        let state = member.state();
-        assert!(state.get(b"lock").is_some() && state.lease(7).is_some());
-        assert_eq!(state.compact_revision(), -1);
-    }
-    assert_eq!(cluster.member(old).lease_keep_alive(7).await.unwrap(), ttl_secs);
-    cluster.shutdown().await;
 }
 
 #[tokio::test]
@@ -103,7 +61,7 @@ async fn a_lease_that_expires_during_a_corruption_alarm_is_revoked_afterwards() 
 /// etcd's clients see the term in each response, so a term must have only one leader.
 #[tokio::test]
 async fn a_member_votes_once_in_a_term() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     cluster.open(0).await;
     let raft = &cluster.member(0).0.raft;
     let own = cluster.member(0).status().member_id;
@@ -129,52 +87,9 @@ async fn a_member_votes_once_in_a_term() {
     cluster.shutdown().await;
 }
 
-/// The leader stops under load, as in a rolling restart.
-#[tokio::test]
-async fn a_leader_transfers_leadership_at_shutdown() {
-    // Without a transfer there would be no leader for this long. It is far more than a transfer needs on a
-    // busy machine.
-    const MISSED_AFTER_MS: u64 = 5_000;
-    let mut cluster = Cluster::prepare(3).await;
-    for member in 0..3 {
-        let mut config = cluster.config(member);
-        config.election_timeout_min_ms = MISSED_AFTER_MS;
-        config.election_timeout_max_ms = 2 * MISSED_AFTER_MS;
-        cluster.open_with(member, config).await;
-    }
-    let old = cluster.leader().await;
-    let stop = Arc::new(AtomicBool::new(false));
-    let writers: Vec<_> = (0..20)
-        .map(|writer| {
-            let member = cluster.member((old + 1 + writer % 2) % 3).clone();
-            let stop = stop.clone();
-            tokio::spawn(async move {
-                while !stop.load(Relaxed) {
-                    apply(&member, put(&format!("k{writer}"), "v")).await;
-                }
-            })
-        })
-        .collect();
-    cluster.end(old).await;
-    let elected = async {
-        // The old leader may stop before the new leader has received its last vote.
-        while !cluster.running().any(|(_, member)| member.status().is_leader) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    let limit = Duration::from_millis(MISSED_AFTER_MS);
-    let leads = tokio::time::timeout(limit, elected).await.is_ok();
-    stop.store(true, Relaxed);
-    for writer in writers {
-        writer.await.unwrap();
-    }
-    assert!(leads, "there was no leader before the election timeout");
-    cluster.shutdown().await;
-}
-
 #[tokio::test]
 async fn a_removed_member_is_notified() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     cluster.open(0).await;
     cluster.open(1).await;
     // With these timeouts, the member cannot detect its removal by itself during the test.
@@ -195,7 +110,8 @@ async fn a_removed_member_is_notified() {
 
 #[tokio::test]
 async fn a_member_is_ready_once_there_is_a_leader_that_knows_it() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
+    cluster.has_short_timeouts = true;
     cluster.open(0).await;
     let first = cluster.member(0).clone();
     let ready = tokio::spawn(async move {
@@ -216,7 +132,7 @@ async fn a_member_is_ready_once_there_is_a_leader_that_knows_it() {
 #[tokio::test]
 async fn store_time_advances_without_writes() {
     const DAYS_MS: i64 = 3 * 24 * 3600 * 1000;
-    let mut cluster = Cluster::prepare(1).await;
+    let mut cluster = Cluster::prepare(1);
     cluster.open(0).await;
     write(cluster.member(0), "k", "v").await;
     let before = cluster.member(0).state().time().unix_ms;

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use cfgstore_store::Caller;
+use cfgstore_store::{Caller, Command, Put};
 
 use super::support::{CONNECTED, CUT, Cluster, put, read, wait_for, write};
 use crate::error::BootstrapError;
-use crate::stats::TransferCounters;
 use crate::{Bootstrap, InitialMember, Member, MemberConfig, MembershipError, OpenError};
 
 fn listed(cluster: &Cluster, members: impl IntoIterator<Item = usize>) -> Vec<InitialMember> {
@@ -42,7 +41,7 @@ fn joining(cluster: &Cluster, member: usize, others: impl IntoIterator<Item = us
 }
 
 async fn start(size: usize, capacity: usize) -> Cluster {
-    let mut cluster = Cluster::prepare(capacity).await;
+    let mut cluster = Cluster::prepare(capacity);
     for member in 0..size {
         let config = first(&cluster, member, size);
         cluster.open_with(member, config).await;
@@ -396,7 +395,7 @@ fn short_log_config(cluster: &Cluster, member: usize) -> MemberConfig {
 /// Starts three members under load, and stops one until the others have purged the entries it needs. Also
 /// returns that member's number.
 async fn one_far_behind() -> (Cluster, usize, Load) {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     for member in 0..3 {
         let config = short_log_config(&cluster, member);
         cluster.open_with(member, config).await;
@@ -407,6 +406,14 @@ async fn one_far_behind() -> (Cluster, usize, Load) {
     let seen = cluster.member(leader).status().last_log_index;
     let load = Load::start(cluster.running().map(|(_, member)| member.clone()).collect());
     wait_for("the log to be purged", || async {
+        // The load alone would need a fast machine. A put with an unknown lease fills the log, but not the snapshot.
+        let filler = Command::Put(Put {
+            key: "refused".into(),
+            value: vec![0; 64 << 10].into(),
+            lease: 1,
+            ..Put::default()
+        });
+        let _ = cluster.member(leader).propose(Caller::default(), filler).await;
         let gone = |member: &Member| member.status().purged_index > seen;
         cluster.running().all(|(_, member)| gone(member)).then_some(())
     })
@@ -425,70 +432,22 @@ async fn a_lagging_member_catches_up_from_a_snapshot_under_load() {
     .await;
     let acknowledged = load.end().await;
     everything_is_there(&cluster, acknowledged).await;
-    let received = cluster.member(away).stats().peers();
-    assert!(
-        received
+    // The counters follow the state.
+    wait_for("both ends to count the transfer", || async {
+        let senders = cluster.member(away).stats().peers();
+        let received = senders
             .values()
-            .any(|peer| peer.snapshots_received.succeeded() > 0)
-    );
-    let to_it = cluster
-        .running()
-        .flat_map(|(_, member)| member.stats().peers().remove(&id(&cluster, away)));
-    assert!(to_it.map(|peer| peer.snapshots_sent.succeeded()).sum::<u64>() > 0);
+            .any(|peer| peer.snapshots_received.succeeded() > 0);
+        let mut to_it =
+            (cluster.running()).flat_map(|(_, member)| member.stats().peers().remove(&id(&cluster, away)));
+        (received && to_it.any(|peer| peer.snapshots_sent.succeeded() > 0)).then_some(())
+    })
+    .await;
     // The member can restart from the received snapshot.
     cluster.end(away).await;
     let config = short_log_config(&cluster, away);
     cluster.open_with(away, config).await;
     everything_is_there(&cluster, acknowledged).await;
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
-async fn a_snapshot_that_is_damaged_when_it_is_needed_is_replaced() {
-    let (mut cluster, away, load) = one_far_behind().await;
-    let acknowledged = load.end().await;
-    // A snapshot that the load has made due would replace the damaged ones.
-    for member in (0..3).filter(|member| *member != away) {
-        cluster.end(member).await;
-        let mut config = short_log_config(&cluster, member);
-        config.snapshot_log_bytes = 1 << 30;
-        cluster.open_with(member, config).await;
-    }
-    cluster.agree().await;
-    // Damage the snapshots of every possible leader.
-    let mut damaged = Vec::new();
-    for (_, member) in cluster.running() {
-        for info in member.0.maintenance.snapshots() {
-            let path = info.file.path;
-            let mut bytes = std::fs::read(&path).unwrap();
-            let middle = bytes.len() / 2;
-            bytes[middle] ^= 1;
-            std::fs::write(&path, bytes).unwrap();
-            damaged.push(path);
-        }
-    }
-    assert!(damaged.len() >= 4, "{damaged:?}");
-    let config = short_log_config(&cluster, away);
-    cluster.open_with(away, config).await;
-    everything_is_there(&cluster, acknowledged).await;
-    // The counters follow the state, and on a busy machine another leader may send a snapshot too.
-    let transfers = |count: fn(&TransferCounters) -> u64| {
-        let to_it =
-            (cluster.running()).flat_map(|(_, member)| member.stats().peers().remove(&id(&cluster, away)));
-        to_it.map(|peer| count(&peer.snapshots_sent)).sum::<u64>()
-    };
-    wait_for("the snapshot transfer to finish", || async {
-        let installed = cluster.member(away).stats().snapshots_installed.load(Relaxed);
-        (installed > 0 && transfers(TransferCounters::succeeded) > 0).then_some(())
-    })
-    .await;
-    assert!(transfers(|sent| sent.failed.load(Relaxed)) > 0);
-    // The damaged file is kept for inspection.
-    assert!(
-        damaged
-            .iter()
-            .any(|path| path.with_extension("snap.damaged").exists())
-    );
     cluster.shutdown().await;
 }
 
@@ -536,7 +495,7 @@ async fn all_members_keep_their_state_across_restarts() {
 
 #[tokio::test]
 async fn an_embedded_member_can_grow_after_a_restart_with_peer_urls() {
-    let mut cluster = Cluster::prepare(2).await;
+    let mut cluster = Cluster::prepare(2);
     let mut alone = cluster.config(0);
     alone.bootstrap = Bootstrap::Alone;
     alone.peer_urls.clear();
@@ -577,7 +536,7 @@ async fn a_member_joins_under_a_leader_that_was_added_later() {
 /// When the member restarts, its membership does not list the current leader.
 #[tokio::test]
 async fn a_member_that_was_away_follows_a_leader_that_was_added_meanwhile() {
-    let mut cluster = Cluster::prepare(4).await;
+    let mut cluster = Cluster::prepare(4);
     for member in 0..3 {
         let mut config = first(&cluster, member, 3);
         // This allows adding a member while another member is down.
@@ -629,47 +588,5 @@ async fn a_member_whose_log_lost_its_end_is_refused() {
         .unwrap_err();
     assert!(matches!(error, OpenError::LogEndLost { .. }), "{error}");
     assert!(error.to_string().contains("cfgctl member remove"), "{error}");
-    cluster.shutdown().await;
-}
-
-#[tokio::test]
-async fn a_cancelled_change_is_not_applied() {
-    let mut cluster = start(3, 4).await;
-    let survivor = cluster.leader().await;
-    let others: Vec<usize> = (0..3).filter(|other| *other != survivor).collect();
-    for other in &others {
-        cluster.end(*other).await;
-    }
-    let member = cluster.member(survivor).clone();
-    let urls = cluster.config(3).peer_urls;
-    // A response that is processed late makes the survivor a leader again for a moment, and it then refuses at once.
-    wait_for("a request that waits for a leader", || async {
-        if member.has_leader() {
-            return None;
-        }
-        let request = member.add_member(urls.clone(), true);
-        let outcome = tokio::time::timeout(Duration::from_millis(300), request).await;
-        assert!(
-            !matches!(outcome, Ok(Ok(_))),
-            "a member was added without a quorum"
-        );
-        outcome.err()
-    })
-    .await;
-    for other in &others {
-        cluster.open_with(*other, first(&cluster, *other, 3)).await;
-    }
-    // If the request were still active, it would be applied as soon as the quorum returns.
-    wait_for("the other members to respond", || async {
-        let leader = cluster.running().find(|(_, member)| member.status().is_leader)?;
-        let peers = leader.1.stats().peers();
-        (peers.values().filter(|peer| peer.active.load(Relaxed)).count() == 2).then_some(())
-    })
-    .await;
-    for n in 0..50 {
-        write_to_leader(&cluster, "k", &n.to_string()).await;
-    }
-    assert_eq!(member.members().len(), 3);
-    member.add_member(urls, true).await.unwrap();
     cluster.shutdown().await;
 }

@@ -1,4 +1,5 @@
-//! Several members in one process.
+//! Several members in one process, with real sockets and in real time. Cases that depend on durations belong in
+//! `simulation::timing`.
 
 mod applying;
 mod authority;
@@ -6,10 +7,8 @@ mod force_new;
 mod forward;
 mod full_disk;
 mod lagging;
-mod links;
 mod membership;
 mod partition;
-mod proxy;
 mod refusal;
 mod restored;
 mod server_keys;

@@ -1,10 +1,8 @@
 //! Network partitions.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use cfgstore_store::Caller;
+use cfgstore_test_support::Loss;
 
-use super::proxy::Cut;
 use super::support::{CONNECTED, CUT, Cluster, put, read, wait_for, write};
 
 #[tokio::test]
@@ -34,52 +32,15 @@ async fn the_majority_continues_without_an_isolated_leader() {
     cluster.shutdown().await;
 }
 
-#[tokio::test]
-async fn an_isolated_member_does_not_raise_the_term() {
-    let cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let term = cluster.member(leader).term();
-    let follower = (leader + 1) % 3;
-    // A new follower has no membership while the leader replaces its first entry, and would not campaign.
-    write(cluster.member(follower), "k", "v").await;
-    // A follower uses the Raft connection only to request votes.
-    let unanswered = || {
-        let peers = cluster.member(follower).stats().peers();
-        assert_eq!(peers.len(), 2);
-        peers
-            .values()
-            .map(|peer| peer.sent_failures.load(Relaxed))
-            .min()
-            .unwrap()
-    };
-    let before = unanswered();
-    cluster.isolate(follower, CUT);
-    for n in 0..200 {
-        write(cluster.member(leader), &format!("k{n}"), "v").await;
-    }
-    wait_for("several failed elections", || async {
-        (unanswered() >= before + 3).then_some(())
-    })
-    .await;
-    cluster.isolate(follower, CONNECTED);
-    wait_for("the member to catch up", || async {
-        read(cluster.member(follower), "k199")
-    })
-    .await;
-    assert_eq!(cluster.leader().await, leader);
-    assert_eq!(cluster.member(follower).term(), term);
-    cluster.shutdown().await;
-}
-
 /// The leader's requests are dropped, but it still receives the messages of the other members.
 #[tokio::test]
 async fn a_leader_that_cannot_send_is_replaced() {
     let cluster = Cluster::start_with_short_timeouts(3).await;
     let old = cluster.leader().await;
     write(cluster.member(old), "k", "1").await;
-    let mute = Cut {
-        inward: true,
-        outward: false,
+    let mute = Loss {
+        requests: true,
+        responses: false,
     };
     cluster.cut_from(old, mute);
     let new = wait_for("another leader", || async {

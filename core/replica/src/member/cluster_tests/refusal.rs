@@ -8,7 +8,7 @@ use super::support::{Cluster, read, write};
 
 #[tokio::test]
 async fn a_member_of_another_cluster_is_kept_out() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     cluster.open(0).await;
     cluster.open(1).await;
     let mut config = cluster.config(2);

@@ -26,7 +26,7 @@ fn backup(cluster_id: u64) -> Store {
 async fn a_member_that_was_not_restored_is_sent_the_data() {
     // The token determines the member ids, which influence who wins an election.
     for round in 0..3 {
-        let mut cluster = Cluster::prepare(3).await;
+        let mut cluster = Cluster::prepare(3);
         cluster.token = format!("restored-{round}");
         let unrestored = round;
         for member in (0..3).filter(|member| *member != unrestored) {
@@ -59,7 +59,7 @@ async fn a_member_that_was_not_restored_is_sent_the_data() {
 /// Only one member of three is restored, so a majority starts without data.
 #[tokio::test]
 async fn a_restored_member_keeps_its_data_when_the_cluster_is_empty() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     crate::restore(&cluster.config(0), &backup(7)).unwrap();
     cluster.open(1).await;
     cluster.open(2).await;
@@ -84,7 +84,7 @@ async fn a_restored_member_keeps_its_data_when_the_cluster_is_empty() {
 
 #[tokio::test]
 async fn members_of_two_backups_do_not_mix() {
-    let mut cluster = Cluster::prepare(3).await;
+    let mut cluster = Cluster::prepare(3);
     for (member, cluster_id) in [(0, 7), (1, 7), (2, 8)] {
         crate::restore(&cluster.config(member), &backup(cluster_id)).unwrap();
         cluster.open(member).await;

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cfgstore_store::{Caller, Command, Put};
+use cfgstore_test_support::{Loss, Proxy};
 
-use super::proxy::{Cut, LinkSpeed, Proxy};
 use crate::disk::sim::SimDisk;
 use crate::disk::{Disk, RealDisk};
 use crate::{Bootstrap, InitialMember, Member, MemberConfig};
 
-pub(super) const CUT: Cut = Cut {
-    inward: true,
-    outward: true,
+pub(super) const CUT: Loss = Loss {
+    requests: true,
+    responses: true,
 };
-pub(super) const CONNECTED: Cut = Cut {
-    inward: false,
-    outward: false,
+pub(super) const CONNECTED: Loss = Loss {
+    requests: false,
+    responses: false,
 };
 
 pub(super) struct Cluster {
@@ -28,8 +28,8 @@ pub(super) struct Cluster {
     members: Vec<Option<Member>>,
     disks: Vec<Arc<dyn Disk>>,
     pub(super) token: String,
-    /// How long writes and reads wait; short where a test waits for them to fail.
-    pub(super) timeout_ms: u64,
+    /// For tests that wait for elections or for failed requests. A busy machine can then cause an election at any time.
+    pub(super) has_short_timeouts: bool,
 }
 
 fn url(member: usize) -> String {
@@ -38,17 +38,17 @@ fn url(member: usize) -> String {
 
 impl Cluster {
     pub(super) async fn start(size: usize) -> Cluster {
-        Cluster::prepare(size).await.opened().await
+        Cluster::prepare(size).opened().await
     }
 
-    /// Starts a cluster with short read and write timeouts.
+    /// Starts a cluster with short election, read and write timeouts.
     pub(super) async fn start_with_short_timeouts(size: usize) -> Cluster {
-        let mut cluster = Cluster::prepare(size).await;
-        cluster.timeout_ms = 3_000;
+        let mut cluster = Cluster::prepare(size);
+        cluster.has_short_timeouts = true;
         cluster.opened().await
     }
 
-    pub(super) async fn opened(self) -> Cluster {
+    async fn opened(self) -> Cluster {
         let mut cluster = self;
         let size = cluster.dirs.len();
         for member in 0..size {
@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Starts three members with a small request limit on simulated disks.
     pub(super) async fn on_disks(change: impl Fn(&mut MemberConfig)) -> (Cluster, Vec<SimDisk>) {
-        let mut cluster = Cluster::prepare(3).await;
+        let mut cluster = Cluster::prepare(3);
         let disks: Vec<SimDisk> = (0..3).map(|_| SimDisk::default()).collect();
         for (member, disk) in disks.iter().enumerate() {
             cluster.disks[member] = Arc::new(disk.clone());
@@ -72,22 +72,17 @@ impl Cluster {
         (cluster, disks)
     }
 
-    pub(super) async fn prepare(size: usize) -> Cluster {
-        let mut links = Vec::new();
-        for _ in 0..size {
-            let mut row = Vec::new();
-            for _ in 0..size {
-                row.push(Proxy::start().await);
-            }
-            links.push(row);
-        }
+    pub(super) fn prepare(size: usize) -> Cluster {
+        let links = (0..size)
+            .map(|_| (0..size).map(|_| Proxy::to(None)).collect())
+            .collect();
         Cluster {
             dirs: (0..size).map(|_| tempfile::tempdir().unwrap()).collect(),
             links,
             members: vec![None; size],
             disks: (0..size).map(|_| Arc::new(RealDisk) as Arc<dyn Disk>).collect(),
             token: "test".to_owned(),
-            timeout_ms: 30_000,
+            has_short_timeouts: false,
         }
     }
 
@@ -104,13 +99,13 @@ impl Cluster {
             members: (0..self.dirs.len()).map(initial).collect(),
             token: self.token.clone(),
         };
-        config.propose_timeout_ms = self.timeout_ms;
-        config.read_timeout_ms = self.timeout_ms;
-        config.election_timeout_min_ms = 300;
-        config.election_timeout_max_ms = 600;
+        config.propose_timeout_ms = if self.has_short_timeouts { 3_000 } else { 30_000 };
+        config.read_timeout_ms = config.propose_timeout_ms;
+        config.election_timeout_min_ms = if self.has_short_timeouts { 300 } else { 1_500 };
+        config.election_timeout_max_ms = 2 * config.election_timeout_min_ms;
         config.heartbeat_interval_ms = 60;
         config.reach = (self.links[member].iter().enumerate())
-            .map(|(to, proxy)| (url(to), format!("http://{}", proxy.address)))
+            .map(|(to, proxy)| (url(to), proxy.url()))
             .collect::<BTreeMap<_, _>>();
         config
     }
@@ -149,7 +144,9 @@ impl Cluster {
     }
 
     fn set_target(&self, member: usize, address: Option<std::net::SocketAddr>) {
-        self.links.iter().for_each(|row| row[member].set_target(address));
+        self.links
+            .iter()
+            .for_each(|row| row[member].redirect_new_connections(address));
     }
 
     /// Makes a member unreachable and shuts it down.
@@ -159,26 +156,21 @@ impl Cluster {
     }
 
     /// Cuts or restores all links of a member.
-    pub(super) fn isolate(&self, member: usize, cut: Cut) {
+    pub(super) fn isolate(&self, member: usize, loss: Loss) {
         for other in 0..self.links.len() {
-            self.links[member][other].cut(cut);
-            self.links[other][member].cut(cut);
+            self.links[member][other].lose(loss);
+            self.links[other][member].lose(loss);
         }
     }
 
     /// Cuts or restores the outgoing connections of a member.
-    pub(super) fn cut_from(&self, member: usize, cut: Cut) {
-        self.links[member].iter().for_each(|link| link.cut(cut));
-    }
-
-    /// Slows down all new connections.
-    pub(super) fn slow_down(&self, speed: LinkSpeed) {
-        self.links.iter().flatten().for_each(|link| link.slow_down(speed));
+    pub(super) fn cut_from(&self, member: usize, loss: Loss) {
+        self.links[member].iter().for_each(|link| link.lose(loss));
     }
 
     /// Resets the connections from one member to another. New connections are accepted.
     pub(super) fn reset(&self, from: usize, to: usize) {
-        self.links[from][to].reset();
+        self.links[from][to].cut();
     }
 
     pub(super) fn member(&self, member: usize) -> &Member {

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
-/// How long a test waits for something to arrive before it fails.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::TIMEOUT;
 
 /// A server on loopback that stops on drop.
 struct Listening {

@@ -1,4 +1,4 @@
-//! Reserves ports for test servers. Tests of other packages include this file with `#[path]`.
+//! Reserves ports for test servers.
 
 use std::net::TcpListener;
 use std::os::linux::net::SocketAddrExt;
