@@ -2,7 +2,7 @@
 
 import json
 
-from harness import World
+from harness import BUILD, Transcript, World, run
 
 DEFAULT = "put it, or give get() a default"
 DATABASE = '{"host": "db1", "pool": {"max.size": 5}}'
@@ -18,16 +18,35 @@ def test_an_error_begins_with_its_cause(world):
     store = world.store()
     store.ctl("put", "/shop/database", DATABASE)
     store.ctl("schema", "bind", "/shop/database", "-", stdin='{"properties": {"port": false}}')
+    with Transcript(world, "cause-first") as transcript:
+        assert transcript.ctl(store, "set", "/shop/database.port", "1").returncode == 2
+        call = "put('database', ['port' => 1])"
+        transcript.add(f"php {call}", *thrown(store, [("prefix: '/shop/'", call)]))
+        assert "hint:" not in transcript.ctl(store, "get", "/a; use b", "--rev=99").stderr
+
+    # Programs read this text, so it never changes.
     cause = "/shop/database: /port is not allowed (schema of /shop/database)"
     step = "nothing was written: correct the value, or change the schema first"
-    refused = store.try_ctl("set", "/shop/database.port", "1")
-    assert (refused.returncode, refused.stderr) == (2, f"cfgctl: {cause}\ncfgctl: hint: {step}\n")
-    assert thrown(store, [("prefix: '/shop/'", "put('database', ['port' => 1])")]) == [f"{cause}; {step}"]
     report = json.loads(store.try_ctl("--json", "set", "/shop/database.port", "1").stderr)
     assert report["message"] == f'set of "/shop/database.port" failed at {store.socket}: cfgstore: {cause}; {step}'
 
-    future = store.try_ctl("get", "/a; use b", "--rev=99").stderr
-    assert future == 'cfgctl: required revision is a future revision (range of "/a; use b")\n'
+
+def test_a_refusal_names_the_next_step(world):
+    store, keyring = world.store(), f"--keyring={world.dir}/keys.json"
+    for command in "put /old/a 1", "put /new/a 2", f"{keyring} keys new --id old --pattern /secret/*":
+        store.ctl(*command.split())
+    store.ctl("protect", "set", "/secret/", "--approvals=0", "--require-release")
+    store.ctl(keyring, "put", "/secret/a", "1", "--propose", "--comment=Rotate")
+    with Transcript(world, "next-steps") as transcript:
+        stopped = run(BUILD / "cfgctl", "status", check=False, env=world.host("stopped").env())
+        transcript.add("cfgctl status", stopped.stderr)
+        assert stopped.returncode == 3
+        assert transcript.ctl(store, "mv", "--prefix", "/old", "/new").returncode == 4
+        assert transcript.ctl(store, "change", "publish", 1).returncode == 9
+        store.ctl("release", "start", 1, "--manual")
+        assert transcript.ctl(store, "put", "/secret/a", 2, keyring).returncode == 9
+        store.ctl(keyring, "keys", "rotate", "--id=new")
+        assert transcript.ctl(store, keyring, "keys", "reseal").returncode == 10
 
 
 def test_a_users_text_is_never_taken_for_a_hint(world: World) -> None:
@@ -62,19 +81,19 @@ def test_cfgctl_suggests_a_name(world):
     store = world.store()
     store.ctl("put", "/shop/database", DATABASE)
     store.ctl("flag", "init", "/shop/flags/checkout")
-    for command, hint in [
-        ("flag disable --yes /shop/flags/chekout", 'did you mean "/shop/flags/checkout"?'),
-        ("get shop", "`cfgctl ls /shop/`"),
-        ("get shop/databse.host", 'did you mean "/shop/database.host"?'),
-        ("get --layers /shop database", 'did you mean the layer "/shop/"'),
-        ("ls shop", 'did you mean "/shop/"?'),
-        ("ls /shpo", 'did you mean "/shop/"?'),
-        ("blame /shop/databse", 'did you mean "/shop/database"?'),
-    ]:
-        done = store.try_ctl(*command.split())
-        _cause, second = done.stderr.splitlines()
-        assert done.returncode == 1 and second.startswith("cfgctl: hint: ") and hint in second, done
-    assert 'did you mean "/shop/database"?' in store.try_ctl("history", "/shop/databse").stderr
+    with Transcript(world, "cfgctl-suggestions") as transcript:
+        for command, meant in [
+            ("flag disable --yes /shop/flags/chekout", "/shop/flags/checkout"),
+            ("get shop", "/shop/"),
+            ("get shop/databse.host", "/shop/database.host"),
+            ("get --layers /shop database", "/shop/"),
+            ("ls shop", "/shop/"),
+            ("ls /shpo", "/shop/"),
+            ("blame /shop/databse", "/shop/database"),
+        ]:
+            done = transcript.ctl(store, *command.split())
+            assert done.returncode == 1 and meant in done.stderr, done
+        assert "/shop/database" in transcript.ctl(store, "history", "/shop/databse").stderr
 
 
 def test_a_successful_command_warns_of_a_typo(world):
@@ -104,27 +123,29 @@ def test_php_suggests_a_name(world):
         store.ctl("put", key, DATABASE)
     store.ctl("del", "/shop/deleted")
     shop = "prefix: '/shop/'"
-    cases = {
-        (shop, "get('databse')"): 'did you mean "database"?',
-        (shop, "getBytes('Database')"): 'did you mean "database"?',
-        (shop, "getString('databse.host')"): 'did you mean "database.host"?',
-        (shop, "offsetGet('database.hots')"): 'did you mean "database.host"?',
-        (shop, r"getInt('database.pol.max\.sise')"): r'did you mean "database.pool.max\\.size"?',
-        (shop, "get('/database')"): 'did you mean "database"?',
-        (shop, "get('/shop/database')"): 'did you mean "database"?',
-        (shop, "get('mail')"): '"mail/" is a prefix, whose keys all() and tree() read',
-        ("", "get('shop/database')"): 'did you mean "/shop/database"?',
-        ("prefix: '/shop'", "get('database')"): 'did you mean the prefix "/shop/", with a slash at its end?',
-        ("prefix: 'shop/'", "get('database')"): 'did you mean the prefix "/shop/"?',
-        ("layers: ['/shop/', '/base/']", "get('timeuot')"): 'did you mean "timeout"?',
-        (shop, "get('broken.fee')"): '"broken" holds a string: check that it was stored as valid JSON',
-        (shop, "get('timeuot')"): DEFAULT,
-        (shop, "get('deletde')"): DEFAULT,
-        (shop, "get('database.user')"): DEFAULT,
-        (shop, "getBytes('database.host')"): DEFAULT,
-        (shop, r'get("\xff")'): DEFAULT,
-    }
-    assert {call: message.split("; ")[1] for call, message in zip(cases, thrown(store, cases), strict=True)} == cases
+    calls = [
+        (shop, "get('databse')"),
+        (shop, "getBytes('Database')"),
+        (shop, "getString('databse.host')"),
+        (shop, "offsetGet('database.hots')"),
+        (shop, r"getInt('database.pol.max\.sise')"),
+        (shop, "get('/database')"),
+        (shop, "get('/shop/database')"),
+        (shop, "get('mail')"),
+        ("", "get('shop/database')"),
+        ("prefix: '/shop'", "get('database')"),
+        ("prefix: 'shop/'", "get('database')"),
+        ("layers: ['/shop/', '/base/']", "get('timeuot')"),
+        (shop, "get('broken.fee')"),
+        (shop, "get('timeuot')"),
+        (shop, "get('deletde')"),
+        (shop, "get('database.user')"),
+        (shop, "getBytes('database.host')"),
+        (shop, r'get("\xff")'),
+    ]
+    with Transcript(world, "php-suggestions") as transcript:
+        for (arguments, call), message in zip(calls, thrown(store, calls), strict=True):
+            transcript.add(f"php Client({arguments})->{call}", message)
 
 
 def test_no_suggestion_names_a_field_of_a_secret(world):
@@ -148,12 +169,12 @@ def test_no_suggestion_names_a_key_that_the_caller_may_not_read(world):
         store.ctl("put", key, "1")
     store.enable_auth({"shop": {"/shop/data": "read", "/shop/passwrod": "read"}})
     login = world.login("shop")
-    assert "did you mean" in store.try_ctl(*login, "get", "/shop/databse").stderr
-    assert store.try_ctl(*login, "get", "/shop/passwrod").stderr == 'cfgctl: key "/shop/passwrod" does not exist\n'
-    assert store.try_ctl(*login, "get", "/shop/password").stderr.splitlines() == [
-        'cfgctl: permission denied (range of "/shop/password")',
-        "cfgctl: hint: ask an administrator for permission",
-    ]
+    with Transcript(world, "unreadable-keys") as transcript:
+        readable, hidden, denied = (
+            transcript.ctl(store, *login, "get", f"/shop/{name}") for name in ("databse", "passwrod", "password")
+        )
+        assert (readable.returncode, hidden.returncode, denied.returncode) == (1, 1, 5)
+        assert "/shop/database" in readable.stderr and "/shop/password" not in hidden.stderr
 
     settings = "cfgstore.user=shop", f"cfgstore.password_file={login[-1]}", "cfgstore.autostart=1"
     calls = [("", "get('/shop/databse')"), ("", "get('/shop/passwrod')"), ("prefix: '/shop'", "get('database')")]

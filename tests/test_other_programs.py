@@ -108,8 +108,7 @@ def test_sigterm_during_a_restart_ends_cfgctl(world, host):
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 3), (signal.SIGUSR1, 7)])
 def test_signals_and_the_exit_code_are_passed_on(world, host, number, code):
-    # Under nohup, the shell could not trap HUP.
-    watched = Watched(world, host, "--timeout=60", before=["env", "--default-signal=HUP"])
+    watched = Watched(world, host, "--timeout=60")
     watched.expect("1")
     watched.process.send_signal(signal.SIGHUP)
     watched.says("reloaded")

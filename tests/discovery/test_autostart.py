@@ -1,5 +1,6 @@
 """A server that a client starts has DNS, Consul's API, files and labels."""
 
+import json
 import os
 
 import harness
@@ -54,5 +55,7 @@ other-datacenter: ["a=http://127.0.0.1:{free_port()}", "b=http://127.0.0.1:{free
         ):
             self.write(file, text)
             os.chmod(file, mode)
-            self.assertRegex(self.ctl("put", "/a", "1").stderr, f"(?s)cfgstored.yaml: .*{cause}")
+            report = json.loads(self.ctl("--json", "put", "/a", "1").stderr)
+            self.assertEqual(report["error"], "Unavailable")
+            self.assertRegex(report["message"], f"cfgstored.yaml: .*{cause}")
         self.host.start().stop()

@@ -16,6 +16,7 @@ from .fpm import Fpm
 from .hosts import CONSUL, DNS, ROOT_PASSWORD, Cluster, Host, end_process, is_readable, lock_holder, remove_stores
 from .network import Response, connect, free_port, request
 from .processes import BUILD, FOREIGN, PATIENCE_SECS, ROOT, environment, eventually, fetch, kill_group, run
+from .transcripts import Transcript
 from .worlds import Case, SharedCase, World
 
 

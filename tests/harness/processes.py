@@ -12,6 +12,8 @@ BUILD = Path(os.environ.get("CFGSTORE_BUILD_DIR", ROOT / "build")).resolve()
 FOREIGN = Path(os.environ.get("CFGSTORE_FOREIGN_DIR", ROOT / "target/foreign")).resolve()
 # The bound on every wait. Only a failing test reaches it.
 PATIENCE_SECS = int(os.environ.get("CFGSTORE_PATIENCE_SECS", 120))
+# The prefixes of other programs' settings. cfgstored reads those of etcd too.
+FOREIGN_SETTINGS = "ETCD", "CONSUL_", "VAULT_", "NOMAD_", "OTEL_", "DD_", "PG", "PATRONI"
 
 
 def eventually(check, what="", secs=PATIENCE_SECS, pause=0.02):
@@ -34,7 +36,7 @@ def eventually(check, what="", secs=PATIENCE_SECS, pause=0.02):
 
 def environment(**more):
     """Returns this process's environment without settings that would lead a client to another server."""
-    foreign = ("CFGSTORE_", "ETCD", "CONSUL_", "VAULT_", "NOMAD_", "OTEL_", "DD_", "PG", "PATRONI")
+    foreign = ("CFGSTORE_", *FOREIGN_SETTINGS)
     kept = {k: v for k, v in os.environ.items() if not k.startswith(foreign) and not k.lower().endswith("_proxy")}
     return kept | {"CHECKPOINT_DISABLE": "1", "PYTHONDONTWRITEBYTECODE": "1"} | more
 

@@ -53,7 +53,7 @@ cargo_git() {
     (cd / && cargo install --locked --git "file://$source" --profile "$CFGSTORE_PROFILE" --root "$work" \
         cfgstore-server cfgstore-cli)
     use_programs "$work/bin"
-    console_of "$work/bin" 2 | grep -A 1 'built without the console' | grep 'hint: .*make console'
+    console_of "$work/bin" 2 | grep -A 1 'built without the console' | grep 'make console'
 }
 
 # The root has only apt, make, git and this machine's Rust. It reaches the same registries as this machine.

@@ -18,12 +18,6 @@ import pyte
 from harness import BUILD, PATIENCE_SECS, World, run
 
 
-def reset_signals() -> None:
-    """A run in the background, or under nohup, ignores these, and its programs would inherit that."""
-    for number in signal.SIGINT, signal.SIGHUP:
-        signal.signal(number, signal.SIG_DFL)
-
-
 class Terminal:
     """A program in a pseudo-terminal. `raw` holds every byte that has been read from it."""
 
@@ -35,7 +29,6 @@ class Terminal:
         self._stream = pyte.ByteStream(self.screen)
         self.process = pexpect.spawn(
             command[0], command[1:], env=env, cwd=cwd, dimensions=(rows, columns), use_poll=True,
-            preexec_fn=reset_signals,
         )
         self.process.delaybeforesend = None
 

@@ -50,9 +50,7 @@ test("the charts show php-fpm's errors and the change that caused them", { world
 
   await follow(page, "Hosts");
   await row(table(page, "Hosts"), host.dataDir).getByText(`storefront at revision ${revision}`).waitFor();
-  await row(table(page, "Hosts"), host.dataDir)
-    .getByText(/Up to date|Updating/)
-    .waitFor();
+  await row(table(page, "Hosts"), host.dataDir).locator(".badge.tone-good, .badge.tone-info").waitFor();
   await inspect(page, "cluster-hosts");
 });
 
