@@ -71,7 +71,10 @@ impl Problem {
     pub(super) fn refuse(problems: &[Problem]) -> Result<()> {
         match &Problem::lines(problems)[..] {
             [] => Ok(()),
-            lines => Err(Error::new(ErrorKind::InvalidArgument, lines.join("\n  "))),
+            lines => Err(Error::new(
+                ErrorKind::InvalidArgument,
+                cause!("{}", lines.join("\n  ")),
+            )),
         }
     }
 }
