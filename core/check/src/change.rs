@@ -109,7 +109,7 @@ impl<'a> Change<'a> {
 pub(crate) struct Field<'a> {
     /// It begins with the key.
     pub path: String,
-    /// The last name in the path that is no index.
+    /// The name that says what it holds.
     pub name: &'a str,
     pub depth: usize,
     pub old: Option<&'a Value>,
@@ -135,8 +135,13 @@ impl Field<'_> {
         match self.new {
             Value::Object(new) => {
                 let old = members(self.old);
-                for (name, value) in new {
-                    descend(name, name, old.get(name.as_str()).copied(), value);
+                for member @ (name, value) in new {
+                    descend(
+                        name,
+                        crate::likely_secrets::telling_name(self.name, new, member),
+                        old.get(name.as_str()).copied(),
+                        value,
+                    );
                 }
             }
             Value::Array(new) => {

@@ -11,6 +11,7 @@ use crate::warning::shown;
 /// These also count at the end of a word, as in `PGPASSWORD`.
 const ENDINGS: &str =
     "password passwd passphrase secret token credential apikey accesskey secretkey privatekey dbpass";
+const MAX_NAME_CHARS: usize = 100;
 const WORDS: &str = "pass pwd pw salt pepper authorization";
 const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
 const OTHER_KEYS: &str = "cache foreign partition primary public publishable routing site sort targeting";
@@ -42,13 +43,39 @@ pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
     }
 }
 
+/// Returns the name that says what a member of the object `parent` holds.
+pub(crate) fn telling_name<'a>(
+    parent: &str,
+    members: &'a [(String, Value)],
+    (name, value): &'a (String, Value),
+) -> &'a str {
+    let label = |(name, value): &'a (String, Value)| match value {
+        Value::String(label) if name == "name" || name == "key" => Some(label.as_str()),
+        _ => None,
+    };
+    let is_collection = || match &words(parent)[..] {
+        [.., kind, last] if last == "keys" => is_in(SECRET_KEYS, kind),
+        [.., last] => is_in("secrets passwords tokens credentials", last),
+        [] => false,
+    };
+    match value {
+        Value::String(_) if is_collection() => "secret",
+        _ if name == "value" => members.iter().find_map(label).unwrap_or(name),
+        _ => name,
+    }
+}
+
+fn is_in(list: &str, word: &str) -> bool {
+    list.split(' ').any(|it| it.eq_ignore_ascii_case(word))
+}
+
 fn has_secret_name(name: &str, text: &str) -> bool {
-    let is_in = |list: &str, word: &str| list.split(' ').any(|it| it.eq_ignore_ascii_case(word));
     let is_secret = |word: &str| is_in(WORDS, word) || ENDINGS.split(' ').any(|it| word.ends_with(it));
     let text = text.trim();
     if text.is_empty()
         || is_in("null true false none", text)
         || text.starts_with("${")
+        || text.starts_with("//")
         || text.starts_with("%env(")
     {
         return false;
@@ -74,7 +101,9 @@ fn has_secret_name(name: &str, text: &str) -> bool {
 /// Splits a name in any of the usual spellings into lower-case words, without digits.
 fn words(name: &str) -> Vec<String> {
     let (mut spaced, mut previous) = (String::new(), ' ');
-    for next in name.chars() {
+    // The end says the most, and each item of a list is examined under the list's name.
+    let start = name.char_indices().nth_back(MAX_NAME_CHARS).map_or(0, |it| it.0);
+    for next in name[start..].chars() {
         spaced.extend((previous.is_lowercase() && next.is_uppercase()).then_some(' '));
         spaced.push(if next.is_alphabetic() {
             next.to_ascii_lowercase()
@@ -89,19 +118,30 @@ fn words(name: &str) -> Vec<String> {
 /// Finds a URL with a login, a well-known token, or an assignment as in a query, a DSN or a whole file.
 fn contains_secret(text: &str) -> bool {
     let has_login = |rest: &str| {
-        let login = rest
-            .split([' ', '?', '/'])
-            .next()
-            .and_then(|it| it.rsplit_once('@'));
-        login.is_some_and(|(login, _)| {
-            login
-                .split_once(':')
-                .map_or(login.len() >= 16, |it| !it.1.is_empty())
+        let login = rest.split(' ').next().and_then(|it| it.split_once('@'));
+        login.is_some_and(|(login, _)| match login.split_once(':') {
+            // A port and a path may also precede the @.
+            Some((user, password)) => {
+                !user.contains('/')
+                    && !password.is_empty()
+                    && password
+                        .split_once('/')
+                        .is_none_or(|it| it.0.parse::<u16>().is_err())
+            }
+            None => login.len() >= 16 && !login.contains(['/', '?']),
         })
     };
-    let mut assignments = text
-        .split(['\n', '&', '?', ';', ','])
-        .filter_map(|it| it.split_once('=').or(it.split_once("\":")));
+    let parts = text.split(['\n', '&', '?', ';', ',']);
+    let mut assignments = parts.flat_map(|part| {
+        // A colon also occurs in sentences.
+        let labelled = part
+            .split_once(':')
+            .filter(|it| !it.0.trim().contains(' ') && !it.1.trim().contains(' '));
+        part.split(' ')
+            .chain([part])
+            .filter_map(|it| it.split_once('='))
+            .chain(labelled)
+    });
     let lower = text.to_ascii_lowercase();
     text.split("://").skip(1).any(has_login)
         || MARKS.iter().any(|it| lower.contains(it))
@@ -158,10 +198,15 @@ fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Valu
     match value {
         Value::Object(new) => {
             let old = members(old);
-            let member = |(name, it): &(String, Value)| {
+            let member = |member @ (own, it): &(String, Value)| {
                 (
-                    name.clone(),
-                    hide(name, it, old.get(name.as_str()).copied(), hides_all),
+                    own.clone(),
+                    hide(
+                        telling_name(name, new, member),
+                        it,
+                        old.get(own.as_str()).copied(),
+                        hides_all,
+                    ),
                 )
             };
             Value::Object(new.iter().map(member).collect())
@@ -188,6 +233,24 @@ fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Valu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_secret_is_hidden_wherever_its_name_stands() {
+        for value in [
+            r#"{"api_keys":{"maps":"hunter"}}"#,
+            r#"[{"name":"DB_PASSWORD","value":"hunter"}]"#,
+            "host=db user=app password=hunter",
+            "user: app\npassword: hunter",
+            "mysql://app:a/hunter@db/shop",
+        ] {
+            assert!(
+                !hide("k", &document(value.as_bytes()).unwrap(), None, false)
+                    .to_json()
+                    .contains("hunter"),
+                "{value}"
+            );
+        }
+    }
 
     #[test]
     fn secrets_are_told_from_settings_with_similar_names() {

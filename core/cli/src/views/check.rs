@@ -78,7 +78,10 @@ impl<'a> Check<'a> {
 
     /// Runs `write`, unless the user declines or --strict refuses it.
     pub async fn write<T, E: From<Error>>(&self, write: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-        let warnings = self.warnings(0).await?;
+        let warnings = match self.warnings(0).await {
+            Err(error) if self.may_stop() => return Err(error.into()),
+            warnings => warnings.unwrap_or_default(),
+        };
         refuse_if(self.is_strict, &warnings)?;
         let has_question =
             warnings.iter().any(|it| self.asks_about.contains(&it.kind)) && is_typed_at_shell();
@@ -94,12 +97,17 @@ impl<'a> Check<'a> {
     /// Like [`Check::write`], for a write that must neither wait for a read nor fail with it, such as a script's put or
     /// a kill switch. Unless a warning could stop it, it is checked afterwards, against the revision before its own.
     pub async fn write_at_once(&self, write: impl Future<Output = Result<i64, Error>>) -> Result<i64, Error> {
-        if self.is_strict || !self.asks_about.is_empty() && is_typed_at_shell() {
+        if self.may_stop() {
             return self.write(write).await;
         }
         let revision = write.await?;
         print(&self.warnings(revision - 1).await.unwrap_or_default());
         Ok(revision)
+    }
+
+    /// Returns whether a warning could prevent the write. Otherwise a failed check only costs the warnings.
+    fn may_stop(&self) -> bool {
+        self.is_strict || !self.asks_about.is_empty() && is_typed_at_shell()
     }
 
     /// Ends like [`Check::write`], for a dry run or a caller that asks its own question.
