@@ -17,5 +17,5 @@ passes+=' cgscc(inline,function(sroa,early-cse<memssa>,instcombine<no-verify-fix
 [[ " $* " != *" opt-level=s "* ]] || set -- "$@" -Cno-prepopulate-passes "-Cpasses=$passes"
 [[ $1 != */clippy-driver ]] || set -- "$@" -Cdebug-assertions=on -Coverflow-checks=on
 # tests/compat/test_previous.py links the last release's tests of cfgctl with the same libraries as today's.
-if [[ ${CARGO_CRATE_NAME:-} = cli ]]; then printf '%s\n' "$@" >"$CARGO_BIN_EXE_cfgctl-tests.args"; fi
+if [[ ${CARGO_CRATE_NAME:-} = cli ]]; then printf '%s\n' "$@" >"${CARGO_BIN_EXE_cfgctl:?}-tests.args"; fi
 exec ${CFGSTORE_OTHER_WRAPPER:+"$CFGSTORE_OTHER_WRAPPER"} "$@"
