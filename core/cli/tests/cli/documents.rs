@@ -63,7 +63,7 @@ fn a_directory_is_applied_in_one_revision(server: &Server) {
         String::from_utf8(dry.stdout).unwrap(),
         "+ /shop/cache: {\"redis\":{\"ttl\":60}}\n\
          ~ /shop/database\n    ~ host: \"db0\" → \"db1\"\n    - user: \"shop\"\n    + pool: {\"a.b\":[1,1.10]}\n\
-         + /shop/env: {\"TOKEN\":\"x y\"}\n\
+         + /shop/env: {\"TOKEN\":\"<hidden>\"}\n\
          + /shop/features: {\"gift_cards\":true}\n\
          - /shop/old: 1\n\
          + /shop/payment/limits: {\"max\":2000,\"currencies\":[\"EUR\",\"USD\"]}\n\

@@ -199,7 +199,8 @@ fn a_prefix_without_its_slash_prunes_no_neighbour() {
     assert_eq!(server.ok(&["get", "--prefix", ""]), "/shop/production/db\t1\n");
     assert!(stderr(&apply(&["/shop/prod"])).contains("/shop/proddb and not /shop/prod/db"));
     assert_eq!(stderr(&apply(&["shop."])), "");
-    assert_eq!(stderr(&apply(&["/shop/prod", "--prune", "--exact-prefix"])), "");
+    let warnings = stderr(&apply(&["/shop/prod", "--prune", "--exact-prefix"]));
+    assert!(warnings.lines().count() == 1 && warnings.contains("/shop/production/db"));
     assert_eq!(
         server.ok(&["get", "--prefix", ""]),
         "/shop/proddb\t2\nshop.db\t2\n"
