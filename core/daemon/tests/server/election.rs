@@ -159,7 +159,7 @@ async fn a_candidate_without_a_lease_gets_one_of_a_minute() {
         keys: false,
     };
     let found = server.leases().lease_time_to_live(request).await.unwrap();
-    assert_eq!(found.into_inner().granted_ttl, 3600);
+    assert_eq!(found.into_inner().granted_ttl, 60);
 }
 
 #[tokio::test]

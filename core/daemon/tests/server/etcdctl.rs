@@ -230,7 +230,7 @@ fn leases() {
     let (_dir, _process, ctl, _) = start();
     let granted = ctl.run(&["lease", "grant", "3600"]);
     let lease = granted.split(' ').nth(1).unwrap();
-    assert_eq!(granted, format!("lease {lease} granted with TTL(60s)"));
+    assert_eq!(granted, format!("lease {lease} granted with TTL(3600s)"));
     ctl.run(&["put", "k", "v", "--lease", lease]);
     assert_eq!(
         ctl.run(&["lease", "keep-alive", "--once", lease]),
@@ -238,7 +238,7 @@ fn leases() {
     );
     let alive = ctl.run(&["lease", "timetolive", lease, "--keys"]);
     assert!(
-        alive.starts_with(&format!("lease {lease} granted with TTL(60s), remaining(")),
+        alive.starts_with(&format!("lease {lease} granted with TTL(3600s), remaining(")),
         "{alive}"
     );
     assert!(alive.ends_with("attached keys([k])"), "{alive}");

@@ -87,7 +87,7 @@ async fn without_a_lease_the_server_makes_one_of_a_minute() {
             .unwrap()
             .into_inner()
             .granted_ttl,
-        3600
+        60
     );
 }
 
