@@ -181,6 +181,17 @@ def add_period(server):
     server.cfgctl("change", "unschedule", 13)
 
 
+def add_amendment(server):
+    """Change set 15 has replaced 14 and became permanent, and 16 is an amendment that was never published."""
+    start_ms = int(time.time() + 3600) * 1000
+    server.cfgctl("put", "/shop/offer", 14, "--propose", "--comment", "für 14")
+    server.v3("changesets/setperiod", id=14, period={"start_unix_ms": start_ms, "end_unix_ms": start_ms + 1000})
+    server.cfgctl("change", "publish", 14)
+    server.v3("changesets/amend", id=14, end_unix_ms=start_ms + 2000)
+    server.v3("changesets/amend", id=15, end_unix_ms=start_ms + 3000, propose=True)
+    server.cfgctl("change", "unschedule", 15, "--end")
+
+
 def add_flags(server):
     """Also leaves a proposed promotion, and the list of what it must not overwrite."""
     cfgctl = server.cfgctl
@@ -254,9 +265,10 @@ def create(workspace, target):
     levels += [7] * workspace.knows("\n  schedule ", "cfgctl", "change")
     levels += [9] * workspace.knows("--compare-responses", "cfgctl", "release", "start")
     levels += [10] * workspace.knows("--until", "cfgctl", "change", "schedule")
+    levels += [11] * workspace.knows("\n  amend ", "cfgctl", "change")
     labels = ["", "users-", "zookeeper-", "drafts-", "change-sets-", "releases-", "sticky-", "set-time-"]
     for level in levels:
-        label = {9: "responses-", 10: "periods-"}.get(level) or labels[level]
+        label = {9: "responses-", 10: "periods-", 11: "amendments-"}.get(level) or labels[level]
         # A level has the content of all lower ones, so those between need only a snapshot of each new version.
         is_top, is_new = level == levels[-1], not any(FIXTURES.glob(f"*/{label}stopped.json"))
         for ending in ["killed"] * (is_top or level == 0) + ["stopped"] * (is_top or is_new):
@@ -283,6 +295,8 @@ def create(workspace, target):
                 add_comparison(server)
             if level >= 10:
                 add_period(server)
+            if level >= 11:
+                add_amendment(server)
             if ending == "stopped":
                 purge_log(server)
             server.cfgctl("put", "/shop/theme", '"winter"', "--comment", "the last change")

@@ -113,6 +113,8 @@ def read_store(server, keyring, level, zookeeper=None, is_restored=False):
         content["comparison"] = server.v3("changesets/get", id=10)["change_set"]
     if level >= 10:
         content["periods"] = [server.v3("changesets/get", id=number)["change_set"] for number in (11, 12, 13)]
+    if level >= 11:
+        content["amendments"] = [server.v3("changesets/get", id=number)["change_set"] for number in (14, 15, 16)]
     return shorten(content)
 
 

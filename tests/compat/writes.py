@@ -25,7 +25,7 @@ class Writes:
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
-        *("set_times", "periods"),
+        *("set_times", "periods", "amendments"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -245,6 +245,17 @@ class Writes:
         self.v3("changesets/setperiod", id=number, period={"start_unix_ms": start_ms, "end_unix_ms": start_ms + 1})
         self.v3("changesets/publish", id=number)
         eventually(lambda: not self.v3("changesets/get", id=number)["change_set"].get("awaits_end"), "its end")
+        self.expected[key] = None
+
+    def amendments(self):
+        key, start_ms = f"{self.prefix}offer", int(time.time() + 3600) * 1000
+        entries = [{"key": b64(key), "value": b64("2")}]
+        number = self.v3("changesets/propose", description="upgraded", apply={"entries": entries})["change_set"]["id"]
+        self.v3("changesets/setperiod", id=number, period={"start_unix_ms": start_ms, "end_unix_ms": start_ms + 1})
+        self.v3("changesets/publish", id=number)
+        self.expected[key] = "2"
+        amendment = self.v3("changesets/amend", id=number, end_unix_ms=start_ms)["change_set"]
+        self.v3("changesets/revert", id=amendment["id"])
         self.expected[key] = None
 
 

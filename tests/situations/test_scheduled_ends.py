@@ -260,6 +260,88 @@ class ScheduledEnds(situations.Row):
         site.ctl("user", "add", "lead", "--no-password")
         self.assertEqual(show(site.host, 1)["revision"], revision)
 
+    def begin(self, site, number):
+        later = int(time.time()) + 3600
+        site.ctl("change", "schedule", number, "--at", at(later), "--until", at(later + 600))
+        site.ctl("change", "publish", number, "--emergency", "Start now")
+        return later + 600
+
+    def test_a_start_that_no_reviewer_saw_waits_for_another_approval(self):
+        def emergency(site):
+            site.ctl("set", f"{KEY}.tax", 7, "--propose", "--comment", "Tax")
+            self.assertIn("held back", site.leader.try_ctl("change", "publish", 2, "--emergency", "Now").stderr)
+
+        site = self.sale(emergency, length=1000)
+        self.assertIn("reviewers have not seen", notified(site, "missed"))
+        self.assertIn("held back", site.ctl("change", "list"))
+        self.assertEqual(site.host.try_ctl(*AUTHOR, "change", "publish", 1).returncode, 9)
+        seen = show(site.host, 1)["timelines_digest"]
+        site.ctl("set", f"{KEY}.tax", 8, "--propose", "--comment", "Tax")
+        site.ctl("change", "publish", 3, "--emergency", "Now")
+        approve = (*LEAD, "change", "approve", 1, "--yes")
+        self.assertIn("not those that you saw", site.host.try_ctl(*approve, "--values", seen).stderr)
+        self.assertIn('{"fee":0,"tax":8}', site.host.try_ctl(*approve).stderr)
+        reached(site, "published")
+        self.assertEqual(value(site), {"fee": 0, "tax": 8})
+        self.assertEqual(show(site.host, 1)["as_proposed"][0]["after"], SALE)
+
+    def test_an_approval_without_its_values_covers_merged_fields_but_no_other_audience(self):
+        site, flag, start = self.team(), "/shop/flags/prices", ("--at", at(int(time.time()) + 3600))
+        site.ctl("set", f"{KEY}.tax", 7, "--propose", "--comment", "Tax")
+        site.ctl("flag", "init", flag, "--add-user", "staff", "--off", "--propose", "--comment", "New")
+        site.ctl("change", "publish", 3, "--emergency", "Now")
+        site.ctl("flag", "set", flag, "--percentage", "100%", "--propose", "--comment", "Stays off")
+        site.ctl("flag", "enable", flag, "--propose", "--comment", "For staff")
+        for number, state in (1, "approved"), (2, "approved"), (4, "approved"), (5, "held back"):
+            site.ctl("change", "schedule", number, *start, "--merge")
+            self.assertIn(state, site.host.ctl(*LEAD, "change", "approve", number, *start))
+        values = ("--values", show(site.host, 5)["timelines_digest"])
+        self.assertIn("approved", site.host.ctl(*LEAD, "change", "approve", 5, *start, *values))
+
+    def test_a_running_sale_is_amended_and_extended(self):
+        site = self.team()
+        host, end = site.host, self.begin(site, 1)
+        done = host.try_ctl(*AUTHOR, "set", f"{KEY}.fee", 1, "--propose", "--comment", "Not free")
+        self.assertRegex(done.stderr, 'change set 1 ends .*"fee":1')
+        self.assertRegex(host.try_ctl(*AUTHOR, "change", "amend", 1, "--with", 2).stderr, 'set 3 ends.*"fee":5')
+        self.assertEqual(host.try_ctl(*AUTHOR, "change", "publish", 3).returncode, 9)
+        host.ctl(*LEAD, "change", "approve", 3, "--yes")
+        host.ctl(*AUTHOR, "change", "publish", 3)
+        self.assertEqual([value(site)["fee"], steps(site)[-1], steps(site, 2)], [1, "ended", ["discarded"]])
+
+        site.ctl("protect", "remove", "/shop/")
+        site.ctl("set", f"{KEY}.fee", 1, "--propose", "--comment", "The same again")
+        times = ("--at", at(end + 60), "--until", at(end + 90))
+        self.assertRegex(site.ctl("change", "schedule", 4, *times, "--from-permanent"), 'set 4 starts.*"fee":1')
+        self.assertIn("during that time", host.try_ctl("change", "extend", 3, "--until", at(end + 61)).stderr)
+        self.assertIn("change set 5: published", site.ctl("change", "extend", 3, "--until", at(end + 60)))
+        site.ctl("change", "revert", 5)
+        self.assertEqual(value(site), USUAL)
+
+    def test_only_a_kill_switch_keeps_a_flag_off_after_its_end(self):
+        site, flag = self.team(protects=False), "/shop/flags/payments"
+        site.ctl("flag", "init", flag, "--percentage", "50%")
+        site.ctl("flag", "disable", flag, "--propose", "--comment", "Maintenance")
+        self.begin(site, 2)
+        for command, outcome in [
+            (("flag", "set", flag, "--add-user", "one"), "ends: on"),
+            (("set", f"{flag}.metadata", "{}"), "ends: on"),
+            (("flag", "disable", flag), "stays off"),
+            (("flag", "set", flag, "--add-user", "two"), "stays off"),
+        ]:
+            self.assertIn(outcome, site.leader.try_ctl(*command).stderr)
+        self.assertEqual([line.split()[0] for line in site.ctl("change", "list", flag).splitlines()], ["2"])
+
+    def test_a_promotion_and_a_rollback_name_the_sale_that_they_copy(self):
+        site = self.team(protects=False)
+        self.begin(site, 1)
+        self.assertIn("change set 1", site.leader.try_ctl("promote", "/shop/", "/other/", "--dry-run").stderr)
+        site.ctl("change", "revert", 1)
+        reached(site, "ended")
+        revision = show(site.host, 1)["revision"]
+        self.assertIn("change set 1", site.leader.try_ctl("rollback", KEY, "--to", revision).stderr)
+        self.assertEqual(site.leader.try_ctl("rollback", KEY, "--to", revision - 1).stderr, "")
+
     def test_a_revert_names_the_sale_that_holds_its_field(self):
         site, later = self.team(protects=False), int(time.time()) + 3600
         site.ctl("change", "publish", 1)

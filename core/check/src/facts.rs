@@ -42,6 +42,8 @@ pub struct Facts {
     pub(crate) schemas: Vec<Pattern>,
     /// The values over time of the keys with a scheduled change. A stored change set has its own.
     pub timelines: Vec<Timeline>,
+    /// The temporary change sets whose values the writes copy, each with one such key.
+    pub temporary: Vec<(i64, Bytes)>,
     /// The latest writes of each key, newest first, if the new values come from files.
     pub edits: HashMap<Bytes, Vec<Edit>>,
 }

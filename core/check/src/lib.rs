@@ -13,6 +13,7 @@ mod hidden_paths;
 mod likely_secrets;
 mod scheduled;
 mod secrets;
+mod timeline;
 mod types;
 mod undone;
 mod variables;
@@ -26,6 +27,7 @@ use change::Change;
 pub use change::Write;
 pub use facts::{Facts, Store, documents};
 pub use likely_secrets::without_likely_secrets;
+pub use timeline::over_time;
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
 

@@ -1,16 +1,57 @@
-//! Writes of a key for which a change is scheduled.
+//! Writes of a key for which a change is scheduled, and copies of temporary values.
 
-use cfgstore_client::{Timeline, TimelineStep, TimelineStepKind};
-use chrono::{DateTime, SecondsFormat};
+use cfgstore_client::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
 
 use crate::facts::Facts;
+use crate::timeline::{lines, utc};
 use crate::warning::{Kind, Warning, shown};
 
 pub(crate) fn check(facts: &Facts) -> Vec<Warning> {
-    let timelines = facts.timelines.iter();
-    timelines
-        .flat_map(|timeline| timeline.steps.iter().filter_map(|step| warning(timeline, step)))
-        .collect()
+    let mut warnings = Vec::new();
+    for (id, key) in &facts.temporary {
+        let cause = format!(
+            "this copies {} as change set {id} has set it for a while, and the copy has no end",
+            shown(key)
+        );
+        warnings.push(Warning::new(Kind::Scheduled, key, cause));
+    }
+    for timeline @ Timeline { steps, .. } in &facts.timelines {
+        // One sentence for each change set is enough.
+        let is_next =
+            |step: &&TimelineStep| steps.iter().find(|it| it.change_set == step.change_set) == Some(step);
+        warnings.extend(
+            steps
+                .iter()
+                .filter(is_next)
+                .filter_map(|step| warning(timeline, step)),
+        );
+        if !timeline.lacks_values && steps.iter().any(|it| it.change_set != 0) {
+            warnings.push(values(timeline.clone(), facts));
+        }
+    }
+    warnings
+}
+
+fn values(mut timeline: Timeline, facts: &Facts) -> Warning {
+    let mut first_label = "now";
+    // The write has been made already.
+    if timeline.steps[0].kind() != TimelineStepKind::Write {
+        let value = std::mem::replace(&mut timeline.now, facts.value(&timeline.key).cloned());
+        timeline.steps.insert(
+            0,
+            TimelineStep {
+                value,
+                ..TimelineStep::default()
+            },
+        );
+        first_label = "before";
+    }
+    Warning {
+        kind: Kind::Scheduled,
+        cause: lines(&timeline, None, first_label, true).join("\n"),
+        key: timeline.key,
+        hint: None,
+    }
 }
 
 fn warning(Timeline { key, .. }: &Timeline, step: &TimelineStep) -> Option<Warning> {
@@ -30,11 +71,16 @@ fn warning(Timeline { key, .. }: &Timeline, step: &TimelineStep) -> Option<Warni
             "your value stays if you change the same field",
         ),
     };
-    let time = DateTime::from_timestamp_millis(step.at_unix_ms)?.to_rfc3339_opts(SecondsFormat::Secs, true);
-    let (id, name) = (step.change_set, shown(key));
-    Some(Warning::new(
+    let (id, name, time) = (step.change_set, shown(key), utc(step.at_unix_ms));
+    let warning = Warning::new(
         kind,
         key,
         format!("change set {id} is scheduled to {verb} {name} at {time}; {effect}"),
-    ))
+    );
+    Some(match step.outcome() {
+        TimelineOutcome::KeepsEdit => warning.with_hint(format!(
+            "if yours is to end too, restore the temporary value and amend change set {id}"
+        )),
+        _ => warning,
+    })
 }

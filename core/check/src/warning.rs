@@ -52,7 +52,7 @@ pub enum Kind {
     BreaksSchedule,
 }
 
-/// A likely mistake in a write. Its texts contain no control characters.
+/// A likely mistake in a write. Its texts contain no control characters, except for line breaks between values over time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// What it is about.

@@ -30,6 +30,11 @@ pub enum ChangeSetCommand {
         /// Maximum number of change sets [default: all]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
         limit: Option<u16>,
+        /// List only the change sets that change this key
+        key: Option<String>,
+        /// Take KEY as a prefix
+        #[arg(long, requires = "key")]
+        prefix: bool,
     },
     /// Show a change set with its reviews, differences, conflicts and validation errors
     ///
@@ -50,6 +55,10 @@ pub enum ChangeSetCommand {
     /// If the change set was scheduled with --until or --merge, your approval also covers its start and end. The
     /// command prints them, and asks you at a terminal. In a script or with --json, state them, or add --yes.
     ///
+    /// If a key has a pending start or end, the command prints its values over time, and your approval covers them.
+    /// If a start gives a flag another audience than its proposal, you confirm that with --values or --yes.
+    /// Approve again to let a start go ahead that is held back because its result has changed.
+    ///
     /// The approval counts for as long as you have the role, and a new user of the same name does not inherit it. Like
     /// every step of a change set, it is safe to repeat after a timeout.
     Approve {
@@ -64,6 +73,9 @@ pub enum ChangeSetCommand {
         /// Approve whichever start and end it has now, without asking
         #[arg(long, conflicts_with = "at")]
         yes: bool,
+        /// Fail unless the values over time are still those for which `change show` printed this digest
+        #[arg(long, value_name = "DIGEST", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        values: Option<String>,
     },
     /// Reject a change set, which closes it
     ///
@@ -107,6 +119,9 @@ pub enum ChangeSetCommand {
     /// have lost a permission, your password has changed, or you had no user and authentication has been enabled.
     /// Revoking a certificate cancels nothing. A process that gets its roles from a local access rule cannot schedule.
     ///
+    /// With --until or --merge, a start that waits for an approval, for room in the store or for a release is held
+    /// back instead. It follows as soon as it can, before its end or within --grace.
+    ///
     /// The leader's clock decides. At the same time, ends come first, and then starts in the order of their ids. After
     /// a restore from a backup or --force-new-cluster, scheduled starts are cancelled, but pending ends still happen.
     #[command(mut_group("Plan", |plan| plan.requires("release")))]
@@ -127,6 +142,11 @@ pub enum ChangeSetCommand {
         /// Set only the changed fields, so that edits of other fields and your earlier --merge steps are no conflict
         #[arg(long, conflicts_with = "release")]
         merge: bool,
+        /// Also set the fields that had their proposed values only because of a temporary change; implies --merge
+        ///
+        /// Use it for a sale that you prepare during another one with the same price.
+        #[arg(long, conflicts_with = "release")]
+        from_permanent: bool,
         /// Give up if it cannot start for this long, as during an outage; from 1s to 24h
         #[arg(long, default_value = "15m", value_parser = duration_ms, value_name = "DURATION")]
         grace: u64,
@@ -147,6 +167,40 @@ pub enum ChangeSetCommand {
         /// You need write permission. Where approvals are required, only root may do this.
         #[arg(long)]
         end: bool,
+    },
+    /// Correct the values of a running temporary change, and keep its end
+    ///
+    /// First propose the correction as usual. The command creates a new change set that replaces both, and whose end
+    /// restores the values from before the temporary change. It is published at once, unless a key is protected.
+    Amend {
+        #[command(flatten)]
+        step: Step,
+        /// Your open change set with the correction
+        #[arg(long, value_name = "ID")]
+        with: i64,
+        /// Also move the end to this time
+        #[arg(long, value_parser = with_zone, value_name = "TIME")]
+        until: Option<Time>,
+        /// Leave the new change set open for review, even if no key is protected
+        #[arg(long)]
+        propose: bool,
+        /// Write nothing if the check of the new values gives a warning
+        #[arg(long)]
+        strict: bool,
+    },
+    /// Move the end of a running temporary change
+    ///
+    /// The command creates a new change set that replaces it. That is published at once, unless a key is protected.
+    /// Then it needs its approvals and `change publish` before the old end.
+    Extend {
+        #[command(flatten)]
+        step: Step,
+        /// The new end, at most 366 days ahead
+        #[arg(long, value_parser = with_zone, value_name = "TIME")]
+        until: Time,
+        /// Leave the new change set open for review, even if no key is protected
+        #[arg(long)]
+        propose: bool,
     },
     /// Undo a published change set, and keep later edits
     ///

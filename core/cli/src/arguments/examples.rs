@@ -114,6 +114,10 @@ cfgctl change schedule 7 --at 2027-03-01T02:00+01:00
 cfgctl change schedule 8 --at 2027-03-06T00:00+01:00 --until 2027-03-08T00:00+01:00
 # Schedule one of several steps for a key
 cfgctl change schedule 9 --at 2027-03-09T09:00+01:00 --merge
+# Correct a running sale with the values of change set 10
+cfgctl change amend 8 --with 10
+# Let it run for another day
+cfgctl change extend 11 --until 2027-03-09T00:00+01:00
 # Undo a published change set
 cfgctl change revert 7 --comment 'Wrong price'
 # Allow changes only through change sets

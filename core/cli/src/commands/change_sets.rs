@@ -1,8 +1,8 @@
 //! `cfgctl change`.
 
-use cfgstore_client::{ChangeSet, Client, Period, Range, Schedule};
+use cfgstore_client::{ChangeSet, Client, Period, Range, Schedule, TimelineOutcome};
 
-use crate::arguments::{ChangeSetCommand, Connection, Wait};
+use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
 use crate::clients::{connect_as_stored, connect_with_keyring};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -27,7 +27,21 @@ pub async fn run(
         _ => connect_as_stored(connection)?,
     };
     let set = match command {
-        ChangeSetCommand::List { all, limit } => return list(client, all, limit, output).await,
+        ChangeSetCommand::List {
+            all,
+            limit,
+            key,
+            prefix,
+        } => {
+            let keys = key.map(|key| {
+                if prefix {
+                    Range::prefix(key)
+                } else {
+                    Range::key(key)
+                }
+            });
+            return list(client, all, limit, keys, output).await;
+        }
         ChangeSetCommand::Show { id, reveal } => return show(client, id, reveal, output).await,
         ChangeSetCommand::Publish { id, emergency, wait } => {
             return publish(client, id, emergency, &wait, output).await;
@@ -42,6 +56,7 @@ pub async fn run(
             at,
             until,
             merge,
+            from_permanent,
             grace,
             release,
             plan,
@@ -52,14 +67,24 @@ pub async fn run(
                 grace_ms: grace.max(1),
                 release: release.then(|| plan.into()),
             };
-            let period = (merge || until.is_some()).then(|| period_of(at, until));
+            let period = (merge || from_permanent || until.is_some()).then(|| period_of(at, until));
             warn_before_schedule(client, id, schedule.at_unix_ms, period, !output.is_json()).await?;
             let scheduled = match period {
-                Some(period) => client.set_period(id, period, schedule.grace_ms).await,
+                Some(period) => {
+                    client
+                        .set_period_from(id, period, schedule.grace_ms, from_permanent)
+                        .await
+                }
                 None => client.schedule(id, schedule).await,
             };
             match scheduled {
-                Ok(set) => set,
+                Ok(set) if output.is_json() => set,
+                Ok(set) => {
+                    output.line(&text::heading(&set))?;
+                    return Ok(text::timelines(&set, true)
+                        .iter()
+                        .try_for_each(|line| output.line(line))?);
+                }
                 Err(error) => return Err(explain_refusal(client, id, error, output).await),
             }
         }
@@ -78,18 +103,62 @@ pub async fn run(
                 }
                 return Ok(print(&preview, warnings, output)?);
             }
+            text::warn_of_timelines(&preview);
             let is_direct = !propose && preview.requirements.is_empty();
             ask(&preview.warnings, is_direct && !output.is_json())?;
             client.revert(step.id, &step.comment, propose, false).await?
         }
         ChangeSetCommand::Unschedule { step, end: true } => client.cancel_end(step.id, &step.comment).await?,
         ChangeSetCommand::Unschedule { step, .. } => client.unschedule(step.id, &step.comment).await?,
-        ChangeSetCommand::Approve { step, at, until, yes } => {
-            let seen = match at {
-                Some(at) => Some(period_of(at, until)),
-                None => confirm_period(client, step.id, yes, output).await?,
+        ChangeSetCommand::Amend {
+            step,
+            with,
+            until,
+            propose,
+            strict,
+        } => {
+            // The change set that it amends is no reason to refuse.
+            let check = check::Check {
+                is_amendment: true,
+                ..proposal::check(client, &client.change_set(with).await?, strict)
             };
-            client.approve_period(step.id, seen, &step.comment).await?
+            check.write(amend(client, &step, with, until, propose)).await?
+        }
+        ChangeSetCommand::Extend { step, until, propose } => {
+            amend(client, &step, 0, Some(until), propose).await?
+        }
+        ChangeSetCommand::Approve {
+            step,
+            at,
+            until,
+            yes,
+            values,
+        } => {
+            let set = preview(client, step.id, 0, false).await?;
+            if let Some(set) = &set {
+                proposal::warn(client, set).await;
+            }
+            let seen = match (at, &set) {
+                (Some(at), _) => Some(period_of(at, until)),
+                (None, Some(set)) => confirm_period(set, yes, output)?,
+                (None, None) => None,
+            };
+            // Values that were merely printed may differ from those that the reviewer saw in `change show`.
+            let confirmed = set.filter(|it| yes || at.is_none() && it.period.is_some() && it.amends == 0);
+            let digest = values
+                .or(confirmed.map(|it| it.timelines_digest))
+                .unwrap_or_default();
+            let set = client
+                .approve_values(step.id, seen, &digest, &step.comment)
+                .await?;
+            let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
+            if digest.is_empty() && steps.any(|it| it.outcome() == TimelineOutcome::HeldBack) {
+                stderr::hint(&format!(
+                    "a start stays held back; if you want its result, approve again with --values {}",
+                    set.timelines_digest
+                ));
+            }
+            set
         }
         ChangeSetCommand::Reject(step) => client.reject(step.id, &step.comment).await?,
         ChangeSetCommand::Discard(step) => client.discard(step.id, &step.comment).await?,
@@ -100,6 +169,21 @@ pub async fn run(
     }
 }
 
+async fn amend(
+    client: &Client,
+    step: &Step,
+    values_from: i64,
+    end: Option<Time>,
+    propose: bool,
+) -> Result<ChangeSet, Failure> {
+    let end_unix_ms = end.map_or(0, |end| end.0.max(1));
+    let set = client
+        .amend(step.id, values_from, end_unix_ms, &step.comment, propose)
+        .await?;
+    text::warn_of_timelines(&set);
+    Ok(set)
+}
+
 fn period_of(start: Time, end: Option<Time>) -> Period {
     Period {
         start_unix_ms: start.0,
@@ -108,15 +192,11 @@ fn period_of(start: Time, end: Option<Time>) -> Period {
 }
 
 /// Returns the present period once the reviewer has agreed to it. The author may have changed it since `change show`.
-async fn confirm_period(
-    client: &Client,
-    id: i64,
-    yes: bool,
-    output: &mut Output,
-) -> Result<Option<Period>, Failure> {
-    let set = preview(client, id, 0, false).await?;
-    if let Some(period) = set.as_ref().and_then(text::period) {
-        let period = format!("change set {id} {period}");
+fn confirm_period(set: &ChangeSet, yes: bool, output: &Output) -> Result<Option<Period>, Failure> {
+    if let Some(period) = text::period(set) {
+        let period = format!("change set {} {period}", set.id);
+        // The times of an amendment never change.
+        let yes = yes || set.amends != 0;
         if !yes && (output.is_json() || !is_typed_at_shell()) {
             return Err(Failure::invalid(format!(
                 "{period}; to approve that too, state its start with --at and any end with --until, or add --yes"
@@ -129,7 +209,7 @@ async fn confirm_period(
             confirm("Approve it?")?;
         }
     }
-    Ok(set.and_then(|it| it.period))
+    Ok(set.period)
 }
 
 /// Reads a change set before a step. Only an outage is an error, because the step explains its own refusal.
@@ -165,7 +245,9 @@ async fn warn_before_schedule(
     };
     check::print(&warnings(client, &set).await);
     let mut warnings = set.warnings;
-    if let Some(last) = warnings.iter_mut().rfind(|it| it.contains("the same key")) {
+    let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
+    let all_merge = period.is_some() && steps.all(|it| it.merges || it.change_set == id);
+    if let Some(last) = warnings.last_mut().filter(|_| !all_merge) {
         *last += " To run both, schedule each with --merge.";
     }
     let is_approved = set.requirements.iter().any(|it| !it.approved_by.is_empty());
@@ -177,20 +259,27 @@ async fn warn_before_schedule(
     ask(&warnings, may_ask)
 }
 
-async fn list(client: &Client, all: bool, limit: Option<u16>, output: &mut Output) -> Result<(), Failure> {
+async fn list(
+    client: &Client,
+    all: bool,
+    limit: Option<u16>,
+    keys: Option<Range>,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let states = if all { &[] } else { UNDECIDED };
-    let mut sets = client.change_sets(states, limit.map_or(0, usize::from)).await?;
+    let mut sets = match &keys {
+        Some(keys) => client.change_sets_of(keys, states, None).await?,
+        None => client.change_sets(states, limit.map_or(0, usize::from)).await?,
+    };
     if !all {
-        sets.extend(
-            client
-                .scheduled_change_sets()
-                .await?
-                .into_iter()
-                .filter(|set| set.awaits_end),
-        );
+        let running = match &keys {
+            Some(keys) => client.change_sets_of(keys, states, Some(i64::MAX)).await?,
+            None => client.scheduled_change_sets().await?,
+        };
+        sets.extend(running.into_iter().filter(|set| set.awaits_end));
         sets.sort_by_key(|set| -set.id);
-        sets.truncate(limit.map_or(usize::MAX, usize::from));
     }
+    sets.truncate(limit.map_or(usize::MAX, usize::from));
     if output.is_json() {
         let sets = Vec::from_iter(sets.iter().map(Summary::of));
         return Ok(output.json(&serde_json::json!({ "change_sets": sets }))?);
@@ -229,12 +318,12 @@ async fn publish(
     wait: &Wait,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    // A time in the past means now, whatever this host's clock says.
-    if let Some(set) = preview(client, id, 1, false).await? {
-        if emergency.is_none() {
-            check::print(&warnings(client, &set).await);
-        }
-        ask(&set.warnings, emergency.is_none() && !output.is_json())?;
+    // A time in the past means now, whatever this host's clock says. An emergency does not wait for a preview.
+    if emergency.is_none()
+        && let Some(set) = preview(client, id, 1, false).await?
+    {
+        proposal::warn(client, &set).await;
+        ask(&set.warnings, !output.is_json())?;
     }
     let mut waiter = None;
     if wait.wait {
@@ -247,7 +336,12 @@ async fn publish(
         waiter = Waiter::prepare(client, &range, wait).await?;
     }
     match client.publish(id, emergency.as_deref()).await {
-        Ok(set) => report_written(set.revision, waiter, output).await,
+        Ok(set) => {
+            if emergency.is_some() {
+                text::warn_of_timelines(&set);
+            }
+            report_written(set.revision, waiter, output).await
+        }
         Err(error) => Err(explain_refusal(client, id, error, output).await),
     }
 }

@@ -71,6 +71,18 @@ pub async fn run(
             ..target.client.options().clone()
         })?;
         let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
+        let source = &sides.source;
+        let is_copied = |key: &[u8]| {
+            plan.changed()
+                .any(|it| it.key.get(target.prefix.len()..) == key.strip_prefix(source.prefix.as_bytes()))
+        };
+        check.temporary = check::temporary(
+            &source.client,
+            &Range::prefix(&source.prefix),
+            source.revision,
+            is_copied,
+        )
+        .await;
         if !arguments.dry_run && plan.changed().next().is_some() {
             check.is_change_set = true;
             let proposed = check
@@ -157,5 +169,6 @@ async fn report_proposed(
         return proposal::report_proposed(client, set, output).await;
     }
     check::print(&set.warnings);
+    crate::views::change_set::text::warn_of_timelines(set);
     Ok(ExitCode::SUCCESS)
 }

@@ -3,14 +3,16 @@
 mod follow;
 mod text;
 
-use cfgstore_client::{ChangeSet, ChangeSetState, Client, ErrorKind, ReleasePlan, Result as Called};
+use cfgstore_client::{
+    ChangeSet, ChangeSetState, Client, ErrorKind, ReleasePlan, Result as Called, TimelineStepKind,
+};
 
 use crate::arguments::{Follow, ReleaseCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::retry;
 use crate::views::change_set::json::Summary;
-use crate::views::proposal::explain_refusal;
+use crate::views::proposal::{explain_refusal, warn};
 use follow::Follower;
 
 pub async fn run(client: &Client, command: ReleaseCommand, output: &mut Output) -> Result<(), Failure> {
@@ -48,6 +50,17 @@ async fn start(
     follow: &Follow,
     output: &mut Output,
 ) -> Result<(), Failure> {
+    if let Ok(set) = client.change_set_at(id, 1, false).await {
+        warn(client, &set).await;
+        let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
+        if let Some(start) = steps.find(|it| it.kind() == TimelineStepKind::Start) {
+            output.warn(&format!(
+                "warning: change set {} cannot start at {} if this release is still running then",
+                start.change_set,
+                crate::time::utc(start.at_unix_ms)
+            ));
+        }
+    }
     let set = match settled(async || client.start_release(id, plan.clone()).await).await {
         Ok(set) => set,
         Err(error) => return Err(explain_refusal(client, id, error, output).await),

@@ -33,7 +33,7 @@ pub fn attach(program: Command, words: &[String]) -> Command {
 fn states(group: &str, command: &str) -> &'static [ChangeSetState] {
     match (group, command) {
         ("change", "show") => &[Open, Releasing],
-        ("change", "revert") => &[Published],
+        ("change", "revert" | "amend" | "extend") => &[Published],
         ("change", "erase") => &[Published, Rejected, Discarded, Withdrawn],
         ("change", _) | (_, "start") => &[Open],
         _ => &[Releasing],

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_check::{Edit, Facts, Kind, Store, Warning, Write, check};
-use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Txn};
+use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Txn};
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::clients::keyring_of;
@@ -20,6 +20,10 @@ pub struct Check<'a> {
     pub asks_about: &'a [Kind],
     /// The server reports the schedules of a change set itself.
     pub is_change_set: bool,
+    /// It is meant to change a scheduled key.
+    pub is_amendment: bool,
+    /// The temporary change sets whose values the writes copy, each with one such key.
+    pub temporary: Vec<(i64, Bytes)>,
     pub edits: HashMap<Bytes, Vec<Edit>>,
 }
 
@@ -31,6 +35,8 @@ impl<'a> Check<'a> {
             is_strict,
             asks_about: &[],
             is_change_set: false,
+            is_amendment: false,
+            temporary: Vec::new(),
             edits: HashMap::new(),
         }
     }
@@ -121,14 +127,19 @@ impl<'a> Check<'a> {
             return Ok(Vec::new());
         }
         let timelines = async {
-            if self.is_change_set && !self.is_strict {
+            if self.is_change_set && !self.is_strict || self.is_amendment {
                 return Ok(None);
+            }
+            if revision != 0 {
+                let keys = Vec::from_iter(self.writes.iter().map(|it| it.key.clone()));
+                return unless_refused(self.client.pending_steps(keys.into_iter()).await);
             }
             let values = Vec::from_iter(self.writes.iter().map(|it| (it.key.clone(), it.value.clone())));
             unless_refused(self.client.as_stored().timelines(&values).await)
         };
         let (mut facts, timelines) = tokio::try_join!(Facts::read(self, &self.writes, revision), timelines)?;
         (facts.timelines, facts.edits) = (timelines.unwrap_or_default(), self.edits.clone());
+        facts.temporary = self.temporary.clone();
         Ok(check(&self.writes, &facts, keyring_of(self.client).as_deref()))
     }
 }
@@ -144,6 +155,33 @@ impl Store for Check<'_> {
         let schemas = unless_refused(self.client.schemas().await)?;
         Ok(schemas.map(|all| all.into_iter().map(|it| it.pattern).collect()))
     }
+}
+
+/// Returns the temporary change sets that ran at a revision, each with a key in the range that `is_copied`.
+pub async fn temporary(
+    client: &Client,
+    keys: &Range,
+    revision: i64,
+    is_copied: impl Fn(&[u8]) -> bool,
+) -> Vec<(i64, Bytes)> {
+    let mut found = Vec::new();
+    for set in client
+        .change_sets_of(keys, &[], Some(revision))
+        .await
+        .unwrap_or_default()
+    {
+        let differences = client
+            .change_set(set.id)
+            .await
+            .into_iter()
+            .flat_map(|it| it.differences);
+        found.extend(
+            differences
+                .map(|it| (set.id, it.change.key))
+                .find(|it| is_copied(&it.1)),
+        );
+    }
+    found
 }
 
 /// Keeps only the error of an outage. A user may write what it cannot read, and a write explains its own refusal.
@@ -166,6 +204,6 @@ pub fn refuse_if(is_strict: bool, warnings: &[impl std::fmt::Display]) -> Result
 
 pub fn print(warnings: &[impl std::fmt::Display]) {
     for warning in warnings {
-        stderr::above_bars(|| stderr::say(&format!("warning: {warning}")));
+        stderr::above_bars(|| format!("warning: {warning}").lines().for_each(stderr::say));
     }
 }

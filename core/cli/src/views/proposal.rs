@@ -37,6 +37,7 @@ pub async fn report_proposed(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     super::check::print(&set.warnings);
+    text::warn_of_timelines(set);
     if !output.is_json() {
         hint_if_repeated(client, set).await;
     }
@@ -66,6 +67,12 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
     let warnings = check(client, set, false).warnings(0).await.unwrap_or_default();
     let warnings = warnings.iter().filter(|it| it.kind != Kind::UnverifiedSecret);
     warnings.map(ToString::to_string).collect()
+}
+
+/// Prints those warnings and the values over time, before a step.
+pub async fn warn(client: &Client, set: &ChangeSet) {
+    super::check::print(&warnings(client, set).await);
+    text::warn_of_timelines(set);
 }
 
 /// A proposal whose response was lost may have been stored.

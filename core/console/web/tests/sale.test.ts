@@ -136,3 +136,33 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   await sees(dialog, "This would replace an encrypted value with plain text.");
   assert.ok(await button(dialog, "Revert").isDisabled());
 });
+
+test("a correction shows its value after the end, and becomes an amendment", { only: "cluster" }, async (task) => {
+  const { world, prefix, open, inspect } = task;
+  const key = `${prefix}discount`;
+  await world.put(key, '{"unit":"percent","amount":5}');
+  const sale = await propose(world, "Fifty euros", { [key]: '{"unit":"euros","amount":50}' });
+  const period = { start_unix_ms: Date.now() + 3_600_000, end_unix_ms: Date.now() + 86_400_000 };
+  await world.call("changesets/setperiod", { id: sale, period }, { user: "author" });
+  await world.call("changesets/publish", { id: sale });
+  const id = await propose(world, "Eighty euros", { [key]: '{"unit":"euros","amount":80}' });
+
+  const reviewer = await open(`/changes?id=${id}`, { user: "root" });
+  await button(reviewer, "Approve").press("Enter");
+  await sees(reviewer.getByRole("dialog").getByRole("figure", { name: `Change set ${sale} ends` }), "percent");
+  await inspect(reviewer, "sale-timeline");
+  await answer(reviewer);
+
+  const page = await open(`/changes?id=${id}`, { user: "author" });
+  await link(card(page, "Values over time"), "its page").click();
+  await button(page, "Amend or extend").press("Enter");
+  await fill(page, { "New end (optional)": `${day(5)}T00:00` });
+  await page.getByLabel("New values").selectOption(String(id));
+  await answer(page, "Propose");
+  await sees(page, `it replaces change set ${sale}`);
+  await perform(page, "Publish");
+  await sees(page, "As proposed, before it was merged");
+  assert.deepEqual(await read(world, key), { unit: "euros", amount: 80 });
+  await perform(page, "End now");
+  assert.deepEqual(await read(world, key), { unit: "percent", amount: 5 });
+});

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{check_prefix, is_open_ended};
 use crate::value::to_line;
-use crate::views::check::{Check, unless_refused};
+use crate::views::check::{Check, temporary, unless_refused};
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::leased;
 use crate::views::proposal::report_proposed;
@@ -111,6 +111,10 @@ pub async fn rollback(
         .map(|it| it.changes)
         .unwrap_or_default();
     let mut check = Check::of_stored(client, &changes, *strict);
+    if !changes.is_empty() {
+        let is_copied = |key: &[u8]| changes.iter().any(|it| it.key == key);
+        check.temporary = temporary(client, &range, *to, is_copied).await;
+    }
     if *proposes {
         // A schema refuses the preview, but not the proposal.
         if let (Err(error), true) = (&preview, *strict) {

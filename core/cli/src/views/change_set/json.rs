@@ -1,6 +1,8 @@
 //! Change sets as JSON.
 
-use cfgstore_client::{ChangeSet, Period, ProposedChange, Requirement, Review, Schedule, Violation};
+use cfgstore_client::{
+    ChangeSet, Period, ProposedChange, Requirement, Review, Schedule, Timeline, Violation,
+};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -10,7 +12,7 @@ use crate::value::to_json;
 use crate::views::author::JsonAuthor;
 use crate::views::difference::JsonDifference;
 use crate::views::rules::rule_json;
-use crate::views::secrets::masked;
+use crate::views::secrets::{is_sealed, masked};
 
 #[derive(Serialize)]
 pub struct Summary<'a> {
@@ -30,6 +32,8 @@ pub struct Summary<'a> {
     schedule: Option<Value>,
     period: Option<Value>,
     awaits_end: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    amends: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -41,6 +45,50 @@ pub struct Details<'a> {
     violation_count: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    as_proposed: Vec<Change>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    timelines: Vec<Values>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    timelines_digest: &'a str,
+}
+
+#[derive(Serialize)]
+struct Values {
+    key: String,
+    now: Option<Box<RawValue>>,
+    steps: Vec<Step>,
+    is_cut: bool,
+}
+
+#[derive(Serialize)]
+struct Step {
+    kind: String,
+    change_set: i64,
+    time: Option<String>,
+    outcome: String,
+    value: Option<Box<RawValue>>,
+}
+
+fn values(timeline: &Timeline) -> Values {
+    let mut versions = timeline.steps.iter().map(|it| &it.value);
+    let sealed = versions
+        .find(|it| it.as_deref().is_some_and(is_sealed))
+        .unwrap_or(&timeline.now);
+    let json = |value| masked([value, sealed])[0].as_ref().map(|it| to_json(it).0);
+    let steps = timeline.steps.iter().map(|it| Step {
+        kind: it.kind().as_str_name().to_lowercase(),
+        change_set: it.change_set,
+        time: (it.at_unix_ms != 0).then(|| utc(it.at_unix_ms)),
+        outcome: it.outcome().as_str_name().to_lowercase(),
+        value: json(&it.value),
+    });
+    Values {
+        key: String::from_utf8_lossy(&timeline.key).into_owned(),
+        now: json(&timeline.now),
+        steps: steps.collect(),
+        is_cut: timeline.is_cut,
+    }
 }
 
 #[derive(Serialize)]
@@ -101,6 +149,7 @@ impl Summary<'_> {
             schedule: set.schedule.as_ref().map(schedule),
             period: set.period.map(period),
             awaits_end: set.awaits_end,
+            amends: Some(set.amends).filter(|id| *id != 0),
         }
     }
 }
@@ -128,6 +177,9 @@ impl Details<'_> {
             violations: set.violations.list.iter().map(violation).collect(),
             violation_count: set.violations.count,
             warnings,
+            as_proposed: set.as_proposed.iter().map(change).collect(),
+            timelines: set.timelines.iter().map(values).collect(),
+            timelines_digest: &set.timelines_digest,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use cfgstore_client::paths::json;
-use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange};
+use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange, TimelineOutcome};
 use cfgstore_common::{person, printable};
 use cfgstore_documents::{Format, Value, diff};
 
@@ -35,6 +35,7 @@ fn status(set: &ChangeSet) -> String {
         () if set.conflicts > 0 => ", in conflict",
         () if set.violations.count > 0 => ", violates a schema",
         () if rules.any(|it| it.approved_by.len() < it.rule.approvals as usize) => ", needs approval",
+        () if is_held_back(set) => ", held back",
         () if set.requirements.iter().any(|it| it.rule.approvals > 0) => ", approved",
         () => "",
     };
@@ -47,6 +48,46 @@ fn status(set: &ChangeSet) -> String {
         (None, _) => String::new(),
     };
     super::state_name(set) + obstacle + &time + &end(set)
+}
+
+/// A listing has no timelines, so it knows only of a start whose time has come.
+fn is_held_back(set: &ChangeSet) -> bool {
+    let mut steps = set.timelines.iter().flat_map(|it| &it.steps);
+    steps.any(|it| it.change_set == set.id && it.outcome() == TimelineOutcome::HeldBack)
+        || set.schedule.is_some()
+            && set
+                .reviews
+                .last()
+                .is_some_and(|it| it.kind == NotificationKind::Missed)
+}
+
+/// Returns the lines with the values over time.
+pub fn timelines(set: &ChangeSet, is_for_log: bool) -> Vec<String> {
+    let proposed = |key: &[u8]| {
+        let found = set.differences.binary_search_by(|it| it.change.key[..].cmp(key));
+        set.differences[found.ok()?].change.after.as_deref()
+    };
+    let mut lines = Vec::from_iter(
+        set.timelines
+            .iter()
+            .flat_map(|it| cfgstore_check::over_time(it, proposed(&it.key), is_for_log)),
+    );
+    let edited = set
+        .timelines
+        .iter()
+        .map(|it| it.edits_temporary)
+        .find(|id| *id != 0);
+    lines.extend(edited.filter(|_| set.id != 0).map(|id| format!(
+        "this overwrites a temporary value of change set {id}; to correct that only until its end, run `cfgctl change amend {id} --with {}`", set.id
+    )));
+    lines
+}
+
+/// Prints them beside the result of a step, which scripts read.
+pub fn warn_of_timelines(set: &ChangeSet) {
+    timelines(set, true)
+        .iter()
+        .for_each(|line| crate::stderr::say(line));
 }
 
 fn end(set: &ChangeSet) -> String {
@@ -68,6 +109,13 @@ fn end(set: &ChangeSet) -> String {
 /// Says what an approval covers besides the values.
 pub fn period(set: &ChangeSet) -> Option<String> {
     let period = set.period.filter(|_| set.state == ChangeSetState::Open)?;
+    if set.amends != 0 {
+        return Some(format!(
+            "replaces change set {} when it is published, and restores the values from before both at {}",
+            set.amends,
+            utc(period.end_unix_ms)
+        ));
+    }
     let end = match period.end_unix_ms {
         0 => "with no end".to_owned(),
         end => format!("and restores them at {}", utc(end)),
@@ -161,6 +209,25 @@ pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io:
         {
             output.line("    warning: the new value is not JSON, so programs read it as a string")?;
         }
+    }
+    if !set.as_proposed.is_empty() {
+        output.line("as proposed, before it was merged:")?;
+        set.as_proposed
+            .iter()
+            .try_for_each(|it| style.change(output, &it.change))?;
+    }
+    timelines(set, set.id == 0)
+        .iter()
+        .try_for_each(|line| output.line(line))?;
+    if set.id != 0
+        && set.state == ChangeSetState::Open
+        && !set.timelines_digest.is_empty()
+        && (set.period.is_some() || !set.timelines.is_empty())
+    {
+        output.line(&format!(
+            "to approve exactly these values, add --values {}",
+            set.timelines_digest
+        ))?;
     }
     for warning in warnings {
         output.line(&format!("warning: {warning}"))?;

@@ -272,7 +272,7 @@ impl Client {
     ) -> Result<ChangeSet> {
         if from_permanent {
             // An older member would ignore the option, but refuses this call.
-            self.send_timelines(Vec::new(), self.change_set(id).await?.prefix)
+            self.send_timelines(Vec::new(), self.change_set(id).await?.prefix, false)
                 .await?;
         }
         let period = Some(period);

@@ -23,6 +23,20 @@ impl Client {
     /// Returns the values over time of each written key that has a pending start or end. `None` deletes a key. Only
     /// those keys' values are sent, and none that is or will be sealed. The result has full keys and stored values.
     pub async fn timelines(&self, writes: &[(Bytes, Option<Bytes>)]) -> Result<Vec<Timeline>> {
+        self.timelines_of(writes, false).await
+    }
+
+    /// Like [`Client::timelines`], for keys as they are. Repeating a write that has been made would look like a kill switch.
+    pub async fn pending_steps(&self, keys: impl Iterator<Item = Bytes>) -> Result<Vec<Timeline>> {
+        self.timelines_of(&Vec::from_iter(keys.map(|key| (key, None))), true)
+            .await
+    }
+
+    async fn timelines_of(
+        &self,
+        writes: &[(Bytes, Option<Bytes>)],
+        is_written: bool,
+    ) -> Result<Vec<Timeline>> {
         let full = writes
             .iter()
             .map(|(key, value)| Ok((self.keyspace().key(key)?, value)));
@@ -31,7 +45,7 @@ impl Client {
             return Ok(Vec::new());
         };
         let prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
-        let scheduled = match self.send_timelines(Vec::new(), prefix).await {
+        let scheduled = match self.send_timelines(Vec::new(), prefix, false).await {
             Err(error) if error.kind == ErrorKind::Unsupported => return self.steps_only(&writes).await,
             found => found?,
         };
@@ -54,7 +68,10 @@ impl Client {
         };
         match Vec::from_iter(scheduled.keys.iter().filter_map(write)) {
             writes if writes.is_empty() => Ok(Vec::new()),
-            writes => Ok(self.send_timelines(writes, Bytes::new()).await?.timelines),
+            writes => Ok(self
+                .send_timelines(writes, Bytes::new(), is_written)
+                .await?
+                .timelines),
         }
     }
 
@@ -62,8 +79,13 @@ impl Client {
         &self,
         writes: Vec<pb::Difference>,
         prefix: Bytes,
+        is_written: bool,
     ) -> Result<pb::TimelinesResponse> {
-        let request = pb::TimelinesRequest { writes, prefix };
+        let request = pb::TimelinesRequest {
+            writes,
+            prefix,
+            is_written,
+        };
         let call = Call::read("reading the scheduled changes", b"");
         send!(self, call, ChangeSetsClient, timelines, request).await
     }

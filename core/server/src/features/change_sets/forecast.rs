@@ -186,6 +186,7 @@ impl<'a> Forecast<'a> {
         self.close(set.amends);
         self.close(set.reverts);
         set.set_state(Published);
+        set.records_seen |= !records::is_approved(self.state, &set, merged);
         (set.schedule, set.awaits_end) = (None, records::end_unix_ms(&set) != 0);
         (set.revision, set.published_revision) = (self.revision, self.revision);
         self.assumed.insert(set.id, (set, published));

@@ -113,7 +113,7 @@ pub fn check_start(view: &View<'_>, period: pb::Period, emergency: bool) -> Resu
         other.awaits_end || view.set.amends != 0 && is_during(period, other)
     })?;
     // Missing approvals have an error of their own.
-    match !emergency && seen::is_approved(view.state, &view.set, &view.differences) {
+    match !emergency && records::is_approved(view.state, &view.set, &view.differences) {
         true => seen::check(view),
         false => Ok(()),
     }

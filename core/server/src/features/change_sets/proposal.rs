@@ -72,6 +72,7 @@ impl Draft {
             steps: vec![steps::step(Kind::Proposed, caller, "")],
             keys: differences.len() as u64,
             prefix: first.key.slice(..shared),
+            records_seen: true,
             ..pb::ChangeSet::default()
         };
         check_sealed(state, &differences)?;

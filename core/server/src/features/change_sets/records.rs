@@ -74,6 +74,13 @@ pub fn was_running(set: &pb::ChangeSet, revision: i64) -> bool {
         && (set.awaits_end || revision < set.revision)
 }
 
+/// Returns whether the leader has reported since the last scheduling that it could not start.
+pub fn was_held(set: &pb::ChangeSet) -> bool {
+    use pb::change_set_step::Kind::{Missed, Scheduled};
+    let kinds = set.steps.iter().rev().map(|it| it.kind());
+    kinds.take_while(|it| *it != Scheduled).any(|it| it == Missed)
+}
+
 /// Returns 0 without an end.
 pub fn end_unix_ms(set: &pb::ChangeSet) -> i64 {
     set.period.map_or(0, |period| period.end_unix_ms)
@@ -94,10 +101,17 @@ pub fn consent(set: &pb::ChangeSet, counts: impl Fn(&pb::ChangeSetStep) -> bool)
         .iter()
         .filter(|it| it.kind() == pb::change_set_step::Kind::Approved && counts(it));
     Consent {
-        author: set.steps[0].user.clone(),
+        author: set.steps.first().map(|it| it.user.clone()).unwrap_or_default(),
         approvers: approvals.map(|step| step.user.clone()).collect(),
         emergency: false,
     }
+}
+
+pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Difference]) -> bool {
+    let consent = consent(set, |_| true);
+    differences
+        .iter()
+        .all(|it| state.check_approved(&it.key, &consent).is_ok())
 }
 
 pub fn get(state: &State, id: i64) -> Option<pb::ChangeSet> {

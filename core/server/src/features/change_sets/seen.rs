@@ -2,13 +2,14 @@
 //!
 //! A merged value may differ from the proposed one. An approval therefore stores a digest of each such result in the
 //! timelines that its reviewer saw, also for the starts of other change sets. An older member drops the digests when it
-//! rewrites the record, which can only hold a start back, so they need no feature level.
+//! rewrites the record, and the change set then counts as one that it has approved. So they need no feature level.
 
 use bytes::Bytes;
-use cfgstore_promotion::is_same;
+use cfgstore_client::paths::json;
+use cfgstore_promotion::{is_flag, is_off, is_same};
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{KeyRange, State};
+use cfgstore_store::KeyRange;
 use pb::change_set::State::Published;
 use ring::digest::{Context, SHA256};
 use tonic::Status;
@@ -39,13 +40,6 @@ pub fn of_results(id: i64, merged: &[pb::Difference]) -> Bytes {
     digest(id, merged.iter().map(|it| (&it.key, &it.proposed)))
 }
 
-pub fn is_approved(state: &State, set: &pb::ChangeSet, differences: &[pb::Difference]) -> bool {
-    let consent = records::consent(set, |_| true);
-    differences
-        .iter()
-        .all(|it| state.check_approved(&it.key, &consent).is_ok())
-}
-
 /// Returns the keys whose merged values too few reviewers have seen, each with its digest. They may have reviewed this
 /// change set, or one that is published before it.
 pub fn unseen(
@@ -57,7 +51,15 @@ pub fn unseen(
     let earlier = forecast
         .sets()
         .filter(|it| it.state() == Published && are_neighbours(set, it));
-    let earlier = earlier.filter(|it| it.steps.iter().any(|step| !step.seen.is_empty()));
+    let earlier = Vec::from_iter(earlier);
+    // An upgrade must not stop a start that an older version has approved, with all changes of its keys.
+    let is_newer = |it: &&pb::ChangeSet| it.records_seen && !forecast.common(merged, it.id).is_empty();
+    if !set.records_seen && records::is_approved(state, set, merged) && !earlier.iter().any(is_newer) {
+        return Vec::new();
+    }
+    let earlier = earlier
+        .into_iter()
+        .filter(|it| it.steps.iter().any(|step| !step.seen.is_empty()));
     let reviewed = Vec::from_iter([set].into_iter().chain(earlier));
     let is_seen = |(key, digest): &(Bytes, Bytes)| {
         let saw = |step: &pb::ChangeSetStep| step.seen.contains(&whole) || step.seen.contains(digest);
@@ -72,6 +74,23 @@ pub fn unseen(
         .map(|(it, _)| (it.key.clone(), digest(set.id, [(&it.key, &it.proposed)])))
         .filter(|it| !is_seen(it))
         .collect()
+}
+
+/// Returns whether a merged flag is on, with another state or rule than the proposed one.
+pub fn has_other_audience(merged: &pb::Difference, original: &pb::Difference) -> bool {
+    let [found, proposed] = [merged, original].map(|it| {
+        ["state", "variants", "defaultVariant", "targeting"]
+            .map(|field| json::find(it.proposed.as_ref()?, field.as_bytes()).map(Bytes::copy_from_slice))
+    });
+    merged
+        .proposed
+        .as_ref()
+        .is_some_and(|it| is_flag(&merged.key, it))
+        && !is_off(&merged.key, &merged.proposed)
+        && found
+            .iter()
+            .zip(&proposed)
+            .any(|(one, other)| !is_same(one, other))
 }
 
 /// Fails if publishing now would write a value that lacks its approvals.

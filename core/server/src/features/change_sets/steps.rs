@@ -154,8 +154,12 @@ pub fn replaced_by(id: i64) -> String {
 /// Plans an approval of the times and values that the reviewer has seen.
 pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<Plan, Status> {
     let is_compared = !review.timelines_digest.is_empty() && !records::is_closed(&view.set);
-    let timelines = is_compared.then(|| timeline::of_change_set(view, 0));
-    let results = timelines.as_ref().map_or(&[][..], |it| &it.unseen);
+    let timelines = timeline::of_change_set(view, 0);
+    // Released clients and scripts send no digest, and their schedules must still run. But only a reviewer who names
+    // the values, or who answers the report of a held start, can approve another audience of a flag.
+    let is_answer = |id: &i64| *id == view.set.id && records::was_held(&view.set) && view.has_approved(&[]);
+    let is_covered = |it: &&Bytes| is_compared || timelines.other_audiences.get(*it).is_none_or(is_answer);
+    let results = &Vec::from_iter(timelines.unseen.iter().filter(is_covered).cloned());
     let (plan, id) = (
         plan_with(view, Kind::Approved, &review.comment, results)?,
         view.set.id,
@@ -165,7 +169,7 @@ pub fn approve(view: &View<'_>, review: &pb::ReviewChangeSetRequest) -> Result<P
             "cfgstore: the start or end of change set {id} is not the one that you saw; review it again, in the console or with a current cfgctl"
         )));
     }
-    if timelines.is_some_and(|it| it.digest() != review.timelines_digest) {
+    if is_compared && timelines.digest() != review.timelines_digest {
         return Err(Status::failed_precondition(format!(
             "cfgstore: the values over time of change set {id} are not those that you saw; review it again"
         )));
@@ -205,6 +209,7 @@ fn plan_with(view: &View<'_>, kind: Kind, comment: &str, seen: &[Bytes]) -> Resu
         )));
     }
     plan.set.set_state(next);
+    plan.set.records_seen |= !records::is_approved(view.state, set, &view.differences);
     if next != State::Open {
         (plan.set.schedule, plan.set.scheduler) = (None, None);
     }

@@ -23,6 +23,8 @@ pub struct Timelines {
     pub keys: Vec<pb::Timeline>,
     /// The digests of the results in them that still need an approval.
     pub unseen: Vec<Bytes>,
+    /// Those that give a flag an audience which its proposal did not name, each with its change set.
+    pub other_audiences: BTreeMap<Bytes, i64>,
 }
 
 impl Timelines {
@@ -59,9 +61,13 @@ fn steps_of(set: &pb::ChangeSet, differences: &[pb::Difference], start: Option<(
 }
 
 /// A start is secret unless the caller may read all its keys. An end only restores what the history shows anyway.
-fn pending(forecast: &Forecast<'_>, access: Access<'_>) -> Vec<Step> {
+fn pending(forecast: &Forecast<'_>, access: Access<'_>, prefix: &[u8]) -> Vec<Step> {
     let mut steps = Vec::new();
-    for set in forecast.sets().filter(|it| records::is_scheduled(it)) {
+    let is_near = |it: &pb::ChangeSet| it.prefix.starts_with(prefix) || prefix.starts_with(&it.prefix);
+    for set in forecast
+        .sets()
+        .filter(|it| records::is_scheduled(it) && is_near(it))
+    {
         let mut differences = forecast.differences(set.id);
         differences.retain(|it| access.may_read(KeyRange::Single(&it.key)));
         if set.awaits_end || differences.len() as u64 == set.keys {
@@ -82,7 +88,7 @@ fn keys_of(steps: &[Step]) -> BTreeSet<Bytes> {
 
 pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesRequest) -> pb::TimelinesResponse {
     let (forecast, mut response) = (Forecast::of(state), pb::TimelinesResponse::default());
-    let mut steps = pending(&forecast, access);
+    let mut steps = pending(&forecast, access, &request.prefix);
     let mut keys = keys_of(&steps);
     if request.writes.is_empty() {
         keys.retain(|key| key.starts_with(&request.prefix));
@@ -98,11 +104,13 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
     let writes = request.writes.iter().filter(|it| keys.remove(&it.key));
     let mut writes = Vec::from_iter(writes.map(|it| forecast.difference(&it.key, it.proposed.clone())));
     writes.sort_by(|one, other| one.key.cmp(&other.key));
-    steps.extend(steps_of(
-        &pb::ChangeSet::default(),
-        &writes,
-        Some((Kind::Write, 0)),
-    ));
+    if !request.is_written {
+        steps.extend(steps_of(
+            &pb::ChangeSet::default(),
+            &writes,
+            Some((Kind::Write, 0)),
+        ));
+    }
     response.timelines = run(forecast, steps, &writes, None).keys;
     response
 }
@@ -110,7 +118,7 @@ pub fn of_writes(state: &State, access: Access<'_>, request: &pb::TimelinesReque
 /// Returns the timelines of a change set that is published at a time. With 0, that is as scheduled, or else now.
 pub fn of_change_set(view: &View<'_>, at_unix_ms: i64) -> Timelines {
     let (set, forecast, mut own) = (&view.set, Forecast::of(view.state), period::as_proposed(view));
-    let mut steps = pending(&forecast, view.access);
+    let mut steps = pending(&forecast, view.access, b"");
     let mut own_steps = Vec::from_iter(steps.extract_if(.., |it| it.set.id == set.id));
     let is_undecided = !records::is_closed(set);
     if is_undecided {
@@ -134,7 +142,9 @@ pub fn of_change_set(view: &View<'_>, at_unix_ms: i64) -> Timelines {
         true => set.period.is_some() && forecast.has_changed(it),
         false => set.awaits_end && forecast.get(&it.key).1 > records::published_revision(set),
     };
-    own.retain(|it| shared.contains(&it.key) || is_edited(it));
+    own.retain(|it| {
+        shared.contains(&it.key) || set.amends != 0 && !records::is_finished(set) || is_edited(it)
+    });
     steps.extend(own_steps);
     run(forecast, steps, &own, is_undecided.then_some(set.id))
 }
@@ -162,6 +172,7 @@ fn run(
         }
     }
     let (mut unseen, mut examined) = (Vec::new(), 0);
+    let mut other_audiences = BTreeMap::new();
     for (taken, step) in relevant.into_iter().rev().enumerate() {
         let size = |it: &pb::Difference| it.encoded_len() + forecast.get(&it.key).0.map_or(0, |it| it.len());
         examined += step.differences.iter().map(size).sum::<usize>();
@@ -176,6 +187,18 @@ fn run(
             examined += forecast.merge(&step.set, &mut merged);
             let (outcome, mut lacking) = outcome_of_start(&forecast, step, &merged);
             let is_own = reviewed == Some(step.set.id);
+            let mut flags = Vec::new();
+            for (result, original) in merged.iter().zip(&step.differences) {
+                if lacking.binary_search_by(|it| it.0.cmp(&result.key)).is_ok()
+                    && seen::has_other_audience(result, original)
+                {
+                    flags.push(seen::digest(step.set.id, [(&result.key, &result.proposed)]));
+                }
+            }
+            if !flags.is_empty() {
+                flags.push(seen::of_results(step.set.id, &merged));
+            }
+            other_audiences.extend(flags.into_iter().map(|it| (it, step.set.id)));
             if is_own && !lacking.is_empty() {
                 unseen.insert(0, seen::of_results(step.set.id, &merged));
             }
@@ -210,6 +233,7 @@ fn run(
     Timelines {
         keys: lines.into_values().collect(),
         unseen,
+        other_audiences,
     }
 }
 
@@ -235,7 +259,7 @@ fn outcome_of_start(
     let unseen = seen::unseen(forecast, set, merged);
     let is_frozen = |it: &pb::Difference| state.check_not_frozen(KeyRange::Single(&it.key)).is_err();
     let outcome = match () {
-        () if !seen::is_approved(state, set, merged) => Outcome::NeedsApproval,
+        () if !records::is_approved(state, set, merged) => Outcome::NeedsApproval,
         () if !unseen.is_empty() => Outcome::HeldBack,
         () if set.release.is_none() && merged.iter().any(is_frozen) => Outcome::Waits,
         () => Outcome::Applies,

@@ -38,6 +38,18 @@ pub struct Fleet {
 }
 
 impl Fleet {
+    #[cfg(test)]
+    pub fn empty() -> Fleet {
+        Fleet {
+            entries: Vec::new(),
+            replaced: Vec::new(),
+            step: None,
+            is_complete: true,
+            listened: Duration::ZERO,
+            now: Instant::now(),
+        }
+    }
+
     /// A host could falsify its counts, so only those count whose users may read a key of the release.
     pub fn of(hosts: &Hosts, view: &View<'_>, cluster_id: u64) -> Fleet {
         let (now, mut readers) = (Instant::now(), HashMap::new());

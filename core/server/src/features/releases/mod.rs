@@ -4,10 +4,10 @@
 //! running step, which hosts publish to their readers. The hosts' counts stay in memory ([`fleet`]), and the leader's
 //! [`judge`] decides on them.
 
-mod fleet;
+pub(super) mod fleet;
 mod judge;
-mod plan;
-mod steps;
+pub(super) mod plan;
+pub(super) mod steps;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -6,6 +6,8 @@
 mod end;
 mod period;
 mod task;
+#[cfg(test)]
+mod tests;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -184,20 +184,17 @@ async fn start(
         };
         let caller = from_wire(set.scheduler.clone().unwrap_or_default());
         let planner = caller.clone();
-        let kinds = set.steps.iter().rev().map(|it| it.kind());
-        let was_held = kinds
-            .take_while(|it| *it != Kind::Scheduled)
-            .any(|it| it == Kind::Missed);
         let give_up = |reason: &str| (Err(reason.to_owned()), false);
         let (planned, waits) =
             match time_of(&set).map(|time| time.moment(ctx.cluster_id(), now_unix_ms() as i64)) {
                 None | Some(Moment::Early) => return Ok(true),
-                Some(Moment::Late) if was_held => give_up(HELD),
+                Some(Moment::Late) if records::was_held(&set) => give_up(HELD),
                 Some(Moment::Late) if records::end_unix_ms(&set) != 0 => give_up(OVER),
                 Some(Moment::Late) => give_up(LATE),
                 Some(Moment::Restored) => give_up(RESTORED),
                 Some(Moment::Due) => {
                     let plan = move || match View::find(&state, &planner, id) {
+                        Ok(view) if steps::check_schemas(&own.ctx, &view).is_err() => give_up(INVALID),
                         Ok(view) => (plan_start(&own, &view), may_wait(&view)),
                         Err(_) => give_up(planner.user.as_ref().map_or(NO_USER, |_| NO_CALLER)),
                     };
@@ -268,7 +265,6 @@ async fn finish(
 
 /// Returns the step, or the reason against it.
 fn plan_start(schedules: &Schedules, view: &View<'_>) -> Result<Plan, String> {
-    steps::check_schemas(&schedules.ctx, view).map_err(|_| INVALID)?;
     let planned = schedules.go_ahead(view, &view.set.schedule.clone().unwrap_or_default());
     planned.map_err(|status| steps::because(REFUSED, &status))
 }

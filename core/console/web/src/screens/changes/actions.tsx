@@ -10,26 +10,31 @@ import { Button, Dialog } from "../../ui";
 import { covering, loadProtection } from "../keys/protection";
 import { NEW_PLAN, type PlanForm } from "../release/plan";
 import { StartDialog } from "../release/start-dialog";
+import { AmendDialog, type AmendForm } from "./amend-dialog";
 import { description } from "./draft";
 import { RevertDialog } from "./revert-dialog";
 import { mayMerge, ScheduleDialog, type ScheduleForm, scheduleForm } from "./schedule-dialog";
 import { StepDialog, type StepForm } from "./step-dialog";
-import { demandsRelease, isMet } from "./summary";
+import { demandsRelease, isMet, isUnseen } from "./summary";
 
 export function Actions({ set }: { set: ChangeSet }) {
   const [form, open] = storedForm<StepForm>(`step:${set.id}`);
   const [plan, openPlan] = storedForm<PlanForm>(`plan:${set.id}`);
   const [time, openTime] = storedForm<ScheduleForm>(`time:${set.id}`);
   const [revert, openRevert] = storedForm<{ comment: string; propose: boolean }>(`revert:${set.id}`);
-  const ask = (step: StepForm["step"]) => () => open({ step, comment: "", period: set.period });
+  const [amendment, openAmendment] = storedForm<AmendForm>(`amend:${set.id}`);
+  const ask = (step: StepForm["step"]) => () =>
+    open({ step, comment: "", period: set.period, digest: set.timelines_digest });
   const mayWriteAll = set.differences.every(({ key }) => mayWrite(key));
   const sound = !set.conflicts && !set.violations?.count;
-  const approved = set.requirements.every(isMet);
+  const approved = set.requirements.every(isMet) && !isUnseen(set);
   const ready = sound && approved;
   const needsRelease = demandsRelease(set);
   // Approvals hold only from the start on.
   const mustWait =
-    Date.now() < (set.period?.start_unix_ms ?? 0) && set.requirements.some(({ rule }) => rule?.approvals);
+    !set.amends &&
+    Date.now() < (set.period?.start_unix_ms ?? 0) &&
+    set.requirements.some(({ rule }) => rule?.approvals);
   const isClosed = set.state !== "OPEN" && set.state !== "RELEASING";
   const hasEnded = set.steps.some(({ kind }) => kind === "ENDED" || kind === "CONFLICT");
   const mayCopy = set.state !== "PUBLISHED" && set.state !== "RELEASING";
@@ -57,7 +62,7 @@ export function Actions({ set }: { set: ChangeSet }) {
         </Button>
       )}
       {set.schedule && (set.may_publish || set.may_reject) && <Button onClick={ask("unschedule")}>Unschedule</Button>}
-      {!set.schedule && set.may_publish && (!set.period || mayMerge(set)) && (
+      {!set.schedule && !set.amends && set.may_publish && (!set.period || mayMerge(set)) && (
         <Button disabled={!(ready || mayMerge(set))} onClick={() => openTime(scheduleForm(set))}>
           Schedule
         </Button>
@@ -76,6 +81,9 @@ export function Actions({ set }: { set: ChangeSet }) {
           Publish
         </Button>
       )}
+      {set.awaits_end && mayWriteAll && (
+        <Button onClick={() => openAmendment({ from: "", until: "", comment: "" })}>Amend or extend</Button>
+      )}
       {set.awaits_end && mayWriteAll && <MakePermanent set={set} onClick={ask("keep")} />}
       {set.state === "PUBLISHED" && !hasEnded && mayWriteAll && (
         <Button icon="undo" onClick={() => openRevert({ comment: "", propose: false })}>
@@ -90,6 +98,7 @@ export function Actions({ set }: { set: ChangeSet }) {
       {form && <StepDialog set={set} form={form} />}
       {time && <ScheduleDialog set={set} form={time} />}
       {revert && <RevertDialog set={set} form={revert} />}
+      {amendment && <AmendDialog set={set} form={amendment} />}
       {plan && <StartDialog set={set} form={plan} />}
     </>
   );

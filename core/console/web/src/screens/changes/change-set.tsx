@@ -2,13 +2,14 @@ import { type ChangeSet, call, type Difference } from "../../api";
 import { isSealed } from "../../lib/values";
 import { useLoad } from "../../state/load";
 import { href } from "../../state/router";
-import { Card, Loaded, Notice, Paged, PageHeader } from "../../ui";
+import { Card, Diff, KeyLink, Loaded, Notice, Paged, PageHeader } from "../../ui";
 import { isReleased, ReleaseNotice } from "../release/status";
 import { Actions } from "./actions";
 import { DifferenceCard } from "./difference";
 import { Checks, Steps } from "./progress";
 import { Warnings } from "./scheduled";
 import { Byline, POLLED, StateBadge, timesText, titleOf } from "./summary";
+import { Timelines } from "./timelines";
 
 export function ChangeSetPage({ id }: { id: bigint }) {
   const load = useLoad(async (signal) => (await call("changesets/get", { id }, { signal })).change_set, [id], POLLED);
@@ -79,6 +80,11 @@ function Content({ set }: { set: ChangeSet }) {
           To read the sealed values, run <code>cfgctl change show {String(set.id)} --reveal</code> with the keyring.
         </Notice>
       )}
+      {set.timelines.length > 0 && (
+        <Card title="Values over time">
+          <Timelines timelines={set.timelines} proposal={set.state === "OPEN" ? set.differences : undefined} />
+        </Card>
+      )}
       <Paged items={differences}>
         {(shown) =>
           shown.map((each) => (
@@ -86,6 +92,20 @@ function Content({ set }: { set: ChangeSet }) {
           ))
         }
       </Paged>
+      {set.as_proposed.length > 0 && (
+        <Card title="As proposed, before it was merged">
+          <Paged items={set.as_proposed}>
+            {(shown) =>
+              shown.map(({ key, base, proposed }) => (
+                <div key={key}>
+                  <KeyLink name={key} />
+                  <Diff name={key} before={base} after={proposed} />
+                </div>
+              ))
+            }
+          </Paged>
+        </Card>
+      )}
     </>
   );
 }

@@ -5,7 +5,7 @@ import { showKey } from "../../lib/bytes";
 import { authorName, count, person } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { Card, Icon, type IconName, showWithZone, Time, type Tone } from "../../ui";
-import { isMet } from "./summary";
+import { isMet, isUnseen } from "./summary";
 
 const STEPS: Record<ChangeSetStepKind, [verb: string, Tone, IconName]> = {
   UNSPECIFIED: ["took a step", "neutral", "info"],
@@ -84,6 +84,11 @@ export function Checks({ set }: { set: ChangeSet }) {
         {demands.map((each) => (
           <Approvals key={each.rule?.prefix} requirement={each} steps={steps} />
         ))}
+        {isUnseen(set) && (
+          <Item tone="bad" title="Reviewers have not seen its result">
+            A key has changed since their approval. They need to check the values over time, and approve again.
+          </Item>
+        )}
         {!demands.length && <Item tone="good" title="No approval is required" />}
         {gradual && (
           <Item tone="info" icon="play" title="A release in steps is required">

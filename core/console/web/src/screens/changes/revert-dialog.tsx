@@ -5,6 +5,7 @@ import { href, navigate } from "../../state/router";
 import { Checkbox, Dialog, Loaded, Notice, Paged, TextField, toast, unseals } from "../../ui";
 import { DifferenceCard } from "./difference";
 import { Warnings } from "./scheduled";
+import { Timelines } from "./timelines";
 
 interface RevertDialogProps {
   set: ChangeSet;
@@ -51,7 +52,7 @@ export function RevertDialog({ set: { id, awaits_end }, form }: RevertDialogProp
   );
 }
 
-function Preview({ revert: { warnings, differences, violations } }: { revert: ChangeSet }) {
+function Preview({ revert: { warnings, differences, violations, timelines } }: { revert: ChangeSet }) {
   const together = new Map(differences.map(({ key, proposed }) => [key, proposed]));
   return (
     <>
@@ -68,6 +69,7 @@ function Preview({ revert: { warnings, differences, violations } }: { revert: Ch
           ))
         }
       </Paged>
+      <Timelines timelines={timelines} />
     </>
   );
 }

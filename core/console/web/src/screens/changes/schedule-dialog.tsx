@@ -7,7 +7,7 @@ import { PlanFields } from "../release/start-dialog";
 import { Collisions } from "./scheduled";
 import { demandsRelease, hasApproval, isMet } from "./summary";
 
-export type ScheduleForm = PlanForm & { at: string; until: string; merge: boolean; release: boolean };
+export type ScheduleForm = PlanForm & { at: string; until: string; merge: boolean; whole: boolean; release: boolean };
 
 /** Only the author and root may give a change set a period, and they are also those who may discard it. */
 export const mayMerge = (set: ChangeSet): boolean => set.may_discard && !demandsRelease(set);
@@ -23,6 +23,7 @@ export const scheduleForm = (set: ChangeSet): ScheduleForm => ({
   at: toField(set.period?.start_unix_ms),
   until: toField(set.period?.end_unix_ms),
   merge: false,
+  whole: false,
   release: demandsRelease(set),
 });
 
@@ -37,10 +38,11 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
   const merges = mustMerge || (values.merge && !releases);
   const next = { start_unix_ms: BigInt(start), end_unix_ms: BigInt(end) };
   const isNew = period?.start_unix_ms !== next.start_unix_ms || period.end_unix_ms !== next.end_unix_ms;
+  const running = set.timelines.flatMap(({ steps }) => steps).some((it) => it.kind === "END" && it.change_set !== id);
   async function submit() {
     const release = releases ? planOf(values) : undefined;
     if (release?.compare_responses) await checkCanCompare();
-    if (merges) await call("changesets/setperiod", { id, period: next });
+    if (merges) await call("changesets/setperiod", { id, period: next, from_permanent: values.whole });
     else await call("changesets/schedule", { id, schedule: { at_unix_ms: next.start_unix_ms, release } });
     toast(`Change set ${id} is scheduled.`);
   }
@@ -79,11 +81,18 @@ export function ScheduleDialog({ set, form }: { set: ChangeSet; form: OpenForm<S
           onChange={field("merge").onChange}
         />
       )}
+      {merges && running && (
+        <Checkbox
+          label="Also set the fields that have their proposed values only because of a temporary change"
+          checked={values.whole}
+          onChange={field("whole").onChange}
+        />
+      )}
       {!mustMerge && (
         <Checkbox label="Start a release in steps instead" checked={releases} onChange={field("release").onChange} />
       )}
       {releases && <PlanFields form={form} />}
-      {merges && isNew && hasApproval(set) && (
+      {merges && (isNew || values.whole) && hasApproval(set) && (
         <Notice tone="warn">Reviewers approve these times too, so the earlier approvals will no longer count.</Notice>
       )}
       {!set.requirements.every(isMet) && <Notice>It needs approval before the start, and then runs by itself.</Notice>}

@@ -1,7 +1,11 @@
 // Warns whoever is about to get in the way of a scheduled change.
 import { call } from "../../api";
+import type { Bytes } from "../../lib/bytes";
 import { useLoad } from "../../state/load";
+import { href } from "../../state/router";
 import { Notice } from "../../ui";
+import { titleOf } from "./summary";
+import { Timelines } from "./timelines";
 
 /** The server takes a time in the past for now, by its own clock. */
 const NOW = 1;
@@ -13,5 +17,33 @@ export function Warnings({ warnings = [] }: { warnings?: string[] }) {
 /** Shows the server's warnings about publishing a change set now, or at a time. */
 export function Collisions({ id, unixMs = NOW, merges = false }: { id: bigint; unixMs?: number; merges?: boolean }) {
   const read = (signal: AbortSignal) => call("changesets/get", { id, at_unix_ms: BigInt(unixMs), merges }, { signal });
-  return <Warnings warnings={useLoad(read, [id, unixMs, merges], { live: false }).data?.change_set?.warnings} />;
+  const set = useLoad(read, [id, unixMs, merges], { live: false }).data?.change_set;
+  return (
+    <>
+      <Warnings warnings={set?.warnings} />
+      {/* The values of a new period are known only once it is stored. */}
+      {!merges && <Timelines timelines={set?.timelines} />}
+    </>
+  );
+}
+
+/** Names the temporary changes whose values a copy of these keys, as they were at a revision, would make permanent. */
+export function TemporaryValues({ keys, revision }: { keys: { key: Bytes; range_end?: Bytes }; revision: bigint }) {
+  // An older member lists all that are scheduled.
+  const request = { ...keys, running_at_revision: revision, scheduled: true };
+  const load = useLoad((signal) => call("changesets/list", request, { signal }), [keys.key, revision], { live: false });
+  const sets = load.data?.change_sets.filter((set) => set.period && set.state === "PUBLISHED" && set.revision <= revision);
+  return (
+    <>
+      {sets?.map((set) => (
+        <Notice key={String(set.id)} tone="warn">
+          Some of these values are only temporary, and a copy of them has no end. They come from{" "}
+          <a href={href("changes", { id: set.id })}>
+            change set {String(set.id)} ({titleOf(set)})
+          </a>
+          .
+        </Notice>
+      ))}
+    </>
+  );
 }

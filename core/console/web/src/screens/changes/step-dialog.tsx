@@ -4,12 +4,15 @@ import type { OpenForm } from "../../state/form";
 import { href, navigate } from "../../state/router";
 import { Dialog, Notice, showWithZone, TextField, toast } from "../../ui";
 import { Collisions } from "./scheduled";
+import { Timelines } from "./timelines";
 
 export interface StepForm {
   step: "approve" | "reject" | "discard" | "publish" | "unschedule" | "keep" | "emergency" | "erase";
   comment: string;
   /** As it was when the dialog opened, so that an approval never covers times that have changed since. */
   period?: Period;
+  /** Likewise for the values over time. */
+  digest: string;
 }
 
 interface Step {
@@ -17,7 +20,7 @@ interface Step {
   done: string;
   effect: string;
   danger?: boolean;
-  send: (id: bigint, comment: string, period?: Period) => Promise<unknown>;
+  send: (id: bigint, comment: string, period?: Period, digest?: string) => Promise<unknown>;
 }
 
 const CLOSES = "This closes the change set permanently. No key changes, and it can still be copied to a new draft.";
@@ -26,7 +29,8 @@ const STEPS: Record<StepForm["step"], Step> = {
     action: "Approve",
     done: "approved",
     effect: "Your approval covers exactly these changes. No key changes until they are published.",
-    send: (id, comment, period) => call("changesets/review", { id, verdict: "APPROVE", comment, period }),
+    send: (id, comment, period, timelines_digest) =>
+      call("changesets/review", { id, verdict: "APPROVE", comment, period, timelines_digest }),
   },
   reject: {
     action: "Reject",
@@ -79,13 +83,13 @@ const STEPS: Record<StepForm["step"], Step> = {
 };
 
 /** A repeated step does nothing, so the user can submit again after an outage. */
-export function StepDialog({ set: { id, keys }, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
-  const { step, comment, period } = form.values;
+export function StepDialog({ set: { id, keys, timelines, differences }, form }: { set: ChangeSet; form: OpenForm<StepForm> }) {
+  const { step, comment, period, digest } = form.values;
   const { action, done, effect, danger, send } = STEPS[step];
   const emergency = step === "emergency";
   const publishes = emergency || step === "publish";
   async function submit() {
-    await send(id, comment.trim(), period);
+    await send(id, comment.trim(), period, digest);
     toast(`Change set ${id} is ${done}.`);
   }
   return (
@@ -105,6 +109,12 @@ export function StepDialog({ set: { id, keys }, form }: { set: ChangeSet; form: 
           You also approve that it starts on {showWithZone(period.start_unix_ms)} and{" "}
           {period.end_unix_ms ? `ends on ${showWithZone(period.end_unix_ms)}` : "has no end"}.
         </Notice>
+      )}
+      {step === "approve" && timelines.length > 0 && (
+        <>
+          <Notice>You also approve these values over time.</Notice>
+          <Timelines timelines={timelines} proposal={differences} />
+        </>
       )}
       {publishes && !!period?.end_unix_ms && <Notice>It still ends on {showWithZone(period.end_unix_ms)}.</Notice>}
       {publishes && <Collisions id={id} />}

@@ -13,13 +13,18 @@ export const isMet = ({ rule, approved_by }: Requirement): boolean => approved_b
 /** An approval that no longer counts has no user. */
 export const hasApproval = ({ steps }: ChangeSet): boolean => steps.some(({ kind, user }) => kind === "APPROVED" && user);
 
+/** Whether merging gives a result that its reviewers have not seen. A listing does not tell. */
+export const isUnseen = ({ id, timelines }: ChangeSet): boolean =>
+  timelines.some(({ steps }) => steps.some((step) => step.change_set === id && step.outcome === "HELD_BACK"));
+
 export const demandsRelease = (set: ChangeSet): boolean => set.requirements.some(({ rule }) => rule?.require_release);
 
 /** Says when a change set starts and ends, as far as that is still to come. */
-export function timesText({ state, schedule, period, awaits_end }: ChangeSet): string {
+export function timesText({ state, schedule, period, awaits_end, amends }: ChangeSet): string {
   const end = period?.end_unix_ms ? showWithZone(period.end_unix_ms) : "";
   if (awaits_end) return `It ends on ${end}.`;
   if (state !== "OPEN") return "";
+  if (amends) return `Once published, it replaces change set ${amends}, and ends on ${end}.`;
   if (!period) {
     const start = schedule?.release ? "Its release starts" : "It will be published";
     return schedule ? `${start} on ${showWithZone(schedule.at_unix_ms)}.` : "";
@@ -47,6 +52,7 @@ export function StateBadge({ set }: { set: ChangeSet }) {
   if (set.state === "RELEASING") return <Badge tone="info">Releasing</Badge>;
   if (set.conflicts) return <Badge tone="bad">In conflict</Badge>;
   if (!set.requirements.every(isMet)) return <Badge tone="warn">Needs approval</Badge>;
+  if (isUnseen(set) || (set.schedule && last === "MISSED")) return <Badge tone="bad">Held back</Badge>;
   if (set.schedule) return <Badge tone="info">Scheduled</Badge>;
   if (last === "MISSED") return <Badge tone="bad">Missed its schedule</Badge>;
   return <Badge tone="info">{hasApproval(set) ? "Approved" : "Open"}</Badge>;

@@ -1,5 +1,5 @@
 import { useLayoutEffect, useState } from "preact/hooks";
-import { type Bytes, parseKey, showKey } from "../../lib/bytes";
+import { type Bytes, parseKey, prefixRange, showKey } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import { addToDraft, draft } from "../../state/draft";
 import { useAction, useLoad } from "../../state/load";
@@ -22,6 +22,7 @@ import {
 } from "../../ui";
 import { EffectBadge } from "../changes/difference";
 import { description } from "../changes/draft";
+import { TemporaryValues } from "../changes/scheduled";
 import { type Comparison, compare, type Difference } from "./comparison";
 import { PrefixField } from "./prefix-field";
 import "./compare.css";
@@ -115,6 +116,7 @@ function Differences({ source, target, revision, differences, frozen, merge, war
   return (
     <div class="compare stack">
       <ErrorNotice error={promote.error} />
+      <TemporaryValues keys={prefixRange(source)} revision={revision} />
       {warnings.length > 0 && <Notice tone="warn">{warnings.join(" ")}</Notice>}
       <Card flush title={count(differences.length, "difference")} actions={actions}>
         <Paged items={differences}>

@@ -6,6 +6,7 @@ import { useLoad } from "../../state/load";
 import { href, keyHref, parseInteger, route, setQuery } from "../../state/router";
 import { mayWrite } from "../../state/session";
 import { Button, Card, Empty, FlagWords, Loaded, Notice, Select, Time, Value } from "../../ui";
+import { TemporaryValues } from "../changes/scheduled";
 import { Revisions } from "../keys/revisions";
 import { versionsOf } from "../keys/rollback-plan";
 import { ChangeDialog } from "./change-dialog";
@@ -85,6 +86,7 @@ function Comparison({ subject: { key, stored }, revision, changes, onRestore }: 
   const others = changes.map((each): [string, string] => [String(each.revision), `Revision ${each.revision}`]);
   return (
     <Card title={`Revision ${revision}`} actions={restore}>
+      {restore && <TemporaryValues keys={{ key }} revision={revision} />}
       <Select
         label="Compare with"
         value={String(from ?? "")}

@@ -10,7 +10,7 @@ export function WarningList({ data = [], error }: Load<Warning[]>) {
     <>
       {data.map(({ cause, hint }) => (
         <Notice key={cause} tone="warn">
-          Warning: {visible(hint ? `${cause}; ${hint}` : cause)}
+          Warning: {(hint ? `${cause}; ${hint}` : cause).split("\n").map(visible).join("\n")}
         </Notice>
       ))}
       {!!error && <Notice tone="warn">This change could not be checked for mistakes.</Notice>}

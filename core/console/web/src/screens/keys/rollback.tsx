@@ -23,6 +23,7 @@ import {
   TextField,
   toast,
 } from "../../ui";
+import { TemporaryValues } from "../changes/scheduled";
 import { FieldChanges } from "../key/form/changes";
 import { WarningList, WriteWarnings } from "../key/warnings";
 import { Breadcrumbs } from "./path";
@@ -88,6 +89,7 @@ function Preview({ prefix, revision }: { prefix: Bytes; revision: bigint }) {
         <Notice actions={start}>
           Going back to revision {revision} changes {count(changes.length, "key")}.
         </Notice>
+        <TemporaryValues keys={prefixRange(prefix)} revision={revision} />
         {secret !== undefined && (
           <Notice tone="bad">
             This would replace {count(plan.unsealed.length, "encrypted value")} with plain text

@@ -9,7 +9,7 @@ import { type PlanForm, planOf } from "./plan";
 import { releaseHref } from "./status";
 
 /** Starting the same plan again does nothing, so the user can submit again after an outage. */
-export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form: OpenForm<PlanForm> }) {
+export function StartDialog({ set: { id, keys, timelines }, form }: { set: ChangeSet; form: OpenForm<PlanForm> }) {
   async function start() {
     const plan = planOf(form.values);
     if (plan.compare_responses) await checkCanCompare();
@@ -21,6 +21,7 @@ export function StartDialog({ set: { id, keys }, form }: { set: ChangeSet; form:
       <p>
         The change goes to a growing percentage of requests, and rolls back automatically if they fail or slow down. It
         is published after the last step. Until then, nobody can change its <strong>{count(keys, "key")}</strong>.
+        {timelines.length > 0 && " A scheduled start of the same key has to wait for the end of the release."}
       </p>
       <PlanFields form={form} />
       <Collisions id={id} />
