@@ -35,6 +35,20 @@
    <file name="core/backup/Cargo.toml" role="src"/>
    <file name="core/backup/src/archive.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
+   <file name="core/check/Cargo.toml" role="src"/>
+   <file name="core/check/src/change.rs" role="src"/>
+   <file name="core/check/src/facts.rs" role="src"/>
+   <file name="core/check/src/flags.rs" role="src"/>
+   <file name="core/check/src/hidden_paths.rs" role="src"/>
+   <file name="core/check/src/lib.rs" role="src"/>
+   <file name="core/check/src/likely_secrets.rs" role="src"/>
+   <file name="core/check/src/scheduled.rs" role="src"/>
+   <file name="core/check/src/secrets.rs" role="src"/>
+   <file name="core/check/src/timeline.rs" role="src"/>
+   <file name="core/check/src/types.rs" role="src"/>
+   <file name="core/check/src/undone.rs" role="src"/>
+   <file name="core/check/src/variables.rs" role="src"/>
+   <file name="core/check/src/warning.rs" role="src"/>
    <file name="core/cli/Cargo.toml" role="src"/>
    <file name="core/cli/src/arguments.rs" role="src"/>
    <file name="core/cli/src/arguments/aliases.rs" role="src"/>
@@ -105,6 +119,7 @@
    <file name="core/cli/src/commands/documents/consul.rs" role="src"/>
    <file name="core/cli/src/commands/documents/directory.rs" role="src"/>
    <file name="core/cli/src/commands/documents/export.rs" role="src"/>
+   <file name="core/cli/src/commands/documents/live_edits.rs" role="src"/>
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
@@ -123,7 +138,6 @@
    <file name="core/cli/src/commands/keyring/proposals.rs" role="src"/>
    <file name="core/cli/src/commands/keyring/values.rs" role="src"/>
    <file name="core/cli/src/commands/keys.rs" role="src"/>
-   <file name="core/cli/src/commands/keys/check.rs" role="src"/>
    <file name="core/cli/src/commands/keys/lock.rs" role="src"/>
    <file name="core/cli/src/commands/keys/set.rs" role="src"/>
    <file name="core/cli/src/commands/login.rs" role="src"/>
@@ -176,6 +190,7 @@
    <file name="core/cli/src/completion/store.rs" role="src"/>
    <file name="core/cli/src/completion/words.rs" role="src"/>
    <file name="core/cli/src/contexts.rs" role="src"/>
+   <file name="core/cli/src/dotenv.rs" role="src"/>
    <file name="core/cli/src/endpoints.rs" role="src"/>
    <file name="core/cli/src/failure.rs" role="src"/>
    <file name="core/cli/src/input.rs" role="src"/>
@@ -185,6 +200,7 @@
    <file name="core/cli/src/output.rs" role="src"/>
    <file name="core/cli/src/prefixes.rs" role="src"/>
    <file name="core/cli/src/progress.rs" role="src"/>
+   <file name="core/cli/src/question.rs" role="src"/>
    <file name="core/cli/src/retry.rs" role="src"/>
    <file name="core/cli/src/security.rs" role="src"/>
    <file name="core/cli/src/server_process.rs" role="src"/>
@@ -199,18 +215,17 @@
    <file name="core/cli/src/views/change_set/json.rs" role="src"/>
    <file name="core/cli/src/views/change_set/release_json.rs" role="src"/>
    <file name="core/cli/src/views/change_set/text.rs" role="src"/>
+   <file name="core/cli/src/views/check.rs" role="src"/>
    <file name="core/cli/src/views/difference.rs" role="src"/>
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
    <file name="core/cli/src/views/local.rs" role="src"/>
-   <file name="core/cli/src/views/mistakes.rs" role="src"/>
    <file name="core/cli/src/views/mod.rs" role="src"/>
    <file name="core/cli/src/views/paths.rs" role="src"/>
    <file name="core/cli/src/views/proposal.rs" role="src"/>
    <file name="core/cli/src/views/restore.rs" role="src"/>
    <file name="core/cli/src/views/rules.rs" role="src"/>
-   <file name="core/cli/src/views/scheduled.rs" role="src"/>
    <file name="core/cli/src/views/sealed.rs" role="src"/>
    <file name="core/cli/src/views/secrets.rs" role="src"/>
    <file name="core/cli/src/views/show.rs" role="src"/>
@@ -241,6 +256,7 @@
    <file name="core/client/src/calls/by_path.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/mod.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/releases.rs" role="src"/>
+   <file name="core/client/src/calls/change_sets/timelines.rs" role="src"/>
    <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
    <file name="core/client/src/calls/cluster.rs" role="src"/>
    <file name="core/client/src/calls/difference.rs" role="src"/>
@@ -294,6 +310,8 @@
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
    <file name="core/client/src/lock/take.rs" role="src"/>
+   <file name="core/client/src/message.rs" role="src"/>
+   <file name="core/client/src/message/legacy.rs" role="src"/>
    <file name="core/client/src/recipes/barrier.rs" role="src"/>
    <file name="core/client/src/recipes/keys.rs" role="src"/>
    <file name="core/client/src/recipes/latch.rs" role="src"/>
@@ -350,8 +368,8 @@
    <file name="core/client/src/transport/upstream.rs" role="src"/>
    <file name="core/client/src/variables.rs" role="src"/>
    <file name="core/client/src/variables/php.rs" role="src"/>
+   <file name="core/client/src/variables/problem.rs" role="src"/>
    <file name="core/client/src/violations.rs" role="src"/>
-   <file name="core/client/src/wording.rs" role="src"/>
    <file name="core/common/Cargo.toml" role="src"/>
    <file name="core/common/src/duration.rs" role="src"/>
    <file name="core/common/src/hash.rs" role="src"/>
@@ -371,6 +389,7 @@
    <file name="core/console/build.rs" role="src"/>
    <file name="core/console/page/.gitignore" role="src"/>
    <file name="core/console/src/calls.rs" role="src"/>
+   <file name="core/console/src/check.rs" role="src"/>
    <file name="core/console/src/compare.rs" role="src"/>
    <file name="core/console/src/documents.rs" role="src"/>
    <file name="core/console/src/flags.rs" role="src"/>
@@ -388,6 +407,7 @@
    <file name="core/console/web/generate.mjs" role="src"/>
    <file name="core/console/web/package-lock.json" role="src"/>
    <file name="core/console/web/package.json" role="src"/>
+   <file name="core/console/web/src/api/check.ts" role="src"/>
    <file name="core/console/web/src/api/codec.ts" role="src"/>
    <file name="core/console/web/src/api/flags.ts" role="src"/>
    <file name="core/console/web/src/api/history.ts" role="src"/>
@@ -424,13 +444,13 @@
    <file name="core/console/web/src/screens/activity/revision.tsx" role="src"/>
    <file name="core/console/web/src/screens/activity/revisions.ts" role="src"/>
    <file name="core/console/web/src/screens/changes/actions.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/amend-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/change-set.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/changes.css" role="src"/>
    <file name="core/console/web/src/screens/changes/difference.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/draft-entry.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/draft.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/index.tsx" role="src"/>
-   <file name="core/console/web/src/screens/changes/invalid-flags.ts" role="src"/>
    <file name="core/console/web/src/screens/changes/list.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/progress.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/revert-dialog.tsx" role="src"/>
@@ -438,6 +458,7 @@
    <file name="core/console/web/src/screens/changes/scheduled.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/step-dialog.tsx" role="src"/>
    <file name="core/console/web/src/screens/changes/summary.tsx" role="src"/>
+   <file name="core/console/web/src/screens/changes/timelines.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/alarms.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/chart.tsx" role="src"/>
    <file name="core/console/web/src/screens/cluster/cluster.css" role="src"/>
@@ -478,7 +499,6 @@
    <file name="core/console/web/src/screens/key/form/shape.ts" role="src"/>
    <file name="core/console/web/src/screens/key/form/view.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/frozen.tsx" role="src"/>
-   <file name="core/console/web/src/screens/key/hidden-paths.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/history.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/index.tsx" role="src"/>
    <file name="core/console/web/src/screens/key/infer.tsx" role="src"/>
@@ -489,7 +509,9 @@
    <file name="core/console/web/src/screens/key/subject.ts" role="src"/>
    <file name="core/console/web/src/screens/key/text.ts" role="src"/>
    <file name="core/console/web/src/screens/key/use-edit.ts" role="src"/>
+   <file name="core/console/web/src/screens/key/use-warnings.ts" role="src"/>
    <file name="core/console/web/src/screens/key/value.tsx" role="src"/>
+   <file name="core/console/web/src/screens/key/warnings.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/browse.tsx" role="src"/>
    <file name="core/console/web/src/screens/keys/described.ts" role="src"/>
    <file name="core/console/web/src/screens/keys/index.tsx" role="src"/>
@@ -926,6 +948,7 @@
    <file name="core/promotion/src/replay.rs" role="src"/>
    <file name="core/promotion/src/rows.rs" role="src"/>
    <file name="core/promotion/src/sides.rs" role="src"/>
+   <file name="core/promotion/src/undo.rs" role="src"/>
    <file name="core/proto/Cargo.toml" role="src"/>
    <file name="core/proto/build.rs" role="src"/>
    <file name="core/proto/proto/auth.proto" role="src"/>
@@ -1069,6 +1092,7 @@
    <file name="core/replica/src/simulation/sessions.rs" role="src"/>
    <file name="core/replica/src/simulation/set_times.rs" role="src"/>
    <file name="core/replica/src/simulation/syscalls.rs" role="src"/>
+   <file name="core/replica/src/simulation/timing.rs" role="src"/>
    <file name="core/replica/src/simulation/workload.rs" role="src"/>
    <file name="core/replica/src/simulation/world.rs" role="src"/>
    <file name="core/replica/src/snapshot/mod.rs" role="src"/>
@@ -1190,15 +1214,19 @@
    <file name="core/server/src/embedded/mod.rs" role="src"/>
    <file name="core/server/src/embedded/thread.rs" role="src"/>
    <file name="core/server/src/errors.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/amend.rs" role="src"/>
    <file name="core/server/src/features/change_sets/approvals.rs" role="src"/>
    <file name="core/server/src/features/change_sets/confidential.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/forecast.rs" role="src"/>
    <file name="core/server/src/features/change_sets/mod.rs" role="src"/>
    <file name="core/server/src/features/change_sets/period.rs" role="src"/>
    <file name="core/server/src/features/change_sets/proposal.rs" role="src"/>
    <file name="core/server/src/features/change_sets/records.rs" role="src"/>
    <file name="core/server/src/features/change_sets/revert.rs" role="src"/>
    <file name="core/server/src/features/change_sets/room.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/seen.rs" role="src"/>
    <file name="core/server/src/features/change_sets/steps.rs" role="src"/>
+   <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
    <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
@@ -1593,6 +1621,7 @@
    <file name="php-ext/src/env/cache.rs" role="src"/>
    <file name="php-ext/src/env/children.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
+   <file name="php-ext/src/env/left_out.rs" role="src"/>
    <file name="php-ext/src/env/mod.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>
@@ -1634,6 +1663,8 @@
    <file name="scripts/install.sh" role="src"/>
    <file name="tests/Cargo.toml" role="src"/>
    <file name="tests/src/lib.rs" role="src"/>
+   <file name="tests/support/Cargo.toml" role="src"/>
+   <file name="tests/support/src/lib.rs" role="src"/>
   </dir>
  </contents>
  <dependencies>
