@@ -40,6 +40,7 @@ const fn change_set(hidden: &'static str, author: Option<&'static str>) -> Refus
 const HIDDEN_1: &str = "NotFound: cfgstore: there is no change set 1 whose keys you may read";
 const HIDDEN_3: &str = "NotFound: cfgstore: there is no change set 3 whose keys you may read";
 const OWN_CHANGE_SET: &str = "PermissionDenied: cfgstore: the author of a change set cannot review it; ask another user, or discard it";
+const NOT_RUNNING: &str = "FailedPrecondition: cfgstore: change set 1 is not a running temporary change, so it cannot be amended; propose the values, and schedule them with an end";
 const PUBLISHED: &str =
     "FailedPrecondition: cfgstore: change set 1 was published; for a further change, propose a new one";
 const NO_RELEASE: &str = "FailedPrecondition: cfgstore: change set 1 has no release; start one first";
@@ -125,7 +126,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/Unschedule", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/SetPeriod", "'id':1", change_set(HIDDEN_1, None), PUBLISHED),
     ("ChangeSets/Revert", "'id':1,'dry_run':true", change_set(HIDDEN_1, None), OK),
-    ("ChangeSets/Amend", "'id':1", change_set(HIDDEN_1, None), "FailedPrecondition: change set 1 is not a running temporary change"),
+    ("ChangeSets/Amend", "'id':1", change_set(HIDDEN_1, None), NOT_RUNNING),
     ("ChangeSets/Timelines", "'writes':[{'key':<a/c>}]", ANY_USER, OK),
     ("ChangeSets/Discard", "'id':3", change_set(HIDDEN_3, None), OK),
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
