@@ -398,7 +398,7 @@ mod tests {
         check(pruned, "HISTORY_PRUNED", "cfgstore: the state at revision ", "");
         check(of_command(E::ValuesChanged), "CONTENTION", "cfgstore: ", "");
         check(
-            changed_since(1, "a"),
+            changed_since(1, "a".into()),
             "KEY_CHANGED",
             "cfgstore: changed since ",
             "",
