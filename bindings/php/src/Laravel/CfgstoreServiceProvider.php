@@ -42,8 +42,10 @@ final class CfgstoreServiceProvider extends ServiceProvider
         if ($isKept && ReplacedRepository::connect($this->app, $old->get(), $new)) {
             Warning::log(
                 'A package has kept the config repository from before CfgstoreServiceProvider, so its all() returns '
-                . 'no array. Call Cfgstore\Laravel\EarlyRepository::register($app) in bootstrap/app.php, or add the '
+                . 'no array, except in tests and cache commands. '
+                . 'Call Cfgstore\Laravel\EarlyRepository::register($app) in bootstrap/app.php, or add the '
                 . 'package to "dont-discover" in composer.json and register its provider in the application.',
+                atOnce: true,
             );
         }
         if (ConfigRepository::isEarly($new)) {

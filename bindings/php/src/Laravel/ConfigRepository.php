@@ -5,7 +5,7 @@ declare(strict_types=1);
 namespace Cfgstore\Laravel;
 
 use Cfgstore\Envelope;
-use Cfgstore\Exception\SealedException;
+use Cfgstore\Exception\ExceptionInterface;
 use Illuminate\Config\Repository;
 use Illuminate\Support\Arr;
 
@@ -43,6 +43,9 @@ class ConfigRepository extends Repository
     private array $overridden = [];
     /** Whether a value has arrived sealed, because there is no keyring. */
     private bool $hasEnvelopes = false;
+    private ?RepositoryCopy $copy = null;
+    /** @var list<string> The sections whose stored values belong in the copy. */
+    private array $copiedNames = [];
 
     /** @param array<string, mixed> $items */
     public function __construct(#[\SensitiveParameter] array $items, private Source $source)
@@ -54,7 +57,28 @@ class ConfigRepository extends Repository
     /** Octane clones the repository for each request. */
     public function __clone()
     {
+        $this->adoptChanges();
+        $this->copy = null;
         $this->source->attach($this);
+    }
+
+    /** @return array<string, mixed> Like all(), it has no stored value, and so no decrypted secret. */
+    public function __serialize(): array
+    {
+        return $this->all();
+    }
+
+    /** @param array<string, mixed> $items */
+    public function __unserialize(#[\SensitiveParameter] array $items): void
+    {
+        [$this->items, $this->source] = [$items, new Source([], held: true)];
+    }
+
+    /** @return array<string, mixed> */
+    public function all()
+    {
+        $this->adoptChanges();
+        return $this->items;
     }
 
     /**
@@ -123,6 +147,7 @@ class ConfigRepository extends Repository
 
     public function set($key, #[\SensitiveParameter] $value = null): void
     {
+        $this->adoptChanges();
         parent::set($key, $value);
         $this->results = [];
         $overrides = !\is_array($value) || !Caller::isMergingDefaults();
@@ -133,6 +158,7 @@ class ConfigRepository extends Repository
                 $this->overridden[$name][(string) $path] = true;
             }
         }
+        $this->copy?->write($this->combineAll());
     }
 
     /**
@@ -149,16 +175,52 @@ class ConfigRepository extends Repository
     public function forgetReads(): void
     {
         $this->sections = $this->results = [];
+        if ($this->copy !== null) {
+            $this->copiedNames = $this->source->sectionNames(array_keys($this->items));
+            $this->adoptChanges();
+            $this->copy?->write($this->combineAll());
+        }
     }
 
-    /** @internal */
-    public function shareItemsWith(Repository $replaced): void
+    /**
+     * Reads every section into another repository, and makes set() on either one visible in both.
+     *
+     * @internal
+     */
+    public function copyTo(Repository $kept): void
     {
-        $replaced->items = &$this->items;
+        $this->copy = new RepositoryCopy($kept);
+        $this->forgetReads();
+    }
+
+    private function adoptChanges(): void
+    {
+        if ($changes = $this->copy?->takeChanges()) {
+            $this->set($changes);
+        }
+    }
+
+    /** @return array<array-key, mixed> */
+    private function combineAll(): array
+    {
+        $sections = [];
+        foreach ($this->copiedNames as $name) {
+            try {
+                $sections += $this->sections[$name] ?? $this->combine($name) ?? [];
+            } catch (ExceptionInterface $error) {
+                // Nobody has asked for this section, so it must not fail the application.
+                Warning::log("config('$name') cannot be read: {$error->getMessage()}");
+            }
+        }
+        return array_replace($this->items, $sections);
     }
 
     private function find(string $key, mixed $default): mixed
     {
+        // The copy can change at any time, so no result is remembered.
+        if ($isCopied = $this->copy !== null) {
+            $this->adoptChanges();
+        }
         // mergeConfigFrom() writes back what it reads, and always passes this default.
         if ($default === [] && Caller::isMergingDefaults()) {
             return parent::get($key, $default);
@@ -183,7 +245,7 @@ class ConfigRepository extends Repository
                 return $default instanceof \Closure ? $default() : $default;
             }
         }
-        if (\is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
+        if (!$isCopied && \is_scalar($value) && \count($this->results) < self::MAX_REMEMBERED) {
             $this->results[$key] = $value;
         }
         return $value;

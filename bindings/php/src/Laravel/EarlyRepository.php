@@ -16,7 +16,7 @@ use Illuminate\Support\Facades\Facade;
  */
 final class EarlyRepository
 {
-    /** Call this in bootstrap/app.php if Laravel is preloaded, or if one process boots several applications. */
+    /** Call this in bootstrap/app.php if the log says that a package has kept the config repository. */
     public static function register(Application $app): void
     {
         $app->afterBootstrapping(LoadConfiguration::class, static fn () => self::install($app));
@@ -25,7 +25,7 @@ final class EarlyRepository
     /** @internal */
     public static function install(Container $app): void
     {
-        if ($app->bound('config') && self::current($app)::class === Repository::class) {
+        if ($app->bound('config') && !$app->bound(Source::class) && self::current($app)::class === Repository::class) {
             /** @var array<string, mixed> $items */
             $items = self::current($app)->all();
             self::replaceUnlessKept($app, new ConfigRepository($items, new Source([], held: true)));

@@ -50,12 +50,14 @@ final class ReplacedRepository implements \ArrayAccess, \IteratorAggregate, \Jso
         $weak = \WeakReference::create($old);
         unset($old, $services, $one);
         if (($old = $weak->get()) instanceof Repository) {
-            // config:cache boots a second application, which gets no stored value.
-            if (Caller::isCachingConfig()) {
-                $new->shareItemsWith($old);
-                return false;
+            /** @var Source $source */
+            $source = $app->make(Source::class);
+            // These serve no visitors, so they can read everything in advance, and all() stays an array.
+            if (isset($source->options()['fake']) || $app->runningUnitTests() || Caller::isCacheCommand()) {
+                $new->copyTo($old);
+            } else {
+                (new \ReflectionProperty(Repository::class, 'items'))->setValue($old, new self($new));
             }
-            (new \ReflectionProperty(Repository::class, 'items'))->setValue($old, new self($new));
         }
         return $old !== null;
     }

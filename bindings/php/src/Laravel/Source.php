@@ -106,7 +106,7 @@ final class Source
      */
     public function read(string $name): ?array
     {
-        if (!$this->settings || ($this->suspended && ($this->suspended = Caller::isCachingConfig()))) {
+        if ($this->isHidden()) {
             return null;
         }
         try {
@@ -122,6 +122,24 @@ final class Source
             Failure::raise($error);
             return null;
         }
+    }
+
+    /**
+     * Returns the first names of the stored keys, or none if the store cannot be read.
+     *
+     * @param list<array-key> $fallback The names to use if a secret that cannot be decrypted prevents the listing.
+     *
+     * @return list<string>
+     */
+    public function sectionNames(array $fallback): array
+    {
+        try {
+            $keys = $this->isHidden() ? [] : array_keys(($this->view ??= $this->openView())->all(''));
+        } catch (ExceptionInterface $error) {
+            $keys = $error instanceof SealedException ? $fallback : [];
+        }
+        $names = array_map(static fn (int|string $key): string => substr("$key", 0, strcspn("$key", './')), $keys);
+        return array_values(array_unique($names));
     }
 
     /**
@@ -157,6 +175,11 @@ final class Source
         } catch (ExceptionInterface) {
             return $this->client();
         }
+    }
+
+    private function isHidden(): bool
+    {
+        return !$this->settings || ($this->suspended && ($this->suspended = Caller::isCachingConfig()));
     }
 
     private function openView(): ReaderInterface

@@ -2,13 +2,25 @@
 
 /**
  * Laravel gives a package no way to run before the providers of other packages. But it loads ProviderRepository just
- * before it registers them, and an autoloader can notice that.
+ * before it registers them, and an autoloader can notice that. AliasLoaderHook serves the applications that find the
+ * class already loaded.
  */
 
 declare(strict_types=1);
 
-spl_autoload_register(static function (string $class): void {
-    if ($class === Illuminate\Foundation\ProviderRepository::class) {
-        Cfgstore\Laravel\EarlyRepository::install(Illuminate\Container\Container::getInstance());
-    }
-}, prepend: true);
+use Cfgstore\Laravel\AliasLoaderHook;
+use Cfgstore\Laravel\EarlyRepository;
+use Illuminate\Container\Container;
+use Illuminate\Foundation\AliasLoader;
+use Illuminate\Foundation\ProviderRepository;
+
+if (class_exists(ProviderRepository::class, false) && class_exists(AliasLoader::class)) {
+    AliasLoaderHook::install();
+} else {
+    spl_autoload_register(static function (string $class): void {
+        if ($class === ProviderRepository::class && class_exists(AliasLoader::class)) {
+            EarlyRepository::install(Container::getInstance());
+            AliasLoaderHook::install();
+        }
+    }, prepend: true);
+}

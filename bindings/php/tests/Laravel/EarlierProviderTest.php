@@ -13,7 +13,7 @@ final class EarlierProviderTest extends ShopTestCase
     public function testEveryHolderReadsAndWritesTheOneConfiguration(): void
     {
         $this->store->put('/shop/prod/session/driver', 'cookie');
-        $seen = self::preloaded(self::withEarlierProvider($this->shop))->run('
+        $seen = self::withoutHooks(self::withEarlierProvider($this->shop))->run('
             [$provider, $session] = [app()->getProvider(Illuminate\Earlier::class), app("session")];
             $seen = [$session->getDefaultDriver(), $provider->config()->all() === config()->all()];
             foreach (["closure" => app("held")(), "readonly" => $provider->fixed] as $name => $held) {
@@ -58,7 +58,7 @@ final class EarlierProviderTest extends ShopTestCase
 
     public function testNothingIsReportedIfEveryHolderGetsTheNewRepository(): void
     {
-        $provider = self::preloaded(self::withEarlierProvider($this->shop))->read('config/earlier.php');
+        $provider = self::withoutHooks(self::withEarlierProvider($this->shop))->read('config/earlier.php');
         $provider = str_replace(['readonly', 'fn () => $config'], ['', '1'], $provider);
         file_put_contents("{$this->shop->path}/config/earlier.php", $provider);
         $this->assertTrue($this->shop->run('return app()->getProvider("Illuminate\Earlier")->fixed === config();'));
@@ -128,7 +128,7 @@ final class EarlierProviderTest extends ShopTestCase
             $dumps = json_encode([$held->all(), [...$held->all()]]) . print_r($held->all(), true);
             return [...$seen, str_contains($dumps, $secret), $held === config()];';
         $this->assertSame(['new', 'stored', true, false, true], $shop->run($probe));
-        $this->assertSame(['new', 'stored', true, false, false], self::preloaded($shop)->run($probe));
+        $this->assertSame(['new', 'stored', true, false, false], self::withoutHooks($shop)->run($probe));
 
         $remedy = 'Cfgstore\Laravel\EarlyRepository::register($app)';
         $this->assertStringContainsString($remedy, $shop->read('storage/logs/laravel.log'));
@@ -136,16 +136,66 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertSame(['new', 'stored', true, false, true], $shop->run($probe));
     }
 
-    public function testAKeptRepositoryListsAnArrayWhileTheConfigurationIsCached(): void
+    public function testEveryApplicationOfAProcessGetsOurRepositoryFirst(): void
     {
-        $shop = self::withEarlierProvider($this->shop);
-        self::addToBootstrap($shop, '$app->booted(fn () => app("held")()->set("n", count(app("held")()->all())))');
-        // config:cache loads the configuration files twice.
-        rename("$shop->path/config/earlier.php", "$shop->path/earlier.php");
-        self::addToBootstrap($shop, 'require_once __DIR__ . "/../earlier.php"');
-        $shop->artisan('config:cache');
-        $this->assertGreaterThan(0, (require "$shop->path/bootstrap/cache/config.php")['n']);
+        $this->store->put('/shop/prod/only/stored', 1);
+        $shop = self::needingAnArray($this->shop);
+        $this->assertSame([true, 1, true], $shop->run('
+            app()->flush();
+            (require "bootstrap/app.php")->make(Illuminate\Contracts\Console\Kernel::class)->bootstrap();
+            Illuminate\Foundation\AliasLoader::getInstance()->alias("Added", Config::class);
+            return [app("held")() === config(), app("held")()->get("only.stored"), class_exists("Added")];'));
+        $shop->artisan('route:cache');
         $this->assertFileDoesNotExist("$shop->path/storage/logs/laravel.log");
+    }
+
+    public function testAPreloadedLaravelGetsOurRepositoryFirst(): void
+    {
+        $ini = Scratch::folder();
+        self::needingAnArray($this->shop)->env['PHP_INI_SCAN_DIR'] .= ":$ini";
+        file_put_contents("$ini/preload.php", "<?php require '{$this->shop->path}/vendor/autoload.php';
+            class_exists(Illuminate\Foundation\ProviderRepository::class);");
+        $user = posix_getpwuid(posix_geteuid())['name'];
+        $settings = ['file_cache_only=0', 'file_cache=', "preload=$ini/preload.php", "preload_user=$user"];
+        file_put_contents("$ini/preload.ini", 'opcache.' . implode("\nopcache.", $settings));
+        $this->assertSame([true, true], $this->shop->run('
+            return [isset(opcache_get_status(false)["preload_statistics"]), app("held")() === config()];'));
+    }
+
+    public function testASerializedRepositoryHasOnlyTheFiles(): void
+    {
+        $this->store->put('/shop/prod/earlier/set', 'stored');
+        $this->assertSame(['stored', 'default'], self::withEarlierProvider($this->shop)->run('
+            return [config("earlier.set"), unserialize(serialize(config()))->get("earlier.set")];'));
+    }
+
+    public function testWithoutHooksAFailedBootLogsTheFixAndCacheCommandsWork(): void
+    {
+        $this->store->put('/shop/prod/only/stored', 1);
+        $shop = self::withoutHooks(self::needingAnArray($this->shop));
+        $boot = 'require "vendor/autoload.php";
+            try { (require "bootstrap/app.php")->make(Illuminate\Contracts\Console\Kernel::class)->bootstrap(); }
+            catch (TypeError) { readfile("storage/logs/laravel.log"); }';
+        $log = Php::start(['-r', $boot], $shop->env, $shop->path)->succeed();
+        $this->assertStringContainsString('EarlyRepository::register', $log);
+        $shop->artisan('route:cache');
+        $shop->artisan('config:cache');
+        $cached = require "$shop->path/bootstrap/cache/config.php";
+        $this->assertGreaterThan(0, $cached['n']);
+        $this->assertArrayNotHasKey('only', $cached);
+    }
+
+    public function testWithoutHooksTestsAndFakesGetAnArray(): void
+    {
+        foreach (['', 'CFGSTORE_FAKE=true', "APP_ENV=testing\nCFGSTORE_PREFIX=/shop/prod/"] as $settings) {
+            $shop = self::withoutHooks(self::needingAnArray(new Shop($this->shop->env, $settings)));
+            $this->assertSame(array_fill(0, 2, ['a' => 1, 'b' => 2, 'c' => 3]), $shop->run('
+                Cfgstore::fake(["map/a" => 1]);
+                app("held")()->set("map.b", 2);
+                config(["map.c" => 3]);
+                $maps = [config("map"), array_merge(app("held")()->all())["map"]];
+                return array_map(fn ($map) => collect($map)->sortKeys(), $maps);'));
+        }
     }
 
     public function testWithoutAHolderNobodyIsSearched(): void
@@ -153,10 +203,21 @@ final class EarlierProviderTest extends ShopTestCase
         $this->assertFalse($this->shop->run('return class_exists("Cfgstore\Laravel\ReplacedRepository", false);'));
     }
 
-    /** As after opcache.preload, no autoloader notices when the providers are registered. */
-    private static function preloaded(Shop $shop): Shop
+    /** Neither the autoloader nor the alias loader notices when the providers are registered. */
+    private static function withoutHooks(Shop $shop): Shop
     {
-        return self::addToBootstrap($shop, 'class_exists(Foundation\ProviderRepository::class)');
+        self::addToBootstrap($shop, 'class_exists(Foundation\ProviderRepository::class)');
+        return self::addToBootstrap($shop, 'Foundation\AliasLoader::setInstance(null)');
+    }
+
+    /** The application cannot boot unless the kept repository's all() is an array. */
+    private static function needingAnArray(Shop $shop): Shop
+    {
+        self::withEarlierProvider($shop);
+        // Each application loads the configuration files again.
+        rename("$shop->path/config/earlier.php", "$shop->path/earlier.php");
+        return self::addToBootstrap($shop, 'require_once __DIR__ . "/../earlier.php";
+            $app->booting(fn () => app("held")()->set("n", count(app("held")()->all())))');
     }
 
     private static function addToBootstrap(Shop $shop, string $statement): Shop

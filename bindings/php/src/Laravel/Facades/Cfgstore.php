@@ -27,6 +27,7 @@ final class Cfgstore extends Facade
     public static function fake(#[\SensitiveParameter] array|string $values = []): FakeClient
     {
         $source = self::$app->make(Source::class);
+        $client = $source->fake($values);
         $config = self::$app->make('config');
         if (ConfigRepository::isEarly($config)) {
             $config->readFrom($source);
@@ -36,7 +37,7 @@ final class Cfgstore extends Facade
             ReplacedRepository::connect(self::$app, $config, $new);
         }
         self::clearResolvedInstance(ClientInterface::class);
-        return $source->fake($values);
+        return $client;
     }
 
     /** See Cfgstore\Client::flag(). It reads the revision of config(), and needs an extension that has flag(). */
