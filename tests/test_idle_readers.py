@@ -218,3 +218,16 @@ def test_a_worker_follows_the_rules_of_a_new_data_directory(world: World) -> Non
         agent.stop()
         shutil.rmtree(agent.dir)
         assert "www-data" not in rule or php.respond(script)[1] == expected
+
+
+def test_each_prefix_learns_once_that_its_changes_are_lost(world: World) -> None:
+    store = world.store()
+    store.ctl("put", "/a", "1")
+    code = """pause($c->get('/a'));
+        foreach (['/a', '/a', '/b', '/b'] as $key) try {
+            $watch = $c->subscribe($key); pause('open'); pause($watch->next(isset($told[$key]) ? 0 : 60) ?? 'quiet');
+        } catch (Cfgstore\\Exception\\CompactedException) { pause($told[$key] = 'lost'); }"""
+    script = Script(world, store, code)
+    assert script.word() == "1"
+    store.ctl("compact", store.php("$c = new Cfgstore\\Client; $c->put('/b', 2); echo $c->put('/b', 3);"))
+    assert [script.step() for _ in range(8)] == ["open", "lost", "open", "quiet"] * 2

@@ -40,9 +40,8 @@ cfgstore.env leaves out a variable: env.REMOTE_USER gives REMOTE_USER, which can
 cfgstore.env leaves out a variable: env.argv gives argv, which can control %s
 cfgstore.env leaves out a variable: env.https_proxy gives https_proxy, which can control %s
 ran
-cfgstore.env leaves out a variable: env.A contains a zero byte, which a variable cannot hold
-cfgstore.env leaves out a variable: env.B has 131072 bytes; %s
-ran
+Fatal error: cfgstore.env: env.A contains a zero byte, which a variable cannot hold
+  env.B has 131072 bytes; %s
 ran usual names
 Fatal error: cfgstore.env: env.A gives A, which is not allowed; remove it, or set cfgstore.env_allow="%s,A"
 ran listed

@@ -298,6 +298,38 @@ class ScheduledEnds(situations.Row):
         values = ("--values", show(site.host, 5)["timelines_digest"])
         self.assertIn("approved", site.host.ctl(*LEAD, "change", "approve", 5, *start, *values))
 
+    def test_two_amendments_cannot_reorder_their_ends_unseen(self):
+        site = self.team()
+        end = self.begin(site, 1)
+        site.ctl("set", f"{KEY}.tax", 7, "--propose", "--comment", "Tax")
+        self.begin(site, 2)
+        for running, amendment, later in (1, 3, 200), (2, 4, 100):
+            site.ctl("change", "extend", running, "--until", at(end + later))
+            site.host.ctl(*LEAD, "change", "approve", amendment, "--yes")
+        site.ctl("change", "publish", 4)
+        self.assertEqual(site.leader.try_ctl("change", "publish", 3).returncode, 9)
+        site.host.ctl(*LEAD, "change", "approve", 3, "--yes")
+        site.ctl("change", "publish", 3)
+
+    def test_a_copy_or_revert_names_the_sale_whose_price_it_keeps(self):
+        site = self.team(protects=False)
+        site.ctl("put", KEY, '{"fee":0,"tax":0}', "--propose", "--comment", "Free")
+        self.begin(site, 2)
+        self.assertIn("change set 2 has set it", site.leader.try_ctl("cp", KEY, "/copy").stderr)
+        site.ctl("set", f"{KEY}.fee", 6, "--propose", "--comment", "Dearer")
+        site.ctl("change", "publish", 3)
+        site.ctl("change", "revert", 2)
+        self.assertIn("change set 2 has set it", site.leader.try_ctl("change", "revert", 3).stderr)
+
+    def test_a_repeated_edit_of_a_flag_is_no_kill_switch(self):
+        site, flag = self.team(protects=False), "/shop/flags/f"
+        site.ctl("flag", "init", flag, "--percentage", "50%")
+        site.ctl("flag", "disable", flag, "--propose", "--comment", "Maintenance")
+        self.begin(site, 2)
+        site.ctl("flag", "set", flag, "--percentage", "50%")
+        site.ctl("change", "revert", 2)
+        self.assertIn("ENABLED", site.ctl("get", flag))
+
     def test_a_running_sale_is_amended_and_extended(self):
         site = self.team()
         host, end = site.host, self.begin(site, 1)

@@ -73,6 +73,8 @@ CASES = [
     Case("flag_audience", "takes the flag from everybody else", flag("--on"), flag("--add-user=7"), "flags/f"),
     Case("flag_rule", "buckets", FLAG, FLAG | {"targeting": {"fractional": [{"var": "id"}, ["on", 1]]}}, "flags/f"),
     Case("refused_variable", "HTTP_TIMEOUT", {"A": "1"}, {"A": "1", "HTTP_TIMEOUT": "30"}, "env"),
+    Case("misread_variable", "from a boolean", {"DEBUG": "false"}, {"DEBUG": "flase"}, "env"),
+    Case("deleted_variables", "request fails", {"A": "1"}, None, "env", only="del apply rollback revert show console"),
     Case("split_variable", "env.ACCOUNT", {"A": "1"}, {"A": "1", "ACCOUNT": {"type": "robot"}}, "env"),
     Case("final_line_break", "final newline", {"A": "1"}, {"A": "2\n"}, "env"),
     Case("plaintext_secret", "plaintext.*k.password", {"a": 1}, {"a": 1, "password": PASSWORD}),
@@ -89,12 +91,14 @@ CASES = [
          prepare=lambda it: it.ctl("put", f"{it.prefix}flags/a", '{"f":1}')),
     Case("undone_edit", r"k.a, which .* changed in revision", {"a": 1}, {"a": 2}, only="apply"),
     Case("scheduled", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule("--merge")),
+    Case("values_over_time", "change set {number} starts", FLAG, noted(a=1), "flags/f", schedule("--merge")),
     Case("breaks_schedule", r"[Cc]hange set {number}\b", FLAG, noted(a=1), "flags/f", schedule()),
 ]
 PROPOSERS = {
     "put": "put {key} @{file}",
     "set": "set {key} @{file}",
     "field": "set {key}.prot @{file}",
+    "del": "del {key}",
     "edit": "edit {key}",
     "cp": "cp --force {source}{name} {key}",
     "mv": "mv --force {source}{name} {key}",
@@ -127,6 +131,8 @@ class Cell:
             self.file.write_text(self.after)
             self.folder.with_suffix(".json").write_text(f'{{"flags":{{"{self.file.stem}":{self.after}}}}}')
             self.write(self.source + self.name, self.after)
+        else:
+            self.write(self.key, self.before)
         self.revision = self.write(self.key, self.after)
         self.published = self.write(self.key, self.before, "--propose", "--comment=x")
         self.ctl("change", "publish", self.published)
@@ -154,7 +160,7 @@ def applies(case, writer):
     if case.only:
         return writer in case.only.split()
     is_for_flags = writer in ("flag", "import")
-    return writer not in ["field", *case.without.split()] and (case.name.startswith("flags/") or not is_for_flags)
+    return writer not in ["field", "del", *case.without.split()] and (case.name.startswith("flags/") or not is_for_flags)
 
 
 @pytest.fixture

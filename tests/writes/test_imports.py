@@ -1,8 +1,11 @@
 """Files and variables that meet what the store holds already."""
 
 import json
+import re
 import shutil
+import time
 
+import harness
 import pytest
 
 APPLY = "apply -f new --prefix /app/prod/"
@@ -18,6 +21,7 @@ def ctl(world):
         assert done.returncode == code, done.stderr
         return done
 
+    run.host = host
     run("--keyring=keys keys new --pattern /app/prod/vault/*")
     return run
 
@@ -73,7 +77,8 @@ def test_an_import_names_the_files_that_it_overrides(world, ctl):
 
 def test_a_variable_is_stored_as_the_text_that_was_meant(ctl):
     ctl('put /app/env {"A":"x"}')
-    for argument, stored in ("30", 30), ("12e4567", "12e4567"), ('--text {"a":1}', '{"a":1}'), ("true", True):
+    hashes = [(it, it) for it in ("12e4567", "0e12345")]
+    for argument, stored in *hashes, ('--text {"a":1}', '{"a":1}'), ("30", 30), ("true", True):
         assert ctl(f"set /app/env.A {argument}").stderr == ""
         assert json.loads(ctl("get /app/env.A").stdout) == stored
 
@@ -84,3 +89,57 @@ def test_many_keys_get_a_bounded_number_of_warnings(world, ctl):
             (world.dir / f"new/{number}.json").write_text(value)
         said = ctl(APPLY).stderr
     assert said.count("to a boolean") == 50 and "and 10 more" in said
+
+
+def at(seconds):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + seconds))
+
+
+def test_a_base_knows_text_sales_and_a_wrong_prefix(world, ctl):
+    (world.dir / "new/.env").write_text("PRICE=100\nLIFETIME=10\n")
+    shutil.copytree(world.dir / "new", world.dir / "old")
+    ctl(f"{APPLY} --base old", 2)
+    ctl(APPLY)
+    ctl("set /app/prod/env.LIFETIME 30")
+    ctl("set /app/prod/env.PRICE --text 80 --propose --comment=sale")
+    ctl(f"change schedule 1 --at={at(4000)} --until={at(8000)}")
+    ctl("change publish 1")
+    (world.dir / "new/.env").write_text("PRICE=100\nLIFETIME=30\n")
+    ctl(f"{APPLY} --base old")
+    assert json.loads(ctl("get /app/prod/env").stdout) == {"PRICE": "80", "LIFETIME": "30"}
+    (world.dir / "new/.env").write_text("PRICE=80\nLIFETIME=30\n")
+    assert "change set 1" in ctl(f"{APPLY} --base old", 4).stderr
+
+
+def test_the_pipeline_of_the_manual_reverts_an_interrupted_job(world, ctl):
+    pipeline = re.search(r"```sh\n(set -e.*?)```", (harness.ROOT / "docs/files.md").read_text(), re.DOTALL)[1]
+    env = ctl.host.env(TMPDIR=world.dir)
+    env["PATH"] = f"{harness.BUILD}:{env['PATH']}"
+
+    def shell(script):
+        harness.run("sh", "-ec", script, cwd=world.dir / "new", env=env)
+
+    def commit(value):
+        shell(f"echo '{value}' >config/k.json; git add .; git -c user.name=ci -c user.email=ci@a.test commit -m change")
+
+    shell("git init; git init --bare ../origin; git remote add origin ../origin; mkdir config")
+    commit(1)
+    shell("cfgctl apply -f config --prefix /shop/prod/; git tag started; git tag deployed; git push --tags origin")
+    commit(666)
+    shell(pipeline.removesuffix("mark deployed HEAD\n"))
+    assert ctl("get /shop/prod/k").stdout == "666\n"
+    commit(1)
+    shell(pipeline)
+    assert ctl("get /shop/prod/k").stdout == "1\n"
+
+
+def test_no_timeline_conflict_or_promotion_prints_a_likely_secret(ctl):
+    key, other = "/app/staging/vault/k", "/app/staging/other"
+    for command, code in [
+        (f'put {key} {{"a":"hunter1"}}', 0), (f"set {key}.a hunter2 --propose --comment=x", 0),
+        (f"change schedule 1 --at={at(4000)}", 0), (f"set {key}.a hunter3", 0), ("change publish 1", 4),
+        (f'put {other} {{"api_keys":{{"maps":"hunter4"}}}}', 0), ('put /app/test/other {"api_keys":{"maps":"x"}}', 0),
+        ("promote /app/staging/ /app/test/ --comment=x", 0),
+    ]:
+        done = ctl(f"--keyring=keys {command}", code)
+        assert "hunter" not in done.stdout + done.stderr, command

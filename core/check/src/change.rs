@@ -44,6 +44,8 @@ pub(crate) struct Change<'a> {
     pub name: String,
     pub stored: Option<&'a Bytes>,
     pub is_secret: bool,
+    /// Whether the key is where secrets belong, sealed or not.
+    pub is_place_for_secrets: bool,
     /// The plaintexts. One is `None` if it does not exist, or cannot be decrypted.
     pub before: Option<Bytes>,
     pub after: Option<Bytes>,
@@ -60,6 +62,7 @@ impl<'a> Change<'a> {
             write,
             name: shown(&write.key),
             stored,
+            is_place_for_secrets: crate::likely_secrets::is_place_for_secrets(&shown(&write.key), keyring),
             is_secret: values.into_iter().flatten().any(|it| is_envelope(it)),
             old: before.as_deref().and_then(document),
             new: after.as_deref().and_then(document),
@@ -151,7 +154,12 @@ impl Field<'_> {
                     _ => &[],
                 };
                 for (index, value) in new.iter().enumerate() {
-                    descend(&index.to_string(), self.name, old.get(index), value);
+                    descend(
+                        &index.to_string(),
+                        crate::likely_secrets::name_of_items(self.name),
+                        old.get(index),
+                        value,
+                    );
                 }
             }
             _ => {}

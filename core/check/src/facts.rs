@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cfgstore_client::Timeline;
 use cfgstore_client::paths::path;
 use cfgstore_common::Pattern;
+use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::future::try_join_all;
@@ -29,6 +30,9 @@ pub trait Store {
         &self,
         request: RangeRequest,
     ) -> impl Future<Output = Result<Option<RangeResponse>, Self::Error>>;
+
+    /// Returns the writer's rights.
+    fn identity(&self) -> impl Future<Output = Result<Option<IdentityResponse>, Self::Error>>;
 
     /// Returns the patterns to which schemas are bound.
     fn schemas(&self) -> impl Future<Output = Result<Option<Vec<String>>, Self::Error>>;
@@ -58,6 +62,17 @@ impl Facts {
         };
         // The slash follows the dot in ASCII.
         let end = |key: &[u8]| Bytes::from([key, b"/"].concat());
+        // A permitted write must not leave a refusal in the audit log.
+        let identity = store.identity().await?.filter(|it| !it.root);
+        let may_read = |read: &RangeRequest| {
+            identity.as_ref().is_none_or(|it| {
+                it.readable.iter().any(|range| match &range.range_end[..] {
+                    [] => read.key == range.key && read.range_end.is_empty(),
+                    [0] => read.key >= range.key,
+                    end => read.key >= range.key && read.key[..] < *end && read.range_end[..] <= *end,
+                })
+            })
+        };
         let (mut facts, mut requests) = (Facts::default(), Vec::new());
         // The two sides of a move may lie far apart.
         for is_put in [true, false] {
@@ -76,13 +91,12 @@ impl Facts {
                     limit,
                     ..single(first)
                 };
-                let counted = store
-                    .range(RangeRequest {
-                        count_only: true,
-                        ..span.clone()
-                    })
-                    .await?;
-                if counted.is_some_and(|it| it.count <= limit)
+                let count = RangeRequest {
+                    count_only: true,
+                    ..span.clone()
+                };
+                if may_read(&span)
+                    && store.range(count).await?.is_some_and(|it| it.count <= limit)
                     && let Some(found) = store.range(span).await?
                 {
                     facts.add(found);
@@ -102,6 +116,7 @@ impl Facts {
                 }
             }
         }
+        requests.retain(may_read);
         // A key with its value must replace the same key without.
         requests.sort_by_key(|it| !it.keys_only);
         for some in requests.chunks(FEW) {

@@ -47,7 +47,7 @@ pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<
     }
     warnings.extend(dropped_leases(writes, facts));
     warnings.extend(hidden_paths::check(writes, facts, keyring));
-    warnings.extend(scheduled::check(facts));
+    warnings.extend(scheduled::check(facts, keyring));
     warnings.dedup();
     bounded(warnings)
 }

@@ -13,6 +13,8 @@ const ENDINGS: &str =
     "password passwd passphrase secret token credential apikey accesskey secretkey privatekey dbpass";
 const MAX_NAME_CHARS: usize = 100;
 const WORDS: &str = "pass pwd pw salt pepper authorization";
+/// These say which of several secrets is meant, as in `DB_PASSWORD_OLD`.
+const QUALIFIERS: &str = "prod production live stage staging dev development test local default current new old previous read write";
 const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
 const OTHER_KEYS: &str = "cache foreign partition primary public publishable routing site sort targeting";
 const MARKS: &[&str] = &[
@@ -36,7 +38,11 @@ const STARTS: &[&str] = &[
 /// Returns whether a value that is no list or object looks like a secret.
 pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
     match value {
-        Value::String(text) => has_secret_name(name, text) || contains_secret(text),
+        Value::String(text) => {
+            // The name of a key or of a path includes its parent's.
+            let is_member = name.rsplit_once(['.', '/']).is_some_and(|it| is_collection(it.0));
+            has_secret_name(if is_member { "secret" } else { name }, text) || contains_secret(text)
+        }
         // A shorter one is rather a limit.
         Value::Number(_) => value.to_json().len() >= 6 && has_secret_name(name, &value.to_json()),
         _ => false,
@@ -45,7 +51,7 @@ pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
 
 /// Returns the name that says what a member of the object `parent` holds.
 pub(crate) fn telling_name<'a>(
-    parent: &str,
+    parent: &'a str,
     members: &'a [(String, Value)],
     (name, value): &'a (String, Value),
 ) -> &'a str {
@@ -53,15 +59,26 @@ pub(crate) fn telling_name<'a>(
         Value::String(label) if name == "name" || name == "key" => Some(label.as_str()),
         _ => None,
     };
-    let is_collection = || match &words(parent)[..] {
-        [.., kind, last] if last == "keys" => is_in(SECRET_KEYS, kind),
-        [.., last] => is_in("secrets passwords tokens credentials", last),
-        [] => false,
-    };
     match value {
-        Value::String(_) if is_collection() => "secret",
+        Value::String(_) if is_collection(parent) => "secret",
+        _ if is_in(QUALIFIERS, name) => parent,
         _ if name == "value" => members.iter().find_map(label).unwrap_or(name),
         _ => name,
+    }
+}
+
+/// Returns the name that says what the items of a list hold.
+pub(crate) fn name_of_items(list: &str) -> &str {
+    if is_collection(list) { "secret" } else { list }
+}
+
+fn is_collection(name: &str) -> bool {
+    match &words(name)[..] {
+        [.., kind, last] if last == "keys" || last == "oauth" => {
+            is_in(SECRET_KEYS, kind) || kind.starts_with("git")
+        }
+        [.., last] => is_in("secrets passwords tokens credentials", last),
+        [] => false,
     }
 }
 
@@ -112,13 +129,22 @@ fn words(name: &str) -> Vec<String> {
         });
         previous = next;
     }
-    spaced.split_whitespace().map(str::to_owned).collect()
+    spaced
+        .split_whitespace()
+        .filter(|it| !is_in(QUALIFIERS, it))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Finds a URL with a login, a well-known token, or an assignment as in a query, a DSN or a whole file.
 fn contains_secret(text: &str) -> bool {
+    if text.starts_with(['{', '['])
+        && let Some(inner) = document(text.as_bytes()).filter(Value::is_nested)
+    {
+        return hide("", &inner, None, false) != inner;
+    }
     let has_login = |rest: &str| {
-        let login = rest.split(' ').next().and_then(|it| it.split_once('@'));
+        let login = rest.split(' ').next().and_then(|it| it.rsplit_once('@'));
         login.is_some_and(|(login, _)| match login.split_once(':') {
             // A port and a path may also precede the @.
             Some((user, password)) => {
@@ -144,6 +170,8 @@ fn contains_secret(text: &str) -> bool {
     });
     let lower = text.to_ascii_lowercase();
     text.split("://").skip(1).any(has_login)
+        // Redis takes a password without a user.
+        || lower.starts_with("redis") && lower.contains("://") && lower.contains('@')
         || MARKS.iter().any(|it| lower.contains(it))
         || STARTS.iter().any(|it| lower.starts_with(it))
         || assignments.any(|(name, value)| has_secret_name(name, value))
@@ -151,16 +179,24 @@ fn contains_secret(text: &str) -> bool {
 
 /// Returns whether a key is in a folder for secrets, or the keyring covers it or its counterpart in another environment.
 pub(crate) fn is_place_for_secrets(key: &str, keyring: Option<&Keyring>) -> bool {
-    let is_counterpart = |pattern: &str| {
+    let is_counterpart = |key: &str, pattern: &str| {
         let parts = Vec::from_iter(pattern.trim_end_matches(['*', '/']).split('/'));
         let equal = Vec::from_iter(parts.iter().zip(key.split('/')).map(|(one, other)| *one == other));
         equal.get(parts.len() - 1) == Some(&true) && equal.iter().filter(|it| !**it).count() == 1
     };
-    key.split('/')
-        .any(|it| matches!(it, "secret" | "secrets" | "credentials"))
-        || keyring.is_some_and(|ring| {
-            ring.covers(key.as_bytes()) || ring.patterns().iter().any(|it| is_counterpart(it.as_str()))
+    let is_covered = |key: &[u8]| {
+        keyring.is_some_and(|ring| {
+            ring.covers(key)
+                || ring
+                    .patterns()
+                    .iter()
+                    .any(|it| is_counterpart(&shown(key), it.as_str()))
         })
+    };
+    key.split(['/', '.'])
+        .any(|it| matches!(it, "secret" | "secrets" | "credentials"))
+        || is_covered(key.as_bytes())
+        || crate::facts::documents(key.as_bytes()).any(|it| is_covered(it.0))
 }
 
 /// Returns a difference as a writer may print it into a log. Its key follows `prefix`, and may end in a path.
@@ -220,7 +256,7 @@ fn hide(name: &str, value: &Value, old: Option<&Value>, hides_all: bool) -> Valu
             Value::Array(
                 (0..)
                     .zip(new)
-                    .map(|(at, it): (usize, _)| hide(name, it, old.get(at), hides_all))
+                    .map(|(at, it): (usize, _)| hide(name_of_items(name), it, old.get(at), hides_all))
                     .collect(),
             )
         }
@@ -239,6 +275,9 @@ mod tests {
         for value in [
             r#"{"api_keys":{"maps":"hunter"}}"#,
             r#"[{"name":"DB_PASSWORD","value":"hunter"}]"#,
+            r#"{"password":{"prod":"hunter"},"passwords":["hunter"],"DB_PASSWORD_OLD":"hunter"}"#,
+            r#"{"AUTH":"{\"github-oauth\":{\"a.test\":\"hunter\"}}","p.api_keys.maps":"hunter"}"#,
+            r#"["smtp://me@a.test:hunter@mail.test:587","redis://hunter@cache"]"#,
             "host=db user=app password=hunter",
             "user: app\npassword: hunter",
             "mysql://app:a/hunter@db/shop",

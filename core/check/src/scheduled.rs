@@ -1,12 +1,14 @@
 //! Writes of a key for which a change is scheduled, and copies of temporary values.
 
+use cfgstore_client::seal::Keyring;
 use cfgstore_client::{Timeline, TimelineOutcome, TimelineStep, TimelineStepKind};
+use cfgstore_promotion::is_off;
 
 use crate::facts::Facts;
 use crate::timeline::{lines, utc};
 use crate::warning::{Kind, Warning, shown};
 
-pub(crate) fn check(facts: &Facts) -> Vec<Warning> {
+pub(crate) fn check(facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for (id, key) in &facts.temporary {
         let cause = format!(
@@ -26,13 +28,13 @@ pub(crate) fn check(facts: &Facts) -> Vec<Warning> {
                 .filter_map(|step| warning(timeline, step)),
         );
         if !timeline.lacks_values && steps.iter().any(|it| it.change_set != 0) {
-            warnings.push(values(timeline.clone(), facts));
+            warnings.push(values(timeline.clone(), facts, keyring));
         }
     }
     warnings
 }
 
-fn values(mut timeline: Timeline, facts: &Facts) -> Warning {
+fn values(mut timeline: Timeline, facts: &Facts, keyring: Option<&Keyring>) -> Warning {
     let mut first_label = "now";
     // The write has been made already.
     if timeline.steps[0].kind() != TimelineStepKind::Write {
@@ -47,16 +49,29 @@ fn values(mut timeline: Timeline, facts: &Facts) -> Warning {
         first_label = "before";
     }
     Warning {
-        kind: Kind::Scheduled,
-        cause: lines(&timeline, None, first_label, true).join("\n"),
+        kind: Kind::ValuesOverTime,
+        cause: lines(&timeline, None, first_label, keyring, false).join("\n"),
         key: timeline.key,
         hint: None,
     }
 }
 
-fn warning(Timeline { key, .. }: &Timeline, step: &TimelineStep) -> Option<Warning> {
+fn warning(Timeline { key, now, steps, .. }: &Timeline, step: &TimelineStep) -> Option<Warning> {
+    let written = steps
+        .iter()
+        .find(|it| it.kind() == TimelineStepKind::Write)
+        .map_or(now, |it| &it.value);
+    let turns_on = is_off(key, written)
+        && step.value.is_some()
+        && !is_off(key, &step.value)
+        && step.outcome() != TimelineOutcome::Conflict;
     let (kind, verb, effect) = match step.kind() {
         TimelineStepKind::Write => return None,
+        TimelineStepKind::Start if step.merges && turns_on => (
+            Kind::Scheduled,
+            "change",
+            "the flag is then on again, unless you unschedule it",
+        ),
         TimelineStepKind::Start if step.merges => {
             (Kind::Scheduled, "change", "it fails if you change the same field")
         }

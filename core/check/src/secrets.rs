@@ -5,7 +5,7 @@ use cfgstore_common::listed;
 use cfgstore_documents::Value;
 
 use crate::change::Change;
-use crate::likely_secrets::{is_likely, is_place_for_secrets};
+use crate::likely_secrets::is_likely;
 use crate::warning::{Kind, Warning};
 
 pub(crate) fn check(change: &Change<'_>, keyring: Option<&Keyring>) -> impl Iterator<Item = Warning> {
@@ -60,10 +60,10 @@ fn in_plaintext(change: &Change<'_>, keyring: Option<&Keyring>) -> Option<Warnin
     let mut paths = Vec::new();
     change.visit(|field| paths.extend(is_likely(field.name, field.new).then(|| field.path.clone())));
     if paths.is_empty() {
-        paths.push(is_place_for_secrets(&change.name, keyring).then(|| change.name.clone())?);
+        paths.push(change.is_place_for_secrets.then(|| change.name.clone())?);
     }
     let hint = match keyring {
-        None => "to encrypt them, use a --keyring whose patterns cover the key",
+        None => "to encrypt them, use cfgctl with a --keyring whose patterns cover the key",
         Some(it) if it.covers(&change.write.key) => "`cfgctl keys reseal` encrypts them",
         Some(_) => {
             "no pattern of the keyring covers the key, so run `cfgctl keys add-pattern KEY` and `cfgctl keys reseal`"

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use cfgstore_client::paths::json;
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::{
     KeyDifference, Timeline, TimelineOutcome as Outcome, TimelineStep, TimelineStepKind as Kind,
 };
@@ -21,10 +21,15 @@ const MAX_WHOLE_BYTES: usize = 200;
 /// Each path searches every version.
 const MAX_PATHS: usize = 100;
 
-/// Returns a heading, a line for the present value, and one for each step. Those for a log hide likely secrets.
+/// Returns a heading, a line for the present value, and one for each step. They hide secrets, unless it `reveals` them.
 /// Of a long document, they have the paths that vary, or that differ from the `proposed` value.
-pub fn over_time(timeline: &Timeline, proposed: Option<&[u8]>, is_for_log: bool) -> Vec<String> {
-    lines(timeline, proposed, "now", is_for_log)
+pub fn over_time(
+    timeline: &Timeline,
+    proposed: Option<&[u8]>,
+    keyring: Option<&Keyring>,
+    reveals: bool,
+) -> Vec<String> {
+    lines(timeline, proposed, "now", keyring, reveals)
 }
 
 pub(crate) fn lines(
@@ -37,7 +42,8 @@ pub(crate) fn lines(
     }: &Timeline,
     proposed: Option<&[u8]>,
     first_label: &str,
-    is_for_log: bool,
+    keyring: Option<&Keyring>,
+    reveals: bool,
 ) -> Vec<String> {
     let visible = |value: &Option<Bytes>| {
         let change = KeyDifference {
@@ -46,10 +52,9 @@ pub(crate) fn lines(
             after: value.clone(),
             unopened: None,
         };
-        if is_for_log {
-            without_likely_secrets(b"", &change, None).after
-        } else {
-            change.after
+        match reveals {
+            true => crate::change::plaintext(key, value.as_ref()?, keyring).or(change.after),
+            false => without_likely_secrets(b"", &change, keyring).after,
         }
     };
     let versions = Vec::from_iter(

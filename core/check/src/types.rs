@@ -21,7 +21,9 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
     change.visit(|field| match field.old {
         _ if warnings.len() > MAX_WARNINGS_PER_KEY || !field.path.starts_with(&scope) => {}
         // A variable arrives as text, whatever its type here.
-        Some(old) if field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new) => {}
+        Some(old) if field.depth == 1 && change.has_variables() && is_text(old) && is_text(field.new) => {
+            warnings.extend(changed_variable(change, field, old))
+        }
         Some(old) if !is_compatible(old, field.new) => warnings.push(changed_type(change, field, old)),
         _ if is_infinite(field.new) => {
             let cause = format!(
@@ -45,19 +47,49 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
     warnings
 }
 
+/// Frameworks take `flase` and `off` for true, and PHP casts `3O` to 3.
+fn changed_variable(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Option<Warning> {
+    let [old, new] = [old, field.new].map(|value| match value {
+        Value::String(text) => text.to_lowercase(),
+        other => other.to_json(),
+    });
+    let is_boolean = |text: &str| ["true", "false", "1", "0", ""].contains(&text);
+    // A longer one is rather an id or a commit hash.
+    let is_number = |text: &str| text.len() < 7 && text.parse::<f64>().is_ok();
+    let (was, advice) = match old.as_str() {
+        _ if is_boolean(&new) => return None,
+        "true" | "false" => ("a boolean", "true or false"),
+        _ if is_number(&old) && new.parse::<f64>().is_err() => ("a number", "it like 1.5"),
+        _ => return None,
+    };
+    let cause = format!("{} changes from {was} to other text", change.place(&field.path));
+    Some(
+        change
+            .warning(Kind::MisreadVariable, cause)
+            .with_hint(format!("to keep the type, write {advice}")),
+    )
+}
+
 fn misspelt_member(change: &Change<'_>, field: &Field<'_>) -> Option<Warning> {
     let path = change
         .write
         .argument
         .as_ref()
-        .filter(|it| !change.is_secret && it.starts_with(&field.path))?;
+        .filter(|it| it.starts_with(&field.path))?;
     let old = members(field.old);
     let name = (members(Some(field.new)).into_keys())
         .find(|name| !old.contains_key(name) && join_path(&field.path, name) == *path)?;
-    let hint = format!("did you mean {:?}?", closest(name, old.into_keys())?);
+    let meant = closest(name, old.into_keys())?;
+    let hint = match change.is_secret {
+        true => "check its spelling, because the secret has a similar one".to_owned(),
+        false => format!("did you mean {meant:?}?"),
+    };
     Some(
         change
-            .warning(Kind::MisspeltField, format!("{path} is a new field"))
+            .warning(
+                Kind::MisspeltField,
+                format!("{} is a new field", change.place(path)),
+            )
             .with_hint(hint),
     )
 }
@@ -69,6 +101,7 @@ fn changed_type(change: &Change<'_>, field: &Field<'_>, old: &Value) -> Warning 
         return change.warning(Kind::IntegerToFloat, cause);
     }
     let may_quote = !change.is_secret
+        && !change.is_place_for_secrets
         && change.write.argument.as_ref() == Some(&field.path)
         && ![old, new]
             .iter()

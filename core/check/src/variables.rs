@@ -15,6 +15,13 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
     if !change.has_variables() || !(is_object(&change.old) || is_object(&change.new)) {
         return Vec::new();
     }
+    if change.write.value.is_none() {
+        let cause = format!(
+            "if cfgstore.env lists {}, every PHP request fails without that key",
+            change.name
+        );
+        return vec![change.warning(Kind::DeletedVariables, cause)];
+    }
     refused(change).into_iter().chain(split(change)).collect()
 }
 
@@ -29,7 +36,7 @@ fn refused(change: &Change<'_>) -> Vec<Warning> {
         let effect = if problem.fails_requests() {
             "every PHP request fails"
         } else {
-            "PHP leaves a variable out"
+            "PHP leaves a variable out, or fails if cfgstore.env_allow excludes it or its extension is older than 0.4"
         };
         let warning = |why| {
             change.warning(

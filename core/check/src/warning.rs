@@ -26,6 +26,10 @@ pub enum Kind {
     FlagRule,
     /// PHP does not get a variable.
     RefusedVariable,
+    /// A variable no longer spells a boolean or a number.
+    MisreadVariable,
+    /// A document of variables is deleted.
+    DeletedVariables,
     /// A variable holds a list or an object, and so arrives as several others.
     SplitVariable,
     /// A password or a variable of one line ends with a line break.
@@ -48,11 +52,13 @@ pub enum Kind {
     UndoneEdit,
     /// A change set is going to change the key.
     Scheduled,
+    /// The values that the key has after each scheduled step.
+    ValuesOverTime,
     /// Any write of the key makes a scheduled change set fail.
     BreaksSchedule,
 }
 
-/// A likely mistake in a write. Its texts contain no control characters, except for line breaks between values over time.
+/// A likely mistake in a write. Its texts contain no control characters other than line feeds, except for line breaks between values over time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// What it is about.

@@ -141,6 +141,11 @@ impl Store for Reader<'_> {
         self.call("/etcdserverpb.KV/Range", request).await
     }
 
+    async fn identity(&self) -> Result<Option<pb::IdentityResponse>, Status> {
+        self.call("/cfgstore.v1.Access/Identity", pb::IdentityRequest {})
+            .await
+    }
+
     async fn schemas(&self) -> Result<Option<Vec<String>>, Status> {
         let found = self
             .call("/cfgstore.v1.Schemas/List", pb::ListSchemasRequest {})

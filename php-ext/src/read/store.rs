@@ -29,8 +29,7 @@ pub struct Store {
     pub keyring: Option<Arc<LiveKeyring>>,
     pub stats: StoreStats,
     pub services: Lookups,
-    /// The first revision and the cluster of the last watch that began after a read, and found its history gone.
-    pub lost_watch_start: Cell<Option<(i64, u64)>>,
+    pub watch_gap: RefCell<WatchGap>,
     source: RefCell<Source>,
     view: Cell<View>,
     /// The number of the view while reads need not check for a newer one, otherwise [`NO_VIEW`].
@@ -81,7 +80,7 @@ impl Store {
             keyring: settings.keyring.clone(),
             stats: StoreStats::default(),
             services: Lookups::default(),
-            lost_watch_start: Cell::default(),
+            watch_gap: RefCell::default(),
             source: RefCell::new(Source::new(settings)?),
             view: Cell::default(),
             fixed_view: Cell::new(NO_VIEW),
@@ -496,4 +495,14 @@ impl Store {
             0
         }
     }
+}
+
+/// The changes after the last read that a watch has found gone. A start is a revision with its cluster.
+#[derive(Default)]
+pub struct WatchGap {
+    pub lost_start: (i64, u64),
+    /// Where a repeated watch has moved the view without a read.
+    pub new_start: (i64, u64),
+    /// The watches that have thrown. Any other would skip its changes without a word.
+    pub reported: Vec<cfgstore_client::WatchOptions>,
 }

@@ -1,6 +1,7 @@
 //! `cfgctl change`.
 
-use cfgstore_client::{ChangeSet, Client, Period, Range, Schedule, TimelineOutcome};
+use bytes::Bytes;
+use cfgstore_client::{ChangeSet, Client, KeyDifference, Period, Range, Schedule, TimelineOutcome};
 
 use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
 use crate::clients::{connect_as_stored, connect_with_keyring};
@@ -81,7 +82,7 @@ pub async fn run(
                 Ok(set) if output.is_json() => set,
                 Ok(set) => {
                     output.line(&text::heading(&set))?;
-                    return Ok(text::timelines(&set, true)
+                    return Ok(text::timelines(client, &set, false)
                         .iter()
                         .try_for_each(|line| output.line(line))?);
                 }
@@ -95,15 +96,17 @@ pub async fn run(
             strict,
         } => {
             let mut preview = client.revert(step.id, &step.comment, propose, true).await?;
-            proposal::check(client, &preview, strict).report().await?;
+            let mut check = proposal::check(client, &preview, strict);
+            check.temporary = ended_sales(client, step.id, &preview).await?;
+            check.report().await?;
             if dry_run {
                 let warnings = warnings(client, &preview).await;
                 for it in preview.differences.iter_mut().filter(|_| !output.is_json()) {
                     it.change = for_log(client, b"", &it.change);
                 }
-                return Ok(print(&preview, warnings, output)?);
+                return Ok(print(client, &preview, false, warnings, output)?);
             }
-            text::warn_of_timelines(&preview);
+            text::warn_of_timelines(client, &preview);
             let is_direct = !propose && preview.requirements.is_empty();
             ask(&preview.warnings, is_direct && !output.is_json())?;
             client.revert(step.id, &step.comment, propose, false).await?
@@ -169,6 +172,34 @@ pub async fn run(
     }
 }
 
+/// Returns the temporary change sets whose values a revert would bring back after their end.
+async fn ended_sales(client: &Client, id: i64, revert: &ChangeSet) -> Result<Vec<(i64, Bytes)>, Failure> {
+    let reverted = client.change_set(id).await?;
+    let is_restored = |sale: &KeyDifference| {
+        let mut changes = revert.differences.iter().map(|it| &it.change);
+        changes.any(|it| {
+            it.key == sale.key
+                && cfgstore_promotion::overlap(&it.key, [it, sale].map(|it| [&it.before, &it.after]))
+        })
+    };
+    let mut sales = check::temporary(
+        client,
+        &Range::prefix(&revert.prefix),
+        reverted.revision - 1,
+        is_restored,
+    )
+    .await;
+    let pending = Vec::from_iter(
+        revert
+            .timelines
+            .iter()
+            .flat_map(|it| &it.steps)
+            .map(|it| it.change_set),
+    );
+    sales.retain(|(sale, _)| ![id, reverted.amends].contains(sale) && !pending.contains(sale));
+    Ok(sales)
+}
+
 async fn amend(
     client: &Client,
     step: &Step,
@@ -180,7 +211,7 @@ async fn amend(
     let set = client
         .amend(step.id, values_from, end_unix_ms, &step.comment, propose)
         .await?;
-    text::warn_of_timelines(&set);
+    text::warn_of_timelines(client, &set);
     Ok(set)
 }
 
@@ -298,16 +329,22 @@ async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Re
     if reveal {
         set = client.change_set(id).await?;
     }
-    print(&set, warnings, output)?;
+    print(client, &set, reveal, warnings, output)?;
     let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);
     unopened.map_or(Ok(()), |error| Err((*error).into()))
 }
 
-fn print(set: &ChangeSet, mut warnings: Vec<String>, output: &mut Output) -> std::io::Result<()> {
+fn print(
+    client: &Client,
+    set: &ChangeSet,
+    reveals: bool,
+    mut warnings: Vec<String>,
+    output: &mut Output,
+) -> std::io::Result<()> {
     warnings.extend(set.warnings.iter().cloned());
     match output.is_json() {
         true => output.json(&Details::of(set, warnings)),
-        false => text::details(set, &warnings, output),
+        false => text::details(client, set, reveals, &warnings, output),
     }
 }
 
@@ -338,7 +375,7 @@ async fn publish(
     match client.publish(id, emergency.as_deref()).await {
         Ok(set) => {
             if emergency.is_some() {
-                text::warn_of_timelines(&set);
+                text::warn_of_timelines(client, &set);
             }
             report_written(set.revision, waiter, output).await
         }

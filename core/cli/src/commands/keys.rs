@@ -87,8 +87,15 @@ pub async fn run(client: &Client, command: KeysCommand, output: &mut Output) -> 
             let shape = format.map_or(if raw { Shape::Raw } else { Shape::Stored }, Shape::File);
             return paths::get(client, &key, exact, rev.unwrap_or(0), &from, shape, output).await;
         }
-        KeysCommand::Set { target, value, text } => {
-            let json = set::as_json(Input::of_argument(&value)?.text()?, text)?;
+        KeysCommand::Set {
+            mut target,
+            value,
+            text,
+        } => {
+            let value = Input::of_argument(&value)?.text()?;
+            // It is not the user who changes the type here.
+            target.yes |= set::is_beyond_floats(&value);
+            let json = set::as_json(value, text)?;
             return set::write(client, target, Some(json), output).await;
         }
         KeysCommand::Unset(target) => return set::write(client, target, None, output).await,

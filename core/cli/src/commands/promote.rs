@@ -5,7 +5,9 @@ mod sides;
 
 use std::process::ExitCode;
 
-use cfgstore_client::{ChangeSet, Client, Error, ErrorCode, ErrorKind, Options, Range, Txn, cause};
+use cfgstore_client::{
+    ChangeSet, Client, Error, ErrorCode, ErrorKind, KeyDifference, Options, Range, Txn, cause,
+};
 use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_promotion::{Budget, Plan, Reason, Request};
 use cfgstore_releases::Candidate;
@@ -72,7 +74,7 @@ pub async fn run(
         })?;
         let mut check = Check::of_txn(&client, &txn, arguments.strict)?;
         let source = &sides.source;
-        let is_copied = |key: &[u8]| {
+        let is_copied = |KeyDifference { key, .. }: &KeyDifference| {
             plan.changed()
                 .any(|it| it.key.get(target.prefix.len()..) == key.strip_prefix(source.prefix.as_bytes()))
         };
@@ -169,6 +171,6 @@ async fn report_proposed(
         return proposal::report_proposed(client, set, output).await;
     }
     check::print(&set.warnings);
-    crate::views::change_set::text::warn_of_timelines(set);
+    crate::views::change_set::text::warn_of_timelines(client, set);
     Ok(ExitCode::SUCCESS)
 }

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_check::{Edit, Facts, Kind, Store, Warning, Write, check};
+use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, Error, ErrorKind, KeyDifference, Range, Txn};
+use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
 
 use crate::clients::keyring_of;
@@ -140,7 +142,14 @@ impl<'a> Check<'a> {
         let (mut facts, timelines) = tokio::try_join!(Facts::read(self, &self.writes, revision), timelines)?;
         (facts.timelines, facts.edits) = (timelines.unwrap_or_default(), self.edits.clone());
         facts.temporary = self.temporary.clone();
-        Ok(check(&self.writes, &facts, keyring_of(self.client).as_deref()))
+        // A rollback of plain values must not wait for a keyring that a program supplies.
+        let needs_keyring = self
+            .writes
+            .iter()
+            .any(|it| !it.is_from_store || it.value.as_deref().is_some_and(is_envelope))
+            || !facts.timelines.is_empty();
+        let keyring = needs_keyring.then(|| keyring_of(self.client)).flatten();
+        Ok(check(&self.writes, &facts, keyring.as_deref()))
     }
 }
 
@@ -149,6 +158,10 @@ impl Store for Check<'_> {
 
     async fn range(&self, request: RangeRequest) -> Result<Option<RangeResponse>, Error> {
         unless_refused(self.client.range_as_is(request).await)
+    }
+
+    async fn identity(&self) -> Result<Option<IdentityResponse>, Error> {
+        unless_refused(self.client.identity().await)
     }
 
     async fn schemas(&self) -> Result<Option<Vec<String>>, Error> {
@@ -162,7 +175,7 @@ pub async fn temporary(
     client: &Client,
     keys: &Range,
     revision: i64,
-    is_copied: impl Fn(&[u8]) -> bool,
+    is_copied: impl Fn(&KeyDifference) -> bool,
 ) -> Vec<(i64, Bytes)> {
     let mut found = Vec::new();
     for set in client
@@ -177,8 +190,9 @@ pub async fn temporary(
             .flat_map(|it| it.differences);
         found.extend(
             differences
+                .filter(|it| is_copied(&it.change))
                 .map(|it| (set.id, it.change.key))
-                .find(|it| is_copied(&it.1)),
+                .take(1),
         );
     }
     found

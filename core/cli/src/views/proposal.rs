@@ -37,7 +37,7 @@ pub async fn report_proposed(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     super::check::print(&set.warnings);
-    text::warn_of_timelines(set);
+    text::warn_of_timelines(client, set);
     if !output.is_json() {
         hint_if_repeated(client, set).await;
     }
@@ -72,7 +72,7 @@ pub async fn warnings(client: &Client, set: &ChangeSet) -> Vec<String> {
 /// Prints those warnings and the values over time, before a step.
 pub async fn warn(client: &Client, set: &ChangeSet) {
     super::check::print(&warnings(client, set).await);
-    text::warn_of_timelines(set);
+    text::warn_of_timelines(client, set);
 }
 
 /// A proposal whose response was lost may have been stored.
@@ -105,7 +105,7 @@ pub async fn explain_refusal(client: &Client, id: i64, error: Error, output: &mu
         // A closed output must not turn the refusal into a success.
         let _ = match output.is_json() {
             true => output.json(&Details::of(&set, Vec::new())),
-            false => text::conflicts(&set, output),
+            false => text::conflicts(client, &set, output),
         };
     }
     error.into()

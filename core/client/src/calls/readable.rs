@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::cfgstore::v1::access_client::AccessClient;
-use cfgstore_proto::cfgstore::v1::{ReadableRange, WatchAccessRequest, WatchAccessResponse};
+use cfgstore_proto::cfgstore::v1::{
+    IdentityRequest, IdentityResponse, ReadableRange, WatchAccessRequest, WatchAccessResponse,
+};
 use cfgstore_proto::etcdserverpb as pb;
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use tokio::time::{Instant, sleep};
@@ -61,13 +63,10 @@ impl Client {
         Ok(())
     }
 
-    /// Returns the user for whom the server takes this client, which is empty without authentication.
-    pub async fn user_name(&self) -> Result<String> {
-        let (call, request) = (
-            Call::read("identity", b""),
-            cfgstore_proto::cfgstore::v1::IdentityRequest {},
-        );
-        Ok(send!(self, call, AccessClient, identity, request).await?.user)
+    /// Returns who this client is, and what it may do.
+    pub async fn identity(&self) -> Result<IdentityResponse> {
+        let (call, request) = (Call::read("identity", b""), IdentityRequest {});
+        send!(self, call, AccessClient, identity, request).await
     }
 
     /// Returns the ranges that this client may read now. They may overlap.

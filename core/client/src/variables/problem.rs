@@ -56,7 +56,7 @@ impl Problem {
     pub fn fails_requests(&self) -> bool {
         matches!(
             self.reason,
-            Reason::NotAllowed | Reason::Sealed | Reason::InvalidDocument
+            Reason::MalformedValue | Reason::NotAllowed | Reason::Sealed | Reason::InvalidDocument
         )
     }
 

@@ -18,8 +18,8 @@ const MAX_WAIT: Duration = Duration::from_millis(500);
 
 pub struct Changes {
     session: Session,
-    /// The first revision and its cluster, if they come from the last read.
-    start: Option<(i64, u64)>,
+    /// The first revision and its cluster, if they come from the last read, with the watched keys.
+    start: Option<((i64, u64), WatchOptions)>,
     queue: RefCell<Queue>,
 }
 
@@ -35,17 +35,9 @@ impl Changes {
     /// read, so that the script misses no change.
     pub fn open(session: Session, prefix: &[u8], from_revision: Option<i64>) -> Result<Changes> {
         let store = &session.scope.store;
+        let keys = WatchOptions::prefix(prefix).in_layers(&session.scope.layers);
         let (revision, cluster_id) = match from_revision {
-            None => {
-                let start = (store.last_read_revision()? + 1, store.cluster_id());
-                // The script has been told of the gap, and the same start could only fail again.
-                if store.lost_watch_start.get() == Some(start) {
-                    session.catch_up()?;
-                    store.refresh()?;
-                    store.lost_watch_start.set(None);
-                }
-                (store.revision() + 1, store.cluster_id())
-            }
+            None => start_after_last_read(&session, &keys)?,
             Some(revision @ 1..) => (revision, store.request_cluster_id()),
             Some(revision) => {
                 return Err(invalid(format!(
@@ -53,13 +45,13 @@ impl Changes {
                 )));
             }
         };
-        let options = WatchOptions::prefix(prefix)
-            .in_layers(&session.scope.layers)
+        let options = keys
+            .clone()
             .from_revision(revision)
             .of_cluster(cluster_id)
             .with_previous();
         Ok(Changes {
-            start: from_revision.is_none().then_some((revision, cluster_id)),
+            start: from_revision.is_none().then_some(((revision, cluster_id), keys)),
             ..Changes::with_options(session, options)?
         })
     }
@@ -95,10 +87,17 @@ impl Changes {
     fn wait(&self, deadline: Option<Instant>) -> Result<Option<cfgstore_client::Change>> {
         loop {
             let next = interrupts::deferring(|| self.queue.borrow_mut().pop());
-            if self.start.is_some()
+            if let Some((start, keys)) = &self.start
                 && matches!(&next, Err(Failure::Store(error)) if error.kind == ErrorKind::Compacted)
             {
-                self.session.scope.store.lost_watch_start.set(self.start);
+                let mut gap = self.session.scope.store.watch_gap.borrow_mut();
+                if gap.lost_start != *start {
+                    *gap = Default::default();
+                    gap.lost_start = *start;
+                }
+                if !gap.reported.contains(keys) {
+                    gap.reported.push(keys.clone());
+                }
             }
             if let Some(change) = next? {
                 self.session.scope.store.record_change(change.revision);
@@ -133,6 +132,22 @@ impl Changes {
             .front()
             .map_or_else(|| queue.watch.position(), |change| change.revision)
     }
+}
+
+fn start_after_last_read(session: &Session, keys: &WatchOptions) -> Result<(i64, u64)> {
+    let store = &session.scope.store;
+    let start = (store.last_read_revision()? + 1, store.cluster_id());
+    match &*store.watch_gap.borrow() {
+        gap if start == gap.new_start && !gap.reported.contains(keys) => return Ok(gap.lost_start),
+        gap if start != gap.lost_start || !gap.reported.contains(keys) => return Ok(start),
+        // The script has been told of the gap, and the same start could only fail again.
+        _ => {}
+    }
+    session.catch_up()?;
+    store.refresh()?;
+    let start = (store.revision() + 1, store.cluster_id());
+    store.watch_gap.borrow_mut().new_start = start;
+    Ok(start)
 }
 
 impl Queue {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use cfgstore_client::{Client, Transfer, TransferredKey};
+use cfgstore_client::{Client, Range, Transfer, TransferredKey};
 use serde_json::json;
 
 use crate::arguments::SourceAndTarget;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::closed;
 use crate::value::to_line;
-use crate::views::check::Check;
+use crate::views::check::{Check, temporary};
 use crate::views::{hints, paths, proposal};
 
 pub async fn run(
@@ -39,7 +39,16 @@ pub async fn run(
     if txn.is_empty() {
         return report_missing(client, &source, arguments.prefix, output).await;
     }
-    let check = Check::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    let mut check = Check::of_txn(client, &txn, arguments.intent.strict)?.named(&source);
+    let sources = if arguments.prefix {
+        Range::prefix(&source)
+    } else {
+        Range::key(&source)
+    };
+    check.temporary = temporary(client, &sources, i64::MAX, |it| {
+        it.key.starts_with(source.as_bytes())
+    })
+    .await;
     if arguments.intent.proposes {
         return proposal::propose(check, &txn, &transfer.comment, output).await;
     }

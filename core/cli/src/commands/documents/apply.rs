@@ -69,14 +69,18 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let progress = Progress::spinner(output, "Reading the store");
     let (stored, envelopes) = sealed::read(client, &range).await?;
     match &base {
-        Some(base) => live_edits::keep(
-            &arguments.prefix,
-            arguments.prune,
-            base,
-            &mut source,
-            &stored.kvs,
-            &envelopes,
-        )?,
+        Some(base) => {
+            live_edits::keep(
+                client,
+                &arguments.prefix,
+                arguments.prune,
+                base,
+                &mut source,
+                &stored.kvs,
+                &envelopes,
+            )
+            .await?
+        }
         None => reconcile(client, arguments, &mut source, &stored.kvs).await?,
     }
     let plan = Plan::new(arguments, &source, &stored.kvs, &envelopes);

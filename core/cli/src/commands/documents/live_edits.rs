@@ -7,10 +7,12 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use cfgstore_check::Edit;
 use cfgstore_client::seal::is_envelope;
-use cfgstore_client::{ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyValue, Range};
+use cfgstore_client::{
+    ChangeKind, Client, Error, ErrorKind, HistoryChange, HistoryQuery, KeyDifference, KeyValue, Range,
+};
 use cfgstore_common::{listed, printable};
 use cfgstore_documents::Value;
-use cfgstore_promotion::replay;
+use cfgstore_promotion::{overlap, replay};
 
 use super::plan::Plan;
 use super::source::Source;
@@ -27,7 +29,7 @@ pub async fn read(client: &Client, plan: &Plan<'_>) -> HashMap<Bytes, Vec<Edit>>
     let mut edits = HashMap::new();
     let mut changes = Vec::from_iter(&plan.changes);
     changes.sort_by_key(|it| Reverse(it.before.map(|kv| kv.mod_revision)));
-    let user = client.user_name().await.unwrap_or_default();
+    let user = client.identity().await.unwrap_or_default().user;
     let edit = |it: HistoryChange| Edit {
         revision: it.revision,
         author: author_text(&it.author),
@@ -53,7 +55,8 @@ pub async fn read(client: &Client, plan: &Plan<'_>) -> HashMap<Bytes, Vec<Edit>>
 
 /// Reduces `source` to what has changed since `base`, merged into the stored values. Fails if the store has another
 /// change of the same field.
-pub fn keep(
+pub async fn keep(
+    client: &Client,
     prefix: &str,
     prunes: bool,
     base: &Source,
@@ -61,6 +64,15 @@ pub fn keep(
     stored: &[KeyValue],
     envelopes: &Envelopes,
 ) -> Result<(), Failure> {
+    if stored.is_empty() && !base.documents.is_empty() {
+        let cause = cfgstore_client::cause!(
+            "nothing is written: no key has the prefix {prefix:?}, so the base was not applied there"
+        );
+        return Err(Failure::invalid(
+            cause.hint("check the prefix, or leave out --base for a first import"),
+        ));
+    }
+    let temporary = temporary_changes(client, prefix).await?;
     let (mut conflicts, mut kept, mut removed) = (Vec::new(), Vec::new(), BTreeSet::new());
     for name in BTreeSet::from_iter(base.documents.keys().chain(source.documents.keys()).cloned()) {
         let key = format!("{prefix}{name}");
@@ -86,6 +98,21 @@ pub fn keep(
         if let (Ok(at), false) = (found, old == new || is_exported) {
             crate::views::sealed::check_opened(&stored[at])?;
         }
+        // A temporary value is no edit to keep, and its end would undo a file that agrees with it.
+        let sale = temporary
+            .iter()
+            .find(|(_, it)| it.key == key && overlap(&it.key, [[&old, &new], [&it.before, &it.after]]));
+        if let Some((id, _)) = sale {
+            let cause = cfgstore_client::cause!(
+                "nothing is written, because the files change a field of {} that change set {id} has set for a while",
+                printable(&key)
+            );
+            let hint = format!("apply again after its end, or end it now with `cfgctl change revert {id}`");
+            return Err(Error::new(ErrorKind::Conflict, cause.hint(&hint)).into());
+        }
+        let old = with_agreed_text(&old, &new, &live)
+            .filter(|_| name.rsplit('/').next() == Some("env"))
+            .or(old);
         let merged = replay(key.as_bytes(), [&old, &new], &live, false);
         conflicts.extend(
             merged
@@ -125,4 +152,43 @@ pub fn keep(
     }
     source.removed = Some(removed);
     Ok(())
+}
+
+/// Returns the changes that a pending end will take back, each with its change set.
+async fn temporary_changes(client: &Client, prefix: &str) -> Result<Vec<(i64, KeyDifference)>, Error> {
+    let running = client
+        .change_sets_of(&Range::prefix(prefix), &[], Some(i64::MAX))
+        .await;
+    let mut changes = Vec::new();
+    for set in crate::views::check::unless_refused(running)?
+        .iter()
+        .flatten()
+        .filter(|it| it.awaits_end)
+    {
+        let differences = client.change_set(set.id).await?.differences;
+        changes.extend(differences.into_iter().map(|it| (set.id, it.change)));
+    }
+    Ok(changes)
+}
+
+/// Returns the base with the stored variables that spell what the files do. `set` stores 30, and a dotenv file "30".
+fn with_agreed_text(old: &Option<Bytes>, new: &Option<Bytes>, live: &Option<Bytes>) -> Option<Bytes> {
+    let [
+        Some(Value::Object(mut old)),
+        Some(Value::Object(new)),
+        Some(Value::Object(live)),
+    ] = [old, new, live].map(|it| Value::of_stored(it.as_ref()?).ok())
+    else {
+        return None;
+    };
+    for (name, value) in live {
+        let as_text = (name, Value::String(value.to_json()));
+        if !matches!(value, Value::String(_)) && (new.contains(&as_text) || old.contains(&as_text)) {
+            match old.iter_mut().find(|it| it.0 == as_text.0) {
+                Some(member) => member.1 = value,
+                None => old.push((as_text.0, value)),
+            }
+        }
+    }
+    Some(Value::Object(old).to_json().into())
 }

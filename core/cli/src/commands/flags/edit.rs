@@ -40,6 +40,7 @@ pub async fn run(
         }
         false => (existing(client, key).await).map(|kv| (kv.mod_revision, kv.lease, kv.value.to_vec()))?,
     };
+    let before = definition.clone();
     if let Some(file) = &edit.file {
         definition = Input::of_file(file)?
             .secret(is_secret)
@@ -80,9 +81,17 @@ pub async fn run(
             .map(masked),
     );
     warn(Form::warning_of_users(&ids(&edit.add_user)).map(masked));
-    let txn = Txn::new()
-        .if_revision(key, revision)
-        .put_with_lease(key, definition, lease);
+    // A pending end would take a write that leaves a flag off and unchanged for a kill switch.
+    let is_idle = !(is_new || edit.off || edit.intent.proposes || summary(&definition).0)
+        && cfgstore_promotion::is_same(&Some(before.into()), &Some(definition.clone().into()))
+        && client
+            .pending_steps([key.clone().into()].into_iter())
+            .await
+            .is_ok_and(|it| !it.is_empty());
+    let mut txn = Txn::new().if_revision(key, revision);
+    if !is_idle {
+        txn = txn.put_with_lease(key, definition, lease);
+    }
     let mut check = Check::of_txn(client, &txn, edit.intent.strict)?;
     if edit.intent.proposes {
         stderr::hint(&printable(&format!("once this is published, {name} is {state}")));

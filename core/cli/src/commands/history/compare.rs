@@ -112,7 +112,7 @@ pub async fn rollback(
         .unwrap_or_default();
     let mut check = Check::of_stored(client, &changes, *strict);
     if !changes.is_empty() {
-        let is_copied = |key: &[u8]| changes.iter().any(|it| it.key == key);
+        let is_copied = |sale: &KeyDifference| changes.iter().any(|it| it.key == sale.key);
         check.temporary = temporary(client, &range, *to, is_copied).await;
     }
     if *proposes {

@@ -85,10 +85,22 @@ pub fn as_json(value: String, is_text: bool) -> Result<Vec<u8>, Failure> {
             "the value is not valid JSON: {error}; put a string in double quotes"
         )));
     }
-    // A commit hash such as 12e4567 is valid JSON, but no reader can hold that number.
-    let is_infinite = value.trim().parse().is_ok_and(f64::is_infinite);
-    match is_text || is_infinite || !crate::input::is_json(value.as_bytes()) {
+    match is_text || is_beyond_floats(&value) || !crate::input::is_json(value.as_bytes()) {
         true => Ok(serde_json::Value::String(value).to_string().into()),
         false => Ok(value.into()),
     }
+}
+
+/// A commit hash such as 12e4567 or 0e12345 is valid JSON, but no reader can hold that number.
+pub fn is_beyond_floats(value: &str) -> bool {
+    let Ok(number) = value.trim().parse::<f64>() else {
+        return false;
+    };
+    let exponent = value
+        .trim()
+        .split_once(['e', 'E'])
+        .unwrap_or_default()
+        .1
+        .trim_start_matches(['+', '-']);
+    crate::input::is_json(value.as_bytes()) && (number.is_infinite() || number == 0.0 && exponent.len() > 2)
 }

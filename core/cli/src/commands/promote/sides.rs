@@ -7,7 +7,7 @@ use cfgstore_client::{Client, ErrorKind, KeyValue, LiveKeyring, Range};
 use cfgstore_promotion::{Entry, check_prefixes, outer_keys};
 
 use crate::arguments::{Connection, Environments};
-use crate::clients::{connect, live_keyring, options_for};
+use crate::clients::{connect_as_stored, live_keyring, options_for};
 use crate::failure::Failure;
 use crate::prefixes::closed;
 use crate::security;
@@ -20,7 +20,7 @@ pub struct Sides {
 }
 
 pub struct Side {
-    /// It has no keyring, so that a sealed value is still known as one when it has been read.
+    /// It decrypts nothing, so that a sealed value is still known as one when it has been read.
     pub client: Client,
     pub keyring: Keyring,
     pub prefix: String,
@@ -51,7 +51,7 @@ impl Sides {
                 ..connection.clone()
             })?,
         };
-        let client = connect(connection)?;
+        let client = connect_as_stored(connection)?;
         let security = security::of_source(&arguments.source_security)?;
         let source_client = match &arguments.from_endpoints {
             Some(address) => Client::new(options_for(connection, address, security, false)?)?,

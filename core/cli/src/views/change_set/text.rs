@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 
 use cfgstore_client::paths::json;
-use cfgstore_client::{ChangeSet, ChangeSetState, NotificationKind, ProposedChange, TimelineOutcome};
+use cfgstore_client::{
+    ChangeSet, ChangeSetState, Client, KeyDifference, NotificationKind, ProposedChange, TimelineOutcome,
+};
 use cfgstore_common::{person, printable};
 use cfgstore_documents::{Format, Value, diff};
 
@@ -13,7 +15,7 @@ use crate::time::utc;
 use crate::value::to_line;
 use crate::views::author::author_text;
 use crate::views::rules::{rule_line, violation_line};
-use crate::views::secrets::masked;
+use crate::views::secrets::{for_log, masked};
 use crate::views::show::{Style, shown_bytes};
 
 /// Each row searches three documents.
@@ -62,7 +64,11 @@ fn is_held_back(set: &ChangeSet) -> bool {
 }
 
 /// Returns the lines with the values over time.
-pub fn timelines(set: &ChangeSet, is_for_log: bool) -> Vec<String> {
+pub fn timelines(client: &Client, set: &ChangeSet, reveals: bool) -> Vec<String> {
+    let keyring = set
+        .timelines
+        .first()
+        .and_then(|_| crate::clients::keyring_of(client));
     let proposed = |key: &[u8]| {
         let found = set.differences.binary_search_by(|it| it.change.key[..].cmp(key));
         set.differences[found.ok()?].change.after.as_deref()
@@ -70,7 +76,7 @@ pub fn timelines(set: &ChangeSet, is_for_log: bool) -> Vec<String> {
     let mut lines = Vec::from_iter(
         set.timelines
             .iter()
-            .flat_map(|it| cfgstore_check::over_time(it, proposed(&it.key), is_for_log)),
+            .flat_map(|it| cfgstore_check::over_time(it, proposed(&it.key), keyring.as_deref(), reveals)),
     );
     let edited = set
         .timelines
@@ -84,8 +90,8 @@ pub fn timelines(set: &ChangeSet, is_for_log: bool) -> Vec<String> {
 }
 
 /// Prints them beside the result of a step, which scripts read.
-pub fn warn_of_timelines(set: &ChangeSet) {
-    timelines(set, true)
+pub fn warn_of_timelines(client: &Client, set: &ChangeSet) {
+    timelines(client, set, false)
         .iter()
         .for_each(|line| crate::stderr::say(line));
 }
@@ -165,7 +171,13 @@ pub fn list(sets: &[ChangeSet], output: &mut Output) -> io::Result<()> {
     output.table("", rows)
 }
 
-pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io::Result<()> {
+pub fn details(
+    client: &Client,
+    set: &ChangeSet,
+    reveals: bool,
+    warnings: &[String],
+    output: &mut Output,
+) -> io::Result<()> {
     output.line(&heading(set))?;
     for line in set.description.lines() {
         output.line(&format!("> {}", printable(line)))?;
@@ -216,7 +228,7 @@ pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io:
             .iter()
             .try_for_each(|it| style.change(output, &it.change))?;
     }
-    timelines(set, set.id == 0)
+    timelines(client, set, reveals)
         .iter()
         .try_for_each(|line| output.line(line))?;
     if set.id != 0
@@ -233,7 +245,7 @@ pub fn details(set: &ChangeSet, warnings: &[String], output: &mut Output) -> io:
         output.line(&format!("warning: {warning}"))?;
     }
     violations(set).iter().try_for_each(|line| output.line(line))?;
-    conflicts(set, output)
+    conflicts(client, set, output)
 }
 
 /// Adds the name under which a person from single sign-on has approved.
@@ -257,10 +269,23 @@ pub fn violations(set: &ChangeSet) -> Vec<String> {
 }
 
 /// Prints the three values of each key that has changed since the proposal.
-pub fn conflicts(set: &ChangeSet, output: &mut Output) -> io::Result<()> {
+pub fn conflicts(client: &Client, set: &ChangeSet, output: &mut Output) -> io::Result<()> {
     for ProposedChange { change, current, .. } in set.differences.iter().filter(|it| it.conflict) {
         output.line(&format!("conflict in {}:", to_line(&change.key)))?;
         let sides = masked([&change.before, current, &change.after]);
+        let sides = sides.clone().map(|after| {
+            let before = sides[0].clone();
+            for_log(
+                client,
+                b"",
+                &KeyDifference {
+                    before,
+                    after,
+                    ..change.clone()
+                },
+            )
+            .after
+        });
         let sides = sides.each_ref().map(Option::as_deref);
         let row = |name: &str, values: [Option<&[u8]>; 3]| {
             let [base, current, proposed] = values.map(|it| it.map_or("(absent)".to_owned(), shown_bytes));

@@ -4,6 +4,8 @@
 //! timelines that its reviewer saw, also for the starts of other change sets. An older member drops the digests when it
 //! rewrites the record, and the change set then counts as one that it has approved. So they need no feature level.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use cfgstore_client::paths::json;
 use cfgstore_promotion::{is_flag, is_off, is_same};
@@ -22,10 +24,10 @@ use crate::auth;
 /// Bounds the record of an approval. A start's own reviewers need only one digest for all its keys.
 pub const MAX_DIGESTS: usize = 256;
 
-/// Identifies keys with their values as a result of one change set.
-pub fn digest<'a>(id: i64, values: impl IntoIterator<Item = (&'a Bytes, &'a Option<Bytes>)>) -> Bytes {
+/// Identifies keys with their values as a result of these change sets.
+pub fn digest<'a>(ids: &[i64], values: impl IntoIterator<Item = (&'a Bytes, &'a Option<Bytes>)>) -> Bytes {
     let mut context = Context::new(&SHA256);
-    context.update(&id.to_be_bytes());
+    ids.iter().for_each(|id| context.update(&id.to_be_bytes()));
     for part in values
         .into_iter()
         .flat_map(|(key, value)| [Some(key), value.as_ref()])
@@ -36,8 +38,23 @@ pub fn digest<'a>(id: i64, values: impl IntoIterator<Item = (&'a Bytes, &'a Opti
     Bytes::copy_from_slice(&context.finish().as_ref()[..16])
 }
 
-pub fn of_results(id: i64, merged: &[pb::Difference]) -> Bytes {
-    digest(id, merged.iter().map(|it| (&it.key, &it.proposed)))
+/// Returns the id of a change set, and those of the running ones whose ends an amendment may have put in another order
+/// than its reviewers saw. Between two ends, a key has a mixture of both changes.
+pub fn context(forecast: &Forecast<'_>, set: &pb::ChangeSet, merged: &[pb::Difference]) -> Vec<i64> {
+    let others = forecast.sets().filter(|it| {
+        it.awaits_end
+            && (set.amends != 0 || it.amends != 0)
+            && it.id != set.amends
+            && records::end_unix_ms(set) != 0
+            && are_neighbours(set, it)
+            && forecast.running(it.id).is_some()
+            && !forecast.common(merged, it.id).is_empty()
+    });
+    [set].into_iter().chain(others).map(|it| it.id).collect()
+}
+
+pub fn of_results(ids: &[i64], merged: &[pb::Difference]) -> Bytes {
+    digest(ids, merged.iter().map(|it| (&it.key, &it.proposed)))
 }
 
 /// Returns the keys whose merged values too few reviewers have seen, each with its digest. They may have reviewed this
@@ -47,7 +64,8 @@ pub fn unseen(
     set: &pb::ChangeSet,
     merged: &[pb::Difference],
 ) -> Vec<(Bytes, Bytes)> {
-    let (state, whole) = (forecast.state, of_results(set.id, merged));
+    let ids = &context(forecast, set, merged);
+    let (state, whole) = (forecast.state, of_results(ids, merged));
     let earlier = forecast
         .sets()
         .filter(|it| it.state() == Published && are_neighbours(set, it));
@@ -67,11 +85,19 @@ pub fn unseen(
             .iter()
             .any(|it| state.check_approved(key, &records::consent(it, saw)).is_ok())
     };
+    let shared = BTreeSet::from_iter(
+        ids[1..]
+            .iter()
+            .flat_map(|id| forecast.common(merged, *id))
+            .map(|it| it.1.key),
+    );
     merged
         .iter()
         .zip(forecast.differences(set.id))
-        .filter(|(merged, original)| !is_same(&merged.proposed, &original.proposed))
-        .map(|(it, _)| (it.key.clone(), digest(set.id, [(&it.key, &it.proposed)])))
+        .filter(|(merged, original)| {
+            shared.contains(&merged.key) || !is_same(&merged.proposed, &original.proposed)
+        })
+        .map(|(it, _)| (it.key.clone(), digest(ids, [(&it.key, &it.proposed)])))
         .filter(|it| !is_seen(it))
         .collect()
 }

@@ -34,7 +34,7 @@ impl Timelines {
             .keys
             .iter()
             .flat_map(|it| it.steps.iter().map(|step| (&it.key, &step.value)));
-        seen::digest(0, steps)
+        seen::digest(&[0], steps)
             .iter()
             .map(|byte| format!("{byte:02x}"))
             .collect()
@@ -187,20 +187,21 @@ fn run(
             examined += forecast.merge(&step.set, &mut merged);
             let (outcome, mut lacking) = outcome_of_start(&forecast, step, &merged);
             let is_own = reviewed == Some(step.set.id);
+            let ids = &seen::context(&forecast, &step.set, &merged);
             let mut flags = Vec::new();
             for (result, original) in merged.iter().zip(&step.differences) {
                 if lacking.binary_search_by(|it| it.0.cmp(&result.key)).is_ok()
                     && seen::has_other_audience(result, original)
                 {
-                    flags.push(seen::digest(step.set.id, [(&result.key, &result.proposed)]));
+                    flags.push(seen::digest(ids, [(&result.key, &result.proposed)]));
                 }
             }
             if !flags.is_empty() {
-                flags.push(seen::of_results(step.set.id, &merged));
+                flags.push(seen::of_results(ids, &merged));
             }
             other_audiences.extend(flags.into_iter().map(|it| (it, step.set.id)));
             if is_own && !lacking.is_empty() {
-                unseen.insert(0, seen::of_results(step.set.id, &merged));
+                unseen.insert(0, seen::of_results(ids, &merged));
             }
             let in_sight = lacking.extract_if(.., |it| {
                 reviewed.is_some() && !is_own && lines.contains_key(&it.0)

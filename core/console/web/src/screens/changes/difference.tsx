@@ -17,10 +17,11 @@ interface DifferenceProps {
   together: Map<Bytes, Bytes | undefined>;
   /** Set for a stored change set. A closed one gets no warnings. */
   state?: ChangeSet["state"];
+  isRevert?: boolean;
   actions?: ComponentChildren;
 }
 
-export function DifferenceCard({ difference, violations, together, state, actions }: DifferenceProps) {
+export function DifferenceCard({ difference, violations, together, state, isRevert, actions }: DifferenceProps) {
   const { key, base, proposed, conflict } = difference;
   const title = (
     <>
@@ -46,7 +47,7 @@ export function DifferenceCard({ difference, violations, together, state, action
       {state && state !== "OPEN" && state !== "RELEASING" ? (
         shown
       ) : (
-        <WriteWarnings write={{ key, value: proposed }} together={together} isChangeSet={!!state}>
+        <WriteWarnings write={{ key, value: proposed }} together={together} purpose={isRevert ? "revert" : state && "review"}>
           {shown}
         </WriteWarnings>
       )}

@@ -65,6 +65,7 @@ function Preview({ revert: { warnings, differences, violations, timelines } }: {
               difference={each}
               violations={violations?.violations.filter(({ key }) => key === each.key)}
               together={together}
+              isRevert
             />
           ))
         }

@@ -1,5 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { useMemo, useRef, useState } from "preact/hooks";
+import type { Warning } from "../../api/check";
 import { toBytes } from "../../lib/bytes";
 import { count } from "../../lib/format";
 import type { Edit } from "../../state/edits";
@@ -39,6 +40,8 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
     return [...typingProblems(edit), ...others];
   }, [checked.current, edit.invalid]);
   const writable = mayWrite(key);
+  // The bar stays in view, so a long list would cover the form on a phone.
+  const isBesideSave = ({ kind }: Warning) => writable && pending && kind !== "values_over_time";
   const blocked = conflict || finish.busy || !!refused || hasInvalid(edit);
   const json = isJsonFormat(edit.format);
   const type = (text: string) => change({ text, invalid: stillInvalid(edit, text) });
@@ -88,7 +91,7 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
   );
   return (
     <>
-      {!writable && <WarningList data={editing.warnings.data} />}
+      <WarningList data={editing.warnings.data.filter((it) => !isBesideSave(it))} />
       {conflict && <Conflict subject={subject} edit={edit} onChange={change} />}
       {!conflict && comparing && pending && !secret && !edit.secret && <OwnChanges subject={subject} edit={edit} />}
       <Card
@@ -109,7 +112,7 @@ export function EditView({ subject, onHide, editing, refused, form, viewSwitch }
         {writable ? (
           <Form class="toolbar save-bar" onSubmit={() => finish.run("store")}>
             <div class="save-status">
-              <WarningList {...editing.warnings} />
+              <WarningList data={editing.warnings.data.filter(isBesideSave)} error={editing.warnings.error} />
               {!conflict && <ErrorNotice error={error} />}
               {form && obstacle}
             </div>

@@ -14,7 +14,7 @@ export function useWarnings({ key, stored, rules, secret }: Subject, edit: Edit 
     const plain = edit && bytesOf(edit);
     const value = plain === undefined ? stored?.value : await toStored(key, plain, secret || !!edit?.secret);
     const all = await checkWrites([{ key, value: value ?? EMPTY, expires: !rules.length }]);
-    return all.filter(({ kind }) => edit || kind !== "plaintext_secret");
+    return all.filter(({ kind }) => edit || !["plaintext_secret", "values_over_time"].includes(kind));
   }
   const load = useLoad(async () => (isSettled ? read() : undefined), [key, edit, isSettled, stored?.mod_revision], {
     live: (changed) => areRelated(changed, key),

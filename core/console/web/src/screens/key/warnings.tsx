@@ -22,18 +22,19 @@ interface WriteWarningsProps {
   write: Write;
   /** The values that keys get at the same time. Undefined means a deletion. */
   together?: Map<Bytes, Bytes | undefined>;
-  isChangeSet?: boolean;
+  /** The server reports the schedules of both itself. */
+  purpose?: "review" | "revert";
   /** They wait for the warnings, so that nobody approves what they show without those. */
   children?: ComponentChildren;
 }
 
-export function WriteWarnings({ write, together, isChangeSet, children }: WriteWarningsProps) {
+export function WriteWarnings({ write, together, purpose, children }: WriteWarningsProps) {
   const live = (key: Bytes) => areRelated(key, write.key);
   const others = [...(together ?? [])].filter(([key]) => key !== write.key && live(key)).slice(0, MAX_WRITES - 1);
   async function read() {
-    const warnings = await checkWrites([write, ...others.map(([key, value]) => ({ key, value }))], isChangeSet);
+    const warnings = await checkWrites([write, ...others.map(([key, value]) => ({ key, value }))], !!purpose);
     // A reviewer need not have the keyring.
-    return warnings.filter(({ key, kind }) => key === write.key && !(isChangeSet && kind === "unverified_secret"));
+    return warnings.filter(({ key, kind }) => key === write.key && !(purpose === "review" && kind === "unverified_secret"));
   }
   const load = useLoad(read, [write.key, write.value, others.length], { live });
   if (!load.data && !load.error) return <Loading />;
