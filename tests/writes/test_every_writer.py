@@ -159,8 +159,8 @@ class Cell:
 def applies(case, writer):
     if case.only:
         return writer in case.only.split()
-    is_for_flags = writer in ("flag", "import")
-    return writer not in ["field", "del", *case.without.split()] and (case.name.startswith("flags/") or not is_for_flags)
+    for_flags = writer in ("flag", "import")
+    return writer not in ["field", "del", *case.without.split()] and (case.name.startswith("flags/") or not for_flags)
 
 
 @pytest.fixture

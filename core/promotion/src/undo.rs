@@ -96,7 +96,9 @@ mod tests {
         for word in words.split_whitespace() {
             match word.parse() {
                 Ok(share) => form.share = Some(share),
-                _ if word.contains('=') => form.conditions = word.parse::<Conditions>().unwrap().all,
+                _ if word.contains('=') => {
+                    form.conditions = word.replace('=', " = ").parse::<Conditions>().unwrap().all
+                }
                 _ => form.users.push(word.to_owned()),
             }
         }

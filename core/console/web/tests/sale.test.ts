@@ -116,7 +116,7 @@ test("a revert keeps later edits, and warns of a scheduled change", { only: "clu
   defer(() => world.call("changesets/discard", { id: later }));
 
   const page = await open(`/key?key=${encodeURIComponent(key)}`, { user: "author" });
-  await sees(page, "It will fail if anybody saves this key before then.");
+  await sees(page, "any write of that key makes it fail");
   await inspect(page, "key-scheduled");
   await go(page, `/changes?id=${id}`);
   await button(page, "Revert").press("Enter");

@@ -5,7 +5,7 @@ import { postJson } from "./http";
 /** The server's limit for one request. */
 export const MAX_WRITES = 16;
 /** A write must not hang on its warnings. */
-const PATIENCE_MS = 5000;
+const PATIENCE_MS = 20_000;
 
 export interface Write {
   key: Bytes;
@@ -23,10 +23,10 @@ export interface Warning {
   hint: string | null;
 }
 
-export async function checkWrites(writes: Write[], isChangeSet = false): Promise<Warning[]> {
+export async function checkWrites(writes: Write[], isChangeSet = false, patienceMs = PATIENCE_MS): Promise<Warning[]> {
   const encoded = writes.map(({ key, value, expires }) => ({ key: btoa(key), value: value && btoa(value), expires }));
   const question = { writes: encoded, is_change_set: isChangeSet };
-  const warnings = await postJson<Warning[]>("/console/check", question, { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const warnings = await postJson<Warning[]>("/console/check", question, { signal: AbortSignal.timeout(patienceMs) });
   return warnings.map((warning) => ({ ...warning, key: atob(warning.key) as Bytes }));
 }
 

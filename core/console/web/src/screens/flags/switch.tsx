@@ -15,6 +15,8 @@ import { Origin } from "../activity/feed";
 import { loadRules, write } from "../key/subject";
 import { WarningList } from "../key/warnings";
 
+const CHECK_PATIENCE_MS = 3000;
+
 export type StoredFlag = Answer & { stored: KeyValue };
 
 export const audienceOf = ({ enabled, audience }: Answer): string =>
@@ -46,7 +48,7 @@ export function FlagSwitch({ name, flag }: { name: string; flag: StoredFlag }) {
       toast(`${name} is ${next.enabled ? `on ${audienceOf(next)}` : "off"}.`);
     }
     // Neither a failed check nor an old mistake may keep anybody from turning a flag off.
-    const all = await checkWrites([{ key, value, expires: !rules.length }]).catch(() => []);
+    const all = await checkWrites([{ key, value, expires: !rules.length }], false, CHECK_PATIENCE_MS).catch(() => []);
     const warnings = all.filter(({ kind }) => kind !== "invalid_flag");
     if (rules.length || warnings.length) setQuestion({ entry, verb, warnings, submit, isProposal: rules.length > 0 });
     else await submit("");
