@@ -143,3 +143,9 @@ def test_no_timeline_conflict_or_promotion_prints_a_likely_secret(ctl):
     ]:
         done = ctl(f"--keyring=keys {command}", code)
         assert "hunter" not in done.stdout + done.stderr, command
+
+
+def test_a_review_keeps_its_warnings_after_a_conflict(ctl):
+    for command in "put /k true", "put /k 1 --propose --comment=x", "put /k 2":
+        ctl(command)
+    assert "from a boolean to a number" in ctl("change show 1").stdout

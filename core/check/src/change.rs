@@ -23,6 +23,8 @@ pub struct Write {
     pub expires: bool,
     /// Whether the value comes from the history or a change set, and so was sealed for this key, if at all.
     pub is_from_store: bool,
+    /// The value on which a change set is based. Its review describes that change, even if the key has another by now.
+    pub base: Option<Bytes>,
     /// The key or path that the user has named. Only its value is ever quoted.
     pub argument: Option<String>,
 }
@@ -56,6 +58,7 @@ pub(crate) struct Change<'a> {
 
 impl<'a> Change<'a> {
     pub fn new(write: &'a Write, stored: Option<&'a Bytes>, keyring: Option<&Keyring>) -> Change<'a> {
+        let stored = write.base.as_ref().or(stored);
         let values = [stored, write.value.as_ref()];
         let [before, after] = values.map(|value| plaintext(&write.key, value?, keyring));
         Change {

@@ -71,6 +71,7 @@ impl<'a> Check<'a> {
     ) -> Check<'a> {
         let write = |it: &KeyDifference| Write {
             is_from_store: true,
+            base: it.before.clone(),
             ..Write::new(&it.key, it.after.clone())
         };
         Check::new(client, changes.into_iter().map(write).collect(), is_strict)
