@@ -7,7 +7,7 @@ use prost::Message;
 use prost_build::{Config, Service, ServiceGenerator};
 
 /// Every file with messages or services of its own; imports are found through `ROOT`.
-const FILES: [&str; 20] = [
+const FILES: &[&str] = &[
     "kv.proto",
     "auth.proto",
     "rpc.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 20] = [
     "cfgstore/v1/access.proto",
     "cfgstore/v1/agent.proto",
     "cfgstore/v1/change_sets.proto",
+    "cfgstore/v1/environments.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
     "cfgstore/v1/join.proto",
@@ -48,7 +49,7 @@ impl ServiceGenerator for Services {
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={ROOT}");
-    let files = FILES.map(|file| Path::new(ROOT).join(file));
+    let files = FILES.iter().map(|file| Path::new(ROOT).join(file));
     let descriptors = protox::compile(files, [ROOT])?;
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     // Only the generated code needs the comments and their positions. Decoded, they would occupy megabytes.

@@ -23,6 +23,8 @@ pub struct Write {
     pub expires: bool,
     /// Whether the value comes from the history or a change set, and so was sealed for this key, if at all.
     pub is_from_store: bool,
+    /// Whether the key is a variable, even if the writer cannot see its environment yet.
+    pub is_variable: bool,
     /// The value on which a change set is based. Its review describes that change, even if the key has another by now.
     pub base: Option<Bytes>,
     /// The key or path that the user has named. Only its value is ever quoted.

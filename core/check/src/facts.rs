@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use cfgstore_client::Timeline;
+use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_client::paths::path;
 use cfgstore_common::Pattern;
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
@@ -116,6 +117,12 @@ impl Facts {
                 }
             }
         }
+        let folders = BTreeSet::from_iter(
+            writes
+                .iter()
+                .filter_map(|it| Some(Name::of_key(&it.key)?.0.folder())),
+        );
+        requests.extend(folders.iter().map(|it| single(it.as_bytes())));
         requests.retain(may_read);
         // A key with its value must replace the same key without.
         requests.sort_by_key(|it| !it.keys_only);
@@ -137,6 +144,11 @@ impl Facts {
     fn add(&mut self, found: RangeResponse) {
         self.stored
             .extend(found.kvs.into_iter().map(|kv| (kv.key.clone(), kv)));
+    }
+
+    pub(crate) fn is_declared(&self, environment: &Name) -> bool {
+        self.value(environment.folder().as_bytes())
+            .is_some_and(|it| Declaration::parse(it).is_some())
     }
 
     pub(crate) fn value(&self, key: &[u8]) -> Option<&Bytes> {

@@ -21,12 +21,13 @@ mod warning;
 
 use std::collections::BTreeMap;
 
+use cfgstore_client::environment::Name;
 use cfgstore_client::seal::Keyring;
 
 use change::Change;
 pub use change::Write;
 pub use facts::{Facts, Store, documents};
-pub use likely_secrets::without_likely_secrets;
+pub use likely_secrets::{is_secret_variable, without_likely_secrets};
 pub use timeline::over_time;
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
@@ -36,6 +37,10 @@ const MAX_WARNINGS_PER_KIND: usize = 50;
 
 /// Returns the warnings about writes that are made together.
 pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<Warning> {
+    // The server checks an environment's variables, and refuses what would be a warning here.
+    let is_variable =
+        |it: &Write| it.is_variable || Name::of_key(&it.key).is_some_and(|it| facts.is_declared(&it.0));
+    let writes = &Vec::from_iter(writes.iter().filter(|it| !is_variable(it)).cloned());
     let mut warnings = Vec::new();
     for write in writes {
         let change = &Change::new(write, facts.value(&write.key), keyring);

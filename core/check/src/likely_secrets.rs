@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::KeyDifference;
+use cfgstore_client::environment::Text;
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_documents::Value;
 
@@ -47,6 +48,12 @@ pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
         Value::Number(_) => value.to_json().len() >= 6 && has_secret_name(name, &value.to_json()),
         _ => false,
     }
+}
+
+/// Returns whether an environment encrypts a variable by default. An empty password counts, so that the real one will
+/// be encrypted.
+pub fn is_secret_variable(name: &str, text: &Text) -> bool {
+    has_secret_name(name, "text") || is_likely(name, &Value::String(text.template()))
 }
 
 /// Returns the name that says what a member of the object `parent` holds.

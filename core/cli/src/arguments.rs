@@ -8,6 +8,7 @@ mod change_sets;
 mod cluster;
 mod doctor;
 mod documents;
+pub mod env;
 mod examples;
 mod flags;
 mod help;
@@ -158,6 +159,12 @@ pub enum Command {
     History(HistoryCommand),
     #[command(flatten)]
     Promote(PromoteCommand),
+    /// Manage an application's environment variables and secrets
+    ///
+    /// An environment such as shop/prod takes the place of a .env file. Each variable is the key /shop/prod/env/NAME, so
+    /// history, rollback, approvals, schedules and canary releases work for it. The cluster encrypts the secrets.
+    #[command(subcommand)]
+    Env(env::EnvCommand),
     /// Manage feature flags: kill switches, percentages and targeting
     #[command(subcommand)]
     Flag(FlagCommand),
@@ -175,7 +182,7 @@ pub enum Command {
     /// Require approval for changes to the keys under a prefix
     #[command(subcommand)]
     Protect(ProtectCommand),
-    /// Encrypt secrets, and manage the encryption keys
+    /// Encrypt values with a keyring that the servers never see
     ///
     /// A keyring holds the encryption keys, and patterns that say which values to encrypt (seal). Pass it with
     /// --keyring. To list the keys in the store, use `ls` instead.

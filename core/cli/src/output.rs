@@ -271,21 +271,23 @@ impl Output {
     }
 
     /// Prints aligned columns, with control characters escaped.
-    pub fn table<const N: usize>(
+    pub fn table<R: IntoIterator<Item = String>>(
         &mut self,
         indent: &str,
-        rows: impl IntoIterator<Item = [String; N]>,
+        rows: impl IntoIterator<Item = R>,
     ) -> io::Result<()> {
-        let escaped = |row: [String; N]| row.map(|cell| printable(&cell).into_owned());
+        let escaped = |row: R| Vec::from_iter(row.into_iter().map(|cell| printable(&cell).into_owned()));
         let rows = Vec::from_iter(rows.into_iter().map(escaped));
-        let widths: [usize; N] = std::array::from_fn(|column| {
-            let lengths = rows.iter().map(|row| row[column].chars().count());
+        let widths = Vec::from_iter((0..rows.iter().map(Vec::len).max().unwrap_or(0)).map(|column| {
+            let lengths = rows
+                .iter()
+                .filter_map(|row| Some(row.get(column)?.chars().count()));
             lengths.max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
-        });
+        }));
         for row in &rows {
             let cells = Vec::from_iter(
                 row.iter()
-                    .zip(widths)
+                    .zip(&widths)
                     .map(|(cell, width)| format!("{cell:width$}")),
             );
             self.line(format!("{indent}{}", cells.join("  ")).trim_end())?;

@@ -97,7 +97,7 @@ pub fn new_password(user: &str) -> Result<Secret, Failure> {
     Ok(password)
 }
 
-fn read_password(prompt: &str) -> Result<Secret, Failure> {
+pub fn read_password(prompt: &str) -> Result<Secret, Failure> {
     let password = if io::stdin().is_terminal() {
         sys::without_echo(|| {
             eprint!("{prompt}");

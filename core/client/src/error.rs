@@ -254,6 +254,17 @@ impl Error {
     }
 }
 
+impl From<cfgstore_environment::Error> for Error {
+    fn from(error: cfgstore_environment::Error) -> Error {
+        use cfgstore_environment::Problem;
+        let kind = match error.problem {
+            Problem::NoKey | Problem::Undecryptable => ErrorKind::Sealed,
+            _ => ErrorKind::InvalidArgument,
+        };
+        Error::new(kind, Message::ending_in(&error.to_string(), error.problem.hint()))
+    }
+}
+
 impl From<cfgstore_seal::SealError> for Error {
     fn from(error: cfgstore_seal::SealError) -> Error {
         Error::new(ErrorKind::Sealed, error.to_string())

@@ -59,6 +59,7 @@ mod recipes;
 pub mod blocking;
 
 pub use cfgstore_documents as documents;
+pub use cfgstore_environment as environment;
 pub use cfgstore_paths as paths;
 pub use cfgstore_seal::{self as seal, LiveKeyring};
 
@@ -85,7 +86,7 @@ pub use calls::status::{AgentStatus, Status, Warning};
 pub use calls::transfer::{Transfer, Transferred, TransferredKey};
 pub use calls::users::{Access, AuthStatus, Permission};
 pub use calls::watch::{Change, ChangeBatch, ChangeKind, Watch, WatchOptions};
-pub use calls::{browse, fleet, services, zookeeper};
+pub use calls::{browse, environments, fleet, services, zookeeper};
 pub use cfgstore_common::namespace::RESERVED_PREFIX;
 pub use cfgstore_proto::ErrorCode;
 pub use client::Client;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
+use cfgstore_environment::MAX_VARIABLE_BYTES;
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -15,8 +16,6 @@ pub use problem::{Problem, Reason};
 /// The key that `apply` makes of a file `.env`. Its members are variables already.
 pub const DOTENV_KEY: &[u8] = b"env";
 
-/// Linux's limit for a name, `=`, a value and a zero byte.
-const MAX_VARIABLE_BYTES: usize = 128 << 10;
 /// Linux takes no more, whatever the size of the stack. This also bounds the work for long names with many leaves.
 const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
 

@@ -16,6 +16,8 @@ pub const LOCK_PREFIX: &[u8] = b"/_cfgstore/lock/";
 pub const CANARY_PREFIX: &[u8] = b"/_cfgstore/canary/";
 /// Followed by the id of a change set.
 pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
+/// The declarations, encryption keys and imports of environments.
+pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
 /// The tokens and identities of a cluster that hosts join.
 pub const JOIN_PREFIX: &[u8] = b"/_cfgstore/join/";
 /// Followed by the id of a running release.
@@ -26,9 +28,10 @@ pub const JOBS: &[u8] = b"##queue/jobs/";
 pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
 /// All namespaces, in key order.
-pub const NAMESPACES: [Namespace; 7] = [
+pub const NAMESPACES: [Namespace; 8] = [
     row(CANARY_PREFIX, Server, OfKey, NotKept),
     row(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
+    row(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
     row(JOIN_PREFIX, Server, OfKey, NotKept),
     row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
     row(b"/_cfgstore/protect/", Server, OfKey, Kept),

@@ -167,6 +167,7 @@ fn answer(question: Question, keyring: Option<Arc<Keyring>>) -> Result<Answer, E
         prefix,
         entries: keys.into_iter().map(entry).collect(),
         keyring: keyring.clone(),
+        revealed: Default::default(),
     };
     let mut plan = Plan::new(&Request {
         source: &side(source, stored.source),

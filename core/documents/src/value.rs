@@ -48,9 +48,17 @@ impl Value {
         out
     }
 
-    /// Returns whether this is a sealed value: an object whose only member is `$sealed`. It is opaque.
+    /// Returns whether this is a sealed value: an object with `$sealed`, and at most the `$uses` of an environment's
+    /// secret. It is opaque.
     pub fn is_sealed(&self) -> bool {
-        matches!(self, Value::Object(members) if members.len() == 1 && members[0].0 == "$sealed")
+        let Value::Object(members) = self else {
+            return false;
+        };
+        match &members[..] {
+            [(name, _)] => name == "$sealed",
+            [(first, _), (second, Value::Array(_))] => first == "$sealed" && second == "$uses",
+            _ => false,
+        }
     }
 
     /// Returns whether this is a non-empty array or object.

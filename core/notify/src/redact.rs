@@ -6,7 +6,7 @@ use cfgstore_flags::FlagChange;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value, json};
 
-/// The only member of a sealed value. It contains `v1.KEY_ID.NONCE.CIPHERTEXT`.
+/// The member of a sealed value. It contains `v1.KEY_ID.NONCE.CIPHERTEXT`.
 const SEALED: &str = "$sealed";
 
 /// A value in the form in which a message includes it.
@@ -104,7 +104,10 @@ fn hide_sealed(value: &mut Value) -> bool {
 
 /// Returns `Some` if the object is a sealed value, with the key id if it has one.
 fn sealed_by(members: &Map<String, Value>) -> Option<Option<Value>> {
-    let inner = (members.len() == 1).then(|| members.get(SEALED)).flatten()?;
+    let has_references = members.get("$uses").is_some_and(Value::is_array);
+    let inner = members
+        .get(SEALED)
+        .filter(|_| members.len() == 1 + usize::from(has_references))?;
     let mut parts = inner.as_str().unwrap_or_default().split('.');
     let key_id = parts.nth(1).filter(|_| parts.next().is_some());
     Some(key_id.map(Value::from))

@@ -74,7 +74,7 @@ pub fn collect(request: &Request, plan: &mut Plan) -> Result<Vec<Name>, Error> {
     add(Origin::Except, prefix, request.except)?;
     for (key, stored) in places {
         plan.lists.push((key.clone(), stored.map_or(0, |kv| kv.revision)));
-        if let Some(kv) = stored {
+        if let Some(kv) = stored.filter(|kv| !kv.is_declaration()) {
             let origin = if is_envelope(&kv.value) {
                 Origin::SealedList
             } else {

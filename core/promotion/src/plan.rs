@@ -128,7 +128,15 @@ impl Key {
         let stored = || old.into_iter().chain(new);
         let is_covered = request.target.seals(&key);
         let is_secret = stored().any(|kv| is_envelope(&kv.value)) || is_covered;
+        let is_variable = request.target.variable(&key).is_some();
+        let is_named = named
+            .iter()
+            .any(|(name, _)| name.origin == Origin::Only && name.text == key);
         let skipped = match () {
+            () if !is_variable && new.is_some_and(|kv| request.source.variable(&kv.key).is_some()) => {
+                Some(Reason::UNDECLARED)
+            }
+            () if is_variable && new.is_none() => Some(Reason::OWN_VARIABLE),
             () if stored().any(|kv| kv.is_leased) => Some(Reason::LEASED),
             () if is_secret && scope.kept.iter().any(Path::is_empty) => Some(Reason::KEPT),
             () => (is_secret && !request.secrets).then_some(Reason::SEALED),
@@ -161,6 +169,19 @@ impl Key {
                 skipped,
                 parts: Vec::new(),
             }],
+            // Most variables differ on purpose, such as the database's name.
+            None if is_variable => {
+                let mut row = rows::row(
+                    &[],
+                    before.clone(),
+                    after.clone(),
+                    scope.kept.iter().any(Path::is_empty),
+                );
+                row.skipped = row
+                    .skipped
+                    .or((old.is_some() && !is_named).then_some(Reason::VARIABLE));
+                vec![row]
+            }
             None => scope.rows(before.as_ref(), after.as_ref())?,
         };
         Ok(Key {
@@ -168,7 +189,7 @@ impl Key {
             key,
             is_secret,
             rows,
-            is_covered,
+            is_covered: is_covered || is_variable,
             before,
             after,
         })

@@ -24,6 +24,18 @@ impl Reason {
     pub(crate) const KEPT: Reason = Reason("kept", "belongs to the target");
     pub(crate) const LEASED: Reason = Reason("leased", "has a lease");
     pub(crate) const SEALED: Reason = Reason("sealed", "is sealed; --secrets includes it");
+    pub(crate) const VARIABLE: Reason = Reason(
+        "variable",
+        "is a variable of the target; --only with its name includes it",
+    );
+    pub(crate) const UNDECLARED: Reason = Reason(
+        "undeclared",
+        "is a variable, and the target is no environment; `cfgctl env copy` makes it one",
+    );
+    pub(crate) const OWN_VARIABLE: Reason = Reason(
+        "own_variable",
+        "is only in the target; `cfgctl env unset` deletes it",
+    );
     const SEALED_PART: Reason = Reason(
         "sealed_part",
         "has a sealed value inside, which cannot be decrypted",
@@ -245,7 +257,7 @@ fn members(value: Option<&Value>) -> Option<&[(String, Value)]> {
     }
 }
 
-fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bool) -> Row {
+pub(crate) fn row(path: &[String], before: Option<Bytes>, after: Option<Bytes>, is_kept: bool) -> Row {
     // A seal is bound to the name of a key, so a copy of one inside a document could not be opened.
     let has_seal = |value: &Bytes| String::from_utf8_lossy(value).contains(r#"{"$sealed":"v"#);
     let is_secret = before.iter().chain(&after).any(has_seal);

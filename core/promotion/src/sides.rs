@@ -1,10 +1,12 @@
 //! The source and the target, as the caller has read them.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::is_reserved;
 use cfgstore_common::quoted_key;
+use cfgstore_environment::{Declaration, Name};
 use cfgstore_paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended};
 use cfgstore_seal::{Keyring, SealError, is_envelope};
 
@@ -30,6 +32,8 @@ pub struct Side {
     pub entries: Vec<Entry>,
     /// Decrypts the values. Its patterns also tell which keys of the target are secrets.
     pub keyring: Option<Arc<Keyring>>,
+    /// The plaintext of environments' secrets by key, if the server has revealed them.
+    pub revealed: HashMap<Bytes, Bytes>,
 }
 
 /// Fails if a prefix is reserved, or if the two overlap in one store.
@@ -54,6 +58,12 @@ pub(crate) fn mentions_list(value: &[u8]) -> bool {
     String::from_utf8_lossy(value).contains(PROMOTION_LIST_MEMBER)
 }
 
+impl Entry {
+    pub(crate) fn is_declaration(&self) -> bool {
+        Declaration::is_entry(&self.key, &self.value)
+    }
+}
+
 impl Side {
     pub(crate) fn name<'a>(&self, entry: &'a Entry) -> &'a [u8] {
         entry.key.strip_prefix(&self.prefix[..]).unwrap_or(&entry.key)
@@ -65,9 +75,21 @@ impl Side {
             || !is_open_ended(&entry.key) && mentions_list(&entry.value)
     }
 
+    /// Returns the environment and the name of a key that is a variable, or would be one.
+    pub fn variable<'a>(&self, key: &'a [u8]) -> Option<(Name, &'a [u8])> {
+        Name::of_key(key).filter(|(environment, _)| {
+            let folder = environment.folder();
+            let at = self
+                .entries
+                .binary_search_by(|kv| kv.key[..].cmp(folder.as_bytes()));
+            at.is_ok_and(|at| self.entries[at].is_declaration())
+        })
+    }
+
     /// Returns the plaintext, or without a keyring the value as it is stored.
     pub(crate) fn open(&self, Entry { key, value, .. }: &Entry) -> Result<Bytes, SealError> {
         match &self.keyring {
+            _ if self.variable(key).is_some() => Ok(self.revealed.get(key).unwrap_or(value).clone()),
             Some(keyring) if is_envelope(value) => keyring.open(key, value).map(Bytes::from),
             Some(keyring) if keyring.requires_sealed() && keyring.covers(key) => {
                 Err(SealError::NotSealed { key: quoted_key(key) })
@@ -77,6 +99,6 @@ impl Side {
     }
 
     pub(crate) fn seals(&self, key: &[u8]) -> bool {
-        self.keyring.as_ref().is_some_and(|keyring| keyring.covers(key))
+        self.keyring.as_ref().is_some_and(|keyring| keyring.covers(key)) && self.variable(key).is_none()
     }
 }

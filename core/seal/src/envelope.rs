@@ -19,6 +19,7 @@ pub(crate) const NONCE_BYTES: usize = 24;
 pub(crate) const TAG_BYTES: usize = 16;
 
 const VERSION: &str = "v1";
+const MANAGED: &str = "_env_";
 
 /// The parts of an envelope.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,6 +55,18 @@ pub fn key_id_of(value: &[u8]) -> Option<&str> {
     let mut parts = std::str::from_utf8(content(value)?).ok()?.split('.');
     let id = parts.nth(1)?;
     parts.next().map(|_| id)
+}
+
+/// Returns the id for a key that the cluster manages. A random `number` keeps ids distinct after a restore.
+pub fn managed_id(number: u64) -> String {
+    format!("{MANAGED}{number:016x}")
+}
+
+/// Returns whether a value is the secret of an environment, which no client's keyring opens.
+pub fn is_managed(value: &[u8]) -> bool {
+    key_id_of(value)
+        .and_then(|id| id.strip_prefix(MANAGED))
+        .is_some_and(|number| number.len() == 16)
 }
 
 /// Parses a value. Returns `None` if it is not an envelope.

@@ -25,7 +25,7 @@ mod source;
 
 pub use cfgstore_common::Pattern;
 use cfgstore_common::quoted_key as printable;
-pub use envelope::{is_envelope, key_id_of};
+pub use envelope::{is_envelope, is_managed, key_id_of, managed_id};
 pub use error::{KeyringError, SealError};
 pub use keyring::{KEY_BYTES, Keyring, MAX_ID_BYTES, MAX_KEYRING_BYTES, MAX_KEYS, MAX_PATTERNS};
 pub use live::LiveKeyring;

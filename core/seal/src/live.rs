@@ -135,7 +135,7 @@ impl LiveKeyring {
     /// After any [`SealError`], the value must not be stored.
     pub fn seal(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, SealError> {
         let ring = self.current().map_err(|problem| no_keyring(key, problem))?;
-        if !ring.covers(key) {
+        if !ring.covers(key) || envelope::is_managed(value) {
             return Ok(None);
         }
         if envelope::is_envelope(value) {
@@ -144,13 +144,17 @@ impl LiveKeyring {
         ring.seal(key, value).map(Some)
     }
 
-    /// Opens the value of `key`, which includes the client's prefix. Returns `None` if it is not sealed.
+    /// Opens the value of `key`, which includes the client's prefix. Returns `None` if it is not sealed, or
+    /// if the cluster manages its key.
     ///
     /// # Errors
     /// [`SealError`].
     pub fn open(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, SealError> {
         if !envelope::is_envelope(value) {
             return self.check_plain(key).map(|()| None);
+        }
+        if envelope::is_managed(value) {
+            return Ok(None);
         }
         let need = envelope::key_id_of(value).map_or(Need::Check, Need::Open);
         let ring = self

@@ -5,8 +5,10 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 mod propose;
+pub(crate) mod secrets;
 mod tree_writes;
 pub(crate) mod validation;
+pub(crate) mod variables;
 
 use std::sync::Arc;
 
@@ -67,6 +69,7 @@ pub struct Context {
     /// The settings, with the ports that the system chose.
     pub config: Config,
     pub(crate) validator: Validator,
+    pub(crate) secrets: Arc<secrets::Secrets>,
     pub(crate) compaction_hashes: CompactionHashes,
     /// Threads for work that takes well under a second.
     pub(crate) short_work: Workers,
@@ -122,6 +125,7 @@ impl Context {
             stop: Stop::default(),
             metrics: Metrics::new(role, &config.metrics),
             leader_loss: LeaderLoss::default(),
+            secrets: Arc::new(secrets::Secrets(config.data_dir.join("master.key"))),
             config,
             validator: Validator::new(short_work.clone(), long_work.clone()),
             compaction_hashes,

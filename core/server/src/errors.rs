@@ -63,6 +63,12 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::Tree(_) | E::Import { .. } | E::ServerKeys { .. } => {
             return cfgstore_error(Code::FailedPrecondition, &error);
         }
+        E::Variable(_) => {
+            return refusal(
+                Code::InvalidArgument,
+                Message::ending_in(&error.to_string(), error.hint()),
+            );
+        }
         E::Auth(error) => return of_auth(error),
         E::NoSpace => return no_space(),
         E::Corrupt => (Code::DataLoss, "etcdserver: corrupt cluster"),

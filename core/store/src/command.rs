@@ -74,6 +74,23 @@ pub struct Publication {
     pub sets_period: bool,
     /// Whether it stores something that needs [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments).
     pub amends: bool,
+    /// Whether it creates or deletes an environment, or stores encryption keys. The checks of variables do not apply.
+    pub manages_environments: bool,
+}
+
+impl Publication {
+    /// Returns root's command that manages environments. A protected prefix can become one without a review.
+    pub fn of_environments(txn: Txn) -> Publication {
+        Publication {
+            txn,
+            consent: Box::new(Consent {
+                emergency: true,
+                ..Consent::default()
+            }),
+            manages_environments: true,
+            ..Publication::default()
+        }
+    }
 }
 
 /// The users behind a publication. The store decides which approvals count, with the roles and rules that it has when

@@ -170,6 +170,9 @@ pub enum CommandError {
     /// A write is aimed at protected keys.
     #[error("protected: {0}")]
     Protected(#[from] ProtectionError),
+    /// A write would damage an environment.
+    #[error(transparent)]
+    Variable(#[from] cfgstore_environment::Error),
     /// A prefix has a key that disappears without a writer.
     #[error(
         "the prefix cannot be protected, because {} has a lease or is a container or TTL node, and would disappear without a change set; {}",
@@ -209,6 +212,7 @@ impl CommandError {
     pub fn hint(&self) -> &'static str {
         match self {
             Self::Protected(cause) => cause.hint(),
+            Self::Variable(error) => error.problem.hint(),
             Self::CannotProtect { .. } => "move it, or choose a longer prefix",
             Self::CannotFreeze { .. } => "publish the change set instead",
             _ => "",

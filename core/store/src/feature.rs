@@ -24,6 +24,7 @@
 //! 9. The first release, scheduled release or protection rule with `--compare-responses`.
 //! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
 //! 11. The first `change amend` or `change extend`.
+//! 12. The first environment.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -36,7 +37,8 @@
 //! From level 4 on, only the server writes below `/_cfgstore/canary/`, `/_cfgstore/change/`, `/_cfgstore/protect/` and
 //! `/_cfgstore/release/`. A put, deletion, rollback or apply within one of them fails with `FailedPrecondition`, also
 //! for root, and a wider range skips them. Raising the level deletes the keys that clients wrote there in one
-//! revision, which the history shows with a comment. Level 8 does the same for `/_cfgstore/join/`.
+//! revision, which the history shows with a comment. Level 8 does the same for `/_cfgstore/join/`, and level 12 for
+//! `/_cfgstore/env/`.
 //!
 //! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
 //! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.
@@ -87,11 +89,13 @@ pub enum FeatureLevel {
     Periods = 10,
     /// Change sets that replace a running one, which an older member would publish beside it.
     Amendments = 11,
+    /// Environments, whose variables an older member would not check.
+    Environments = 12,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 12] = [
+    pub(crate) const ALL: [FeatureLevel; 13] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -104,6 +108,7 @@ impl FeatureLevel {
         FeatureLevel::Responses,
         FeatureLevel::Periods,
         FeatureLevel::Amendments,
+        FeatureLevel::Environments,
     ];
 
     /// The highest level that this program supports.
@@ -179,6 +184,9 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Txn(txn) => of_txn(txn),
+        Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
+            FeatureLevel::Environments
+        }
         Command::Publish(publication) | Command::Release(publication) if publication.amends => {
             FeatureLevel::Amendments
         }

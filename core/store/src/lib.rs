@@ -34,6 +34,7 @@ mod check;
 pub mod codec;
 mod command;
 mod compact;
+mod environments;
 mod error;
 mod events;
 mod feature;
@@ -84,6 +85,7 @@ pub use command::{
     LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Rollback, SetNotification,
     SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
+pub use environments::{DECLARED_PREFIX, Intent, Write};
 pub use error::CommandError;
 pub use events::{Changes, Event, Events};
 pub use feature::FeatureLevel;

@@ -457,6 +457,7 @@ impl StateLoader {
             tree.check_loaded(&state.live)?;
         }
         state.load_protections();
+        state.load_environments();
         state.load_releases();
         Ok(Store { state })
     }

@@ -6,7 +6,10 @@
 
 use std::ops::ControlFlow;
 
+use cfgstore_environment::Declaration;
+
 use crate::command::Rollback;
+use crate::environments::Intent;
 use crate::error::CommandError;
 use crate::key::KeyRange;
 use crate::record::Record;
@@ -44,8 +47,13 @@ impl State {
             ControlFlow::Continue(())
         });
         puts.extend(then);
-        puts.retain(|record| !self.is_server_key(record.key()));
-        deletes.retain(|record| !self.is_server_key(record.key()));
+        let is_clients = |record: &Record| {
+            let is_declaration = self.environment_of(KeyRange::Single(record.key())).is_some()
+                && Declaration::is_entry(record.key(), record.value());
+            !is_declaration && !self.is_server_key(record.key())
+        };
+        puts.retain(is_clients);
+        deletes.retain(is_clients);
         Ok(RollbackPlan { puts, deletes })
     }
 
@@ -60,6 +68,11 @@ impl State {
         for record in plan.puts.iter().chain(&plan.deletes) {
             self.check_unprotected(KeyRange::Single(record.key()))?;
         }
+        let puts = plan.puts.iter().map(|it| (it.key(), Some(it.value())));
+        self.check_variables(
+            puts.chain(plan.deletes.iter().map(|it| (it.key(), None))),
+            Intent::Ordinary,
+        )?;
         let mut writer = Writer::new(self, by);
         writer.restore(plan.puts);
         writer.delete(plan.deletes);

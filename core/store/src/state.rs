@@ -46,6 +46,8 @@ pub struct State {
     pub(crate) rules: Rules,
     /// Derived from the keys that hold the rules.
     pub(crate) protections: Option<Arc<Protections>>,
+    /// A copy of the declarations, or `None` if there are none.
+    pub(crate) environments: Option<crate::environments::Environments>,
     /// Whether a release runs.
     pub(crate) has_frozen_keys: bool,
     pub(crate) auth: Arc<Auth>,
@@ -77,6 +79,7 @@ impl State {
             change_log: ChangeLog::new(0),
             rules: Rules::default(),
             protections: None,
+            environments: None,
             has_frozen_keys: false,
             auth: Arc::default(),
             feature_level: FeatureLevel::default(),

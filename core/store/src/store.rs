@@ -141,6 +141,7 @@ impl Store {
         match command {
             Command::Put(put) => {
                 txn::check_put_can_run(&self.state, put, Authority::Client)?;
+                self.state.check_variables_of(command, Vec::new)?;
                 if let Some(violation) = violations.iter().find(|violation| violation.put == 0) {
                     let report = violation.report.clone();
                     return Err(CommandError::SchemaViolation { report });
@@ -150,6 +151,7 @@ impl Store {
             Command::DeleteRange(delete) => {
                 let state = &mut self.state;
                 Authority::Client.check_write(state, KeyRange::new(&delete.key, &delete.range_end))?;
+                state.check_variables_of(command, Vec::new)?;
                 Ok(Outcome::DeleteRange(Writer::new(state, by).delete_range(delete)))
             }
             Command::Txn(txn)
@@ -158,6 +160,8 @@ impl Store {
             | Command::Release(Publication { txn, .. }) => {
                 let authority = Authority::of(command);
                 let path = txn::plan(&self.state, txn, authority)?;
+                self.state
+                    .check_variables_of(command, || txn::ops_on(txn, &mut path.iter()))?;
                 if !violations.is_empty()
                     && let Some(violation) = txn::first_violation(txn, &path, violations)
                 {
@@ -169,6 +173,9 @@ impl Store {
                     self.state.load_releases();
                     if txn.writes_protection() {
                         self.state.load_protections();
+                    }
+                    if matches!(command, Command::Publish(it) if it.manages_environments) {
+                        self.state.load_environments();
                     }
                 }
                 Ok(Outcome::Txn(outcome))

@@ -64,6 +64,18 @@ fn ops(txn: &Txn, succeeded: bool) -> &[TxnOp] {
     if succeeded { &txn.success } else { &txn.failure }
 }
 
+/// Returns the reads and writes on a path.
+pub(crate) fn ops_on<'a>(txn: &'a Txn, path: &mut std::slice::Iter<'_, bool>) -> Vec<&'a TxnOp> {
+    let mut found = Vec::new();
+    for op in ops(txn, path.next() == Some(&true)) {
+        match op {
+            TxnOp::Txn(nested) => found.extend(ops_on(nested, path)),
+            op => found.push(op),
+        }
+    }
+    found
+}
+
 /// Decides the path and checks that everything on it can run.
 pub(crate) fn plan(state: &State, txn: &Txn, by: Authority<'_>) -> Result<Path, CommandError> {
     let mut path = Path::new();

@@ -26,6 +26,18 @@ cfgctl set /shop/database.host db2 --propose --comment 'Move to db2'
 cfgctl unset /shop/database.port
 # Delete a key, and record why
 cfgctl del /shop/banner --comment 'The sale is over'
+# Change a password, which the command asks for
+cfgctl env set shop/prod DB_PASSWORD
+# Change two variables together
+cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
+# Show production beside staging
+cfgctl env list shop
+# Print one variable
+cfgctl env get shop/prod DB_HOST
+# Delete a variable
+cfgctl env unset shop/prod OLD_API_URL
+# Start staging from production, without its secrets
+cfgctl env copy shop/prod shop/staging
 # Edit a JSON value as YAML
 cfgctl edit /shop/database --format yaml
 # Copy one key

@@ -5,6 +5,7 @@ use clap::{Arg, Command};
 
 /// Each visible command is in exactly one group.
 pub const GROUPS: &[(&str, &str)] = &[
+    ("Variables and secrets", "env keys"),
     ("Read and write keys", "get put set unset del edit cp mv"),
     ("Browse and watch", "ls tree search watch ui"),
     ("Files and environments", "apply export compare promote"),
@@ -14,7 +15,6 @@ pub const GROUPS: &[(&str, &str)] = &[
     ),
     ("Feature flags, canaries", "flag release"),
     ("Approvals and validation", "change protect schema"),
-    ("Encrypted secrets", "keys"),
     ("Programs and services", "exec lock service notify"),
     ("Login and permissions", "login context auth user role"),
     ("Set up a cluster", "cluster join token tls member"),

@@ -3,6 +3,7 @@
 mod report;
 mod sides;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use cfgstore_client::{
@@ -66,7 +67,7 @@ pub async fn run(
                 _ => None,
             });
         }
-        let txn = txn(&plan)?;
+        let txn = txn(&plan, target).await?;
         refuse_frozen(target, &plan).await?;
         let client = Client::new(Options {
             keyring: target.keyring.clone(),
@@ -100,16 +101,21 @@ pub async fn run(
 }
 
 /// Returns the writes, on the condition that their keys and the lists are still as they were read.
-fn txn(plan: &Plan) -> Result<Txn, Failure> {
+async fn txn(plan: &Plan, target: &Side) -> Result<Txn, Failure> {
     let mut txn = Txn::new();
     for (key, revision) in &plan.lists {
         txn = txn.if_revision(key, *revision);
     }
+    let mut writes = BTreeMap::new();
     for key in plan.changed() {
         txn = txn.if_revision(&key.key, key.revision);
-        txn = match key.merged(UNLIMITED)? {
-            Some(value) => txn.put(&key.key, value),
-            None => txn.delete(&key.key),
+        writes.insert(key.key.clone(), key.merged(UNLIMITED)?);
+    }
+    target.encrypt(&mut writes, plan).await?;
+    for (key, value) in writes {
+        txn = match value {
+            Some(value) => txn.put(key, value),
+            None => txn.delete(key),
         };
     }
     Ok(txn)

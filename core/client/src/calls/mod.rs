@@ -25,6 +25,7 @@ pub(crate) mod users;
 pub mod zookeeper;
 
 // Subjects that build on those.
+pub mod environments;
 pub mod fleet;
 pub(crate) mod history;
 pub(crate) mod notifications;

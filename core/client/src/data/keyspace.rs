@@ -83,7 +83,10 @@ impl Keyspace {
             // Without a keyring, a program gets the envelope, and may add a field to it as if it were the document.
             let fields =
                 || serde_json::from_slice::<serde_json::Map<_, _>>(&value).map_or(0, |map| map.len());
-            if cfgstore_seal::key_id_of(&value).is_some() && fields() > 1 {
+            if cfgstore_seal::key_id_of(&value).is_some()
+                && !cfgstore_seal::is_managed(&value)
+                && fields() > 1
+            {
                 let message = format!(
                     "nothing was written: {} is sealed, so adding a field needs the keyring",
                     printable(key)

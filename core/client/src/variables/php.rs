@@ -25,6 +25,18 @@ const RESERVED: &str = "\
 /// Laravel's standard `.env` has this name, which only PHP's development server reads.
 const HARMLESS: &str = "PHP_CLI_SERVER_WORKERS";
 
+/// These only look like the loader's or PHP's own names. `cfgstore.env` leaves them out, as released.
+const USUAL: [&str; 4] = ["LD_CLIENT_ID", "LD_CLIENT_SIDE_ID", "LD_SDK_KEY", "PHP_VERSION"];
+
+/// Returns whether a declared environment refuses a name. `allowed` has the exceptions in its declaration.
+pub fn is_reserved(name: &str, allowed: &[String]) -> bool {
+    controls_programs(name) && !USUAL.contains(&name) && !allowed.iter().any(|it| it == name)
+}
+
+fn controls_programs(name: &str) -> bool {
+    runs_code(name) || (name != HARMLESS && matches(&name.to_uppercase(), RESERVED.split(' ')))
+}
+
 /// Returns the items of `cfgstore.env` or `cfgstore.env_allow`.
 pub fn items(setting: &str) -> impl Iterator<Item = &str> {
     setting.split(',').map(str::trim_ascii)
@@ -82,7 +94,7 @@ fn refusal(name: &str, allowed: &str) -> Option<(Reason, String)> {
         return Some((Reason::MalformedName, clause.to_owned()));
     } else if items(allowed).any(|item| item == name) {
         return None;
-    } else if runs_code(name) || (name != HARMLESS && matches(&name.to_uppercase(), RESERVED.split(' '))) {
+    } else if controls_programs(name) {
         "can control PHP, the web server or other programs"
     } else {
         (!is_covered).then_some("is not allowed")?

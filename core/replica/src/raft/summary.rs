@@ -67,7 +67,8 @@ fn is_light_op(op: &TxnOp) -> bool {
 
 fn is_light_put(put: &Put) -> bool {
     // The permission to use a lease depends on all keys that are attached to it.
-    put.lease == 0 && !put.ignore_value
+    // The check of a variable reads its whole environment.
+    put.lease == 0 && !put.ignore_value && !put.key.windows(5).any(|it| it == b"/env/")
 }
 
 #[cfg(test)]

@@ -134,6 +134,10 @@ impl Context {
     ) -> Result<Result<Vec<Applied>, ProposeError>, Status> {
         for command in commands {
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
+            let puts = super::variables::puts_of(&self.member.state(), command);
+            if !puts.is_empty() {
+                Box::pin(self.check_puts(caller, puts)).await?;
+            }
         }
         let mut attempts = 0;
         loop {

@@ -138,6 +138,11 @@ impl Validator {
     }
 }
 
+/// Returns whether schemas apply to an entry. They do not to those that the server writes.
+pub(crate) fn has_schema(key: &[u8], value: &[u8]) -> bool {
+    !is_reserved(key) && !cfgstore_client::environment::Declaration::is_entry(key, value)
+}
+
 /// The number (see `PutViolation`), key and value of each put that sets a value. Reserved keys are excluded.
 struct Puts(Vec<(u32, Bytes, Bytes)>);
 
@@ -171,7 +176,7 @@ impl Puts {
 
     fn add(&mut self, put: &Put, next: &mut u32) {
         // An existing value was already validated when it was written or when the schema was bound.
-        if !put.ignore_value && !is_reserved(&put.key) {
+        if !put.ignore_value && has_schema(&put.key, &put.value) {
             self.0.push((*next, put.key.clone(), put.value.clone()));
         }
         *next += 1;

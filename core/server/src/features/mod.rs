@@ -4,6 +4,7 @@
 //! [`Context`], which knows no feature. The gate finds its methods in [`Features`].
 
 pub(crate) mod change_sets;
+mod environments;
 mod fields;
 mod history;
 pub(crate) mod hosts;
@@ -27,6 +28,7 @@ use crate::tasks::Tasks;
 /// The services of the features.
 pub(crate) struct Features {
     pub change_sets: Arc<change_sets::ChangeSets>,
+    pub environments: environments::Environments,
     pub history: history::HistoryService,
     pub hosts: Arc<hosts::Hosts>,
     pub join: Arc<join::Join>,
@@ -46,6 +48,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
     Arc::new(Features {
         schedules: schedules::start(ctx, (&change_sets, &releases), tasks),
         releases,
+        environments: environments::start(ctx, mirror, &change_sets),
         change_sets,
         history: history::start(ctx, mirror),
         status: status::start(ctx, mirror, &hosts, tasks),

@@ -82,6 +82,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 compares_responses,
                 sets_period,
                 amends,
+                manages_environments,
             } = publication;
             let is_release = matches!(command, Command::Release(_));
             encode_txn(if is_release { KIND_RELEASE } else { KIND_PUBLISH }, txn, out);
@@ -97,6 +98,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 *compares_responses,
                 *sets_period,
                 *amends,
+                *manages_environments,
             ]));
         }
         Command::Compact(compact) => {
@@ -326,6 +328,7 @@ impl Decoder<'_> {
             compares_responses,
             sets_period,
             amends,
+            manages_environments,
         ] = self.input.flags()?;
         let consent = Box::new(Consent {
             author,
@@ -340,6 +343,7 @@ impl Decoder<'_> {
             compares_responses,
             sets_period,
             amends,
+            manages_environments,
         })
     }
 

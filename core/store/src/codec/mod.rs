@@ -42,7 +42,8 @@
 //! [`FeatureLevel::Schedules`](crate::FeatureLevel::Schedules); bit 3 comparison of responses, which needs
 //! [`FeatureLevel::Responses`](crate::FeatureLevel::Responses); bit 4 period, which needs
 //! [`FeatureLevel::Periods`](crate::FeatureLevel::Periods); bit 5 amendment, which needs
-//! [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments)).
+//! [`FeatureLevel::Amendments`](crate::FeatureLevel::Amendments); bit 6 environments, which needs
+//! [`FeatureLevel::Environments`](crate::FeatureLevel::Environments)).
 //!
 //! Compact: `i64` revision. Lease grant: `i64` id, `i64` ttl_secs. Lease revoke: `i64` id.
 //!

@@ -64,7 +64,13 @@ impl Store {
                 }
                 if let Some(tree) = &state.tree {
                     for path in import.nodes.iter().map(|node| &node.path).chain(&import.remove) {
-                        state.check_unprotected(KeyRange::Single(&tree.prefix.key_of(path.as_bytes())))?;
+                        let key = tree.prefix.key_of(path.as_bytes());
+                        state.check_unprotected(KeyRange::Single(&key))?;
+                        if let Some(environment) = state.environment_of(KeyRange::Single(&key)) {
+                            return Err(cfgstore_environment::Problem::Declaration
+                                .of(environment.as_str())
+                                .into());
+                        }
                     }
                 }
                 state.edit_tree(by, Source::Import, |edit| edit.import(import))?;

@@ -64,13 +64,15 @@ impl Edit<'_> {
         self.state.rules.has_schema_for(&key, tail_bytes)
     }
 
-    /// Returns whether only a publication may change a node.
+    /// Returns whether only a publication may change a node, or it is an environment variable. ZooKeeper's errors could
+    /// not say what is wrong with a variable.
     pub fn is_protected(&self, path: &[u8]) -> bool {
-        let check = || {
-            self.state
-                .check_unprotected(KeyRange::Single(&self.tree.prefix.key_of(path)))
-        };
-        (self.state.protections.is_some() || self.state.has_frozen_keys) && check().is_err()
+        let state = &self.state;
+        (state.protections.is_some() || state.has_frozen_keys || state.environments.is_some()) && {
+            let key = self.tree.prefix.key_of(path);
+            state.check_unprotected(KeyRange::Single(&key)).is_err()
+                || state.environment_of(KeyRange::Single(&key)).is_some()
+        }
     }
 
     /// Notes the first data of a node. A directory below a schema is pinned, because no schema allows an

@@ -1,10 +1,14 @@
 //! Reads the source and the target, each at one revision.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cfgstore_client::{Client, ErrorKind, KeyValue, LiveKeyring, Range};
-use cfgstore_promotion::{Entry, check_prefixes, outer_keys};
+use cfgstore_client::environment::{Stored, check_name};
+use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest};
+use cfgstore_client::seal::is_managed;
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, LiveKeyring, Range};
+use cfgstore_promotion::{Entry, Plan, check_prefixes, outer_keys};
 
 use crate::arguments::{Connection, Environments};
 use crate::clients::{connect_as_stored, live_keyring, options_for};
@@ -41,9 +45,6 @@ fn entry(kv: KeyValue) -> Entry {
 impl Sides {
     pub async fn read(connection: &Connection, arguments: &Environments) -> Result<Sides, Failure> {
         let keyring = live_keyring(connection)?;
-        if arguments.secrets && keyring.is_none() {
-            return Err(Failure::invalid("--secrets needs a --keyring".to_owned()));
-        }
         let source_keyring = match &arguments.from_keyring {
             None => keyring.clone(),
             Some(own) => live_keyring(&Connection {
@@ -63,12 +64,20 @@ impl Sides {
         };
         let [from, to] = [&arguments.source, &arguments.target].map(|prefix| closed(prefix));
         check_prefixes(from.as_bytes(), to.as_bytes(), false)?;
-        let source = Side::read("source", source_client, source_keyring, from.clone()).await?;
-        let target = Side::read("target", client, keyring, to.clone()).await?;
+        let mut source = Side::read("source", source_client, source_keyring, from.clone()).await?;
+        let mut target = Side::read("target", client, keyring, to.clone()).await?;
         // Clusters with the same names and addresses of members have the same id, and usually the same prefixes.
         let is_one_store =
             arguments.from_endpoints.is_none() || from != to && source.cluster_id == target.cluster_id;
         check_prefixes(from.as_bytes(), to.as_bytes(), is_one_store)?;
+        if arguments.secrets {
+            let has_secrets = |side: &Side| side.content.entries.iter().any(|it| is_managed(&it.value));
+            if target.keyring.is_none() && !has_secrets(&source) && !has_secrets(&target) {
+                return Err(Failure::invalid("--secrets needs a --keyring".to_owned()));
+            }
+            source.reveal().await?;
+            target.reveal().await?;
+        }
         Ok(Sides { source, target })
     }
 }
@@ -85,11 +94,79 @@ impl Side {
                 prefix: prefix.clone().into(),
                 entries: found.kvs.into_iter().map(entry).collect(),
                 keyring: keyring.as_ref().and_then(|it| it.for_reading()),
+                revealed: Default::default(),
             },
             client,
             keyring,
             prefix,
         })
+    }
+
+    async fn reveal(&mut self) -> Result<(), Error> {
+        let mut secrets = BTreeMap::<_, Variables>::new();
+        for Entry { key, value, .. } in self.content.entries.iter().filter(|it| is_managed(&it.value)) {
+            if let Some((environment, name)) = self.content.variable(key) {
+                let name = check_name(name)?;
+                secrets
+                    .entry(environment)
+                    .or_default()
+                    .insert(name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?);
+            }
+        }
+        for (environment, variables) in secrets {
+            for (name, text) in self.client.reveal(&environment, variables).await? {
+                self.content
+                    .revealed
+                    .insert(environment.key(&name).into(), Stored::Plain(text).encode().into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the server encrypt the secrets among the variables. It gets all of them, because they may refer to each other.
+    pub async fn encrypt(
+        &self,
+        writes: &mut BTreeMap<Bytes, Option<Vec<u8>>>,
+        plan: &Plan,
+    ) -> Result<(), Error> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for key in plan.changed() {
+            if let Some(((environment, name), value)) =
+                self.content.variable(&key.key).zip(writes[&key.key].as_ref())
+            {
+                let name = check_name(name)?;
+                let text = Stored::parse(value)
+                    .and_then(|it| it.open(&key.key, None))
+                    .map_err(|it| it.of(name))?;
+                all.entry(environment).or_default().push(VariableWrite {
+                    name: name.to_owned(),
+                    template: Some(text.template()),
+                    secrecy: if key.is_secret {
+                        Secrecy::Secret
+                    } else {
+                        Secrecy::Automatic
+                    }
+                    .into(),
+                    ..Default::default()
+                });
+            }
+        }
+        for (environment, variables) in all {
+            let request = WriteVariablesRequest {
+                environment: environment.to_string(),
+                variables,
+                dry_run: true,
+                ..Default::default()
+            };
+            for result in self.client.write_variables(request, "").await?.results {
+                let key = environment.key(&result.name).into();
+                match result.kind() {
+                    ResultKind::Unchanged => writes.remove(&key),
+                    _ => writes.insert(key, Some(result.stored.into())),
+                };
+            }
+        }
+        Ok(())
     }
 
     pub async fn read_outer(&self) -> Result<Vec<(Bytes, Option<Entry>)>, Failure> {

@@ -54,6 +54,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
         (FeatureLevel::Join, FeatureLevel::Responses),
         (FeatureLevel::Responses, FeatureLevel::Periods),
         (FeatureLevel::Periods, FeatureLevel::Amendments),
+        (FeatureLevel::Amendments, FeatureLevel::Environments),
     ] {
         let member_id = add_older_member(member, older).await;
         let release = Command::Release(Publication {
@@ -62,6 +63,7 @@ async fn no_release_starts_while_a_member_of_a_lower_level_remains() {
             compares_responses: level == FeatureLevel::Responses,
             sets_period: level == FeatureLevel::Periods,
             amends: level == FeatureLevel::Amendments,
+            manages_environments: level == FeatureLevel::Environments,
             ..Publication::default()
         });
         let refused = member.propose(Caller::internal(), release.clone()).await;

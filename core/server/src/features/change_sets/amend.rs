@@ -6,18 +6,22 @@
 use std::collections::BTreeMap;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Command, Publication, Txn};
+use cfgstore_store::{Command, Intent, Publication, Txn};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
 use super::forecast::Forecast;
-use super::proposal::Draft;
+use super::proposal::{Checks, Draft};
 use super::view::View;
 use super::{Plan, period, records, revert, steps};
 
 const MAX_AHEAD_MS: i64 = 366 * 24 * 3_600_000;
 
-pub fn plan(view: &View<'_>, request: &pb::AmendChangeSetRequest, max_bytes: usize) -> Result<Plan, Status> {
+pub fn plan(
+    view: &View<'_>,
+    request: &pb::AmendChangeSetRequest,
+    checks: &impl Checks,
+) -> Result<Plan, Status> {
     let (id, now, forecast) = (view.set.id, view.now_unix_ms, Forecast::of(view.state));
     view.check_writer()?;
     steps::running(&forecast, id)?;
@@ -57,7 +61,14 @@ pub fn plan(view: &View<'_>, request: &pb::AmendChangeSetRequest, max_bytes: usi
         .into_iter()
         .map(|(key, value)| forecast.difference(&key, value))
         .collect();
-    let mut draft = Draft::new(view.state, view.caller, &lines.join("\n"), differences, max_bytes)?;
+    let mut draft = Draft::new(
+        checks,
+        view.state,
+        view.caller,
+        &lines.join("\n"),
+        differences,
+        Intent::Deleting,
+    )?;
     let period = pb::Period {
         start_unix_ms: now,
         end_unix_ms,

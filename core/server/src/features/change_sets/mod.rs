@@ -115,9 +115,9 @@ impl Plan {
 impl ChangeSets {
     pub async fn propose(&self, request: Request<pb::ProposeChangeSetRequest>) -> Reply {
         let caller = request.caller();
-        let max_bytes = 2 * self.ctx.config.max_request_bytes;
+        let ctx = self.ctx.clone();
         let plan =
-            move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), max_bytes);
+            move |state: &State, caller: &Caller| proposal::plan(state, caller, request.get_ref(), &*ctx);
         let stored = self.run_in_turn(&caller, plan).await?;
         Ok(self.confirm(caller, stored).await)
     }
@@ -171,11 +171,10 @@ impl ChangeSets {
 
     pub async fn amend(&self, request: Request<pb::AmendChangeSetRequest>) -> Reply {
         let (caller, asked) = (request.caller(), request.get_ref().clone());
-        let (id, max_bytes) = (asked.id, 2 * self.ctx.config.max_request_bytes);
+        let (id, ctx) = (asked.id, self.ctx.clone());
         request.describe(|_| format!("change set {id}, amendment"));
-        let plan = move |state: &State, caller: &Caller| {
-            amend::plan(&View::find(state, caller, id)?, &asked, max_bytes)
-        };
+        let plan =
+            move |state: &State, caller: &Caller| amend::plan(&View::find(state, caller, id)?, &asked, &*ctx);
         let stored = self.run_in_turn(&caller, plan).await?;
         self.wait_for_mirror(&request, self.confirm(caller, stored).await)
             .await
@@ -194,14 +193,14 @@ impl ChangeSets {
 
     pub async fn revert(&self, request: Request<pb::RevertChangeSetRequest>) -> Reply {
         let (caller, asked) = (request.caller(), request.get_ref().clone());
-        let (id, max_bytes) = (asked.id, 2 * self.ctx.config.max_request_bytes);
+        let (id, ctx) = (asked.id, self.ctx.clone());
         request.describe(|_| format!("change set {id}, revert"));
         if asked.dry_run {
             self.ctx.linearizable().await?;
-            let (ctx, state) = (self.ctx.clone(), self.ctx.member.state());
+            let state = self.ctx.member.state();
             let preview = move || {
                 let reverted = View::find(&state, &caller, id)?;
-                let (draft, kept) = revert::draft(&reverted, &asked.comment, max_bytes)?;
+                let (draft, kept) = revert::draft(&reverted, &asked.comment, &*ctx)?;
                 let view = revert::view_of(&draft, &reverted);
                 let mut set = describe(&ctx, view, pb::GetChangeSetRequest::default(), true);
                 set.id = 0;
@@ -211,7 +210,7 @@ impl ChangeSets {
             return self.ctx.short_work.run(preview).await?;
         }
         let plan = move |state: &State, caller: &Caller| {
-            revert::plan(&View::find(state, caller, id)?, &asked, max_bytes)
+            revert::plan(&View::find(state, caller, id)?, &asked, &*ctx)
         };
         let stored = self.run_in_turn(&caller, plan).await?;
         self.wait_for_mirror(&request, self.confirm(caller, stored).await)

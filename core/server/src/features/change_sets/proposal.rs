@@ -8,13 +8,14 @@ use cfgstore_common::namespace::is_reserved;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{Rule, Schemas, Steps};
-use cfgstore_store::{Caller, Command, KeyRange, Record, State, Txn};
+use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn};
 use pb::change_set_step::Kind;
 use tonic::Status;
 
 use super::forecast::Forecast;
 use super::room::Author;
 use super::{Plan, confidential, records, room, steps};
+use crate::context::Context;
 use crate::features::history::edit;
 use crate::violations::{refusal, violations};
 use crate::{auth, errors};
@@ -26,16 +27,58 @@ fn invalid(text: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("cfgstore: {text}"))
 }
 
-/// `max_bytes` limits the keys with their old and new values.
+/// The checks of a proposal that depend on the member.
+pub trait Checks {
+    /// Limits the keys with their old and new values.
+    fn max_bytes(&self) -> usize;
+
+    fn variables(
+        &self,
+        state: &State,
+        caller: &Caller,
+        differences: &[pb::Difference],
+        intent: Intent,
+    ) -> Result<(), Status>;
+}
+
+impl Checks for Context {
+    fn max_bytes(&self) -> usize {
+        2 * self.config.max_request_bytes
+    }
+
+    fn variables(
+        &self,
+        state: &State,
+        caller: &Caller,
+        differences: &[pb::Difference],
+        intent: Intent,
+    ) -> Result<(), Status> {
+        self.check_variables(
+            state,
+            caller,
+            differences.iter().map(|it| (&it.key[..], it.proposed.as_deref())),
+            intent,
+        )
+    }
+}
+
 pub fn plan(
     state: &State,
     caller: &Caller,
     request: &pb::ProposeChangeSetRequest,
-    max_bytes: usize,
+    checks: &impl Checks,
 ) -> Result<Plan, Status> {
     check_request(state, caller, request)?;
     let differences = differences(state, request)?;
-    Draft::new(state, caller, &request.description, differences, max_bytes).map(Draft::into_plan)
+    Draft::new(
+        checks,
+        state,
+        caller,
+        &request.description,
+        differences,
+        Intent::Ordinary,
+    )
+    .map(Draft::into_plan)
 }
 
 /// A change set that has passed the checks of a proposal.
@@ -49,11 +92,12 @@ pub struct Draft {
 
 impl Draft {
     pub fn new(
+        checks: &impl Checks,
         state: &State,
         caller: &Caller,
         description: &str,
         differences: Vec<pb::Difference>,
-        max_bytes: usize,
+        intent: Intent,
     ) -> Result<Draft, Status> {
         let Some((first, last)) = differences.first().zip(differences.last()) else {
             return Err(invalid("nothing would change, so there is nothing to propose"));
@@ -76,8 +120,10 @@ impl Draft {
             ..pb::ChangeSet::default()
         };
         check_sealed(state, &differences)?;
+        checks.variables(state, caller, &differences, intent)?;
         confidential::check_proposal(state, id, &differences)?;
         let entries = records::encode_entries(&differences, &[]);
+        let max_bytes = checks.max_bytes();
         if entries.len() > max_bytes {
             return Err(ErrorCode::TooManyChanges.attach(invalid(format_args!(
             "the old and new values of a change set are limited to {max_bytes} bytes, which is twice --max-request-bytes; propose fewer keys at a time"
@@ -113,6 +159,15 @@ impl Draft {
             ..Plan::unchanged(self.set)
         }
     }
+}
+
+pub fn check_description(description: &str) -> Result<(), Status> {
+    if description.trim().is_empty() || description.len() > MAX_DESCRIPTION_BYTES {
+        return Err(invalid(format_args!(
+            "a change set needs a description, of 1 to {MAX_DESCRIPTION_BYTES} bytes"
+        )));
+    }
+    Ok(())
 }
 
 fn check_request(
@@ -155,11 +210,7 @@ fn check_request(
             ));
         }
     }
-    if description.trim().is_empty() || description.len() > MAX_DESCRIPTION_BYTES {
-        return Err(invalid(format_args!(
-            "a change set needs a description, of 1 to {MAX_DESCRIPTION_BYTES} bytes"
-        )));
-    }
+    check_description(description)?;
     if apply.iter().any(|apply| apply.dry_run) || rollback.iter().any(|rollback| rollback.dry_run) {
         return Err(invalid("a proposal cannot be a dry run"));
     }

@@ -3,17 +3,21 @@
 use cfgstore_client::cause;
 use cfgstore_notify::one_line;
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Command, TxnOp};
+use cfgstore_store::{Command, Intent, TxnOp};
 use pb::change_set_step::Kind;
 use tonic::{Code, Status};
 
 use super::forecast::Forecast;
-use super::proposal::Draft;
+use super::proposal::{Checks, Draft};
 use super::view::View;
 use super::{Plan, period, records, steps};
 
 /// Returns the new change set as it would be stored, and the sentence about the fields that it leaves alone.
-pub fn draft(view: &View<'_>, comment: &str, max_bytes: usize) -> Result<(Draft, Option<String>), Status> {
+pub fn draft(
+    view: &View<'_>,
+    comment: &str,
+    checks: &impl Checks,
+) -> Result<(Draft, Option<String>), Status> {
     let id = view.set.id;
     view.check_writer()?;
     steps::check_comment(comment)?;
@@ -59,7 +63,14 @@ pub fn draft(view: &View<'_>, comment: &str, max_bytes: usize) -> Result<(Draft,
     let title = title("Revert", &view.set);
     let lines = [&title, comment.trim(), kept.as_deref().unwrap_or_default()];
     let description = Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty())).join("\n");
-    let mut draft = Draft::new(view.state, view.caller, &description, differences, max_bytes)?;
+    let mut draft = Draft::new(
+        checks,
+        view.state,
+        view.caller,
+        &description,
+        differences,
+        Intent::Deleting,
+    )?;
     draft.set.reverts = id;
     Ok((draft, kept))
 }
@@ -79,8 +90,12 @@ pub fn view_of<'a>(draft: &Draft, reverted: &View<'a>) -> View<'a> {
     }
 }
 
-pub fn plan(view: &View<'_>, request: &pb::RevertChangeSetRequest, max_bytes: usize) -> Result<Plan, Status> {
-    let (draft, _) = draft(view, &request.comment, max_bytes)?;
+pub fn plan(
+    view: &View<'_>,
+    request: &pb::RevertChangeSetRequest,
+    checks: &impl Checks,
+) -> Result<Plan, Status> {
+    let (draft, _) = draft(view, &request.comment, checks)?;
     publish_or_propose(draft, view, request.propose)
 }
 

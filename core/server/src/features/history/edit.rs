@@ -15,7 +15,7 @@ use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::{
     CheckLimits, Command, Compare, CompareResult, CompareTarget, DeleteRange, FeatureLevel, KeyRange,
-    Outcome, Put, Record, Rollback, State, Txn, TxnOp,
+    Outcome, Put, Record, Rollback, State, Txn, TxnOp, Write,
 };
 use tonic::{Code, Status};
 
@@ -64,6 +64,15 @@ impl Edit {
             .filter(|change| change.kind() == pb::change::Kind::Put);
         puts.map(|put| PUT_COST_BYTES + put.key.len() + put.value.len())
             .sum()
+    }
+
+    pub fn writes(&self) -> impl Iterator<Item = Write<'_>> + Clone {
+        self.changes.iter().map(|it| {
+            (
+                &it.key[..],
+                (it.kind() == pb::change::Kind::Put).then_some(&it.value[..]),
+            )
+        })
     }
 
     pub fn command(&self) -> Command {
@@ -199,7 +208,7 @@ fn wanted(request: &pb::ApplyRequest) -> Result<BTreeMap<Bytes, &Bytes>, Status>
 }
 
 /// Returns the keys in the range that have no entry, grouped into runs that one range deletion can remove.
-/// Keys with a lease and the server's keys are not configuration and are kept.
+/// Keys with a lease and the server's keys are not configuration and are kept. So are environment variables.
 fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) -> Vec<Vec<Record>> {
     let mut runs: Vec<Vec<Record>> = Vec::new();
     let mut wanted = wanted.keys().peekable();
@@ -210,6 +219,7 @@ fn surplus(state: &State, keys: KeyRange<'_>, wanted: &BTreeMap<Bytes, &Bytes>) 
         }
         if record.is_transient(state.feature_level())
             || state.is_server_key(record.key())
+            || state.environment_of(KeyRange::Single(record.key())).is_some()
             || wanted.peek().is_some_and(|key| key.as_ref() == record.key())
         {
             extends_run = false;

@@ -133,7 +133,18 @@ impl HistoryService {
             self.ctx.linearizable().await?;
             let state = self.ctx.member.state();
             let (planning, planned) = (plan.clone(), state.clone());
-            let edit = self.ctx.short_work.run(move || planning(&planned)).await??;
+            let (ctx, planner) = (self.ctx.clone(), caller.clone());
+            let checked = move || {
+                let edit = planning(&planned)?;
+                ctx.check_variables(
+                    &planned,
+                    &planner,
+                    edit.writes(),
+                    cfgstore_store::Intent::Ordinary,
+                )
+                .map(|()| edit)
+            };
+            let edit = self.ctx.short_work.run(checked).await??;
             if dry_run {
                 self.ctx.validator.allow(&state, edit.command()).await?;
             }

@@ -20,7 +20,24 @@ use crate::features::releases::{fleet::Fleet, plan::ReleasePlan, steps::Steps};
 const DISCOUNT: &str = "/shop/discount";
 const FLAG: &str = "/shop/flags/sale";
 const HOUR_MS: i64 = 3_600_000;
-const MAX_BYTES: usize = 1 << 20;
+
+struct NoChecks;
+
+impl proposal::Checks for NoChecks {
+    fn max_bytes(&self) -> usize {
+        usize::MAX
+    }
+
+    fn variables(
+        &self,
+        _: &cfgstore_store::State,
+        _: &Caller,
+        _: &[pb::Difference],
+        _: cfgstore_store::Intent,
+    ) -> Result<(), tonic::Status> {
+        Ok(())
+    }
+}
 
 type Value = Option<Bytes>;
 
@@ -138,7 +155,7 @@ impl Shop {
             apply: Some(apply),
             ..Default::default()
         };
-        Some(self.apply(proposal::plan(&self.store.state(), &user("root"), &request, MAX_BYTES).ok()?))
+        Some(self.apply(proposal::plan(&self.store.state(), &user("root"), &request, &NoChecks).ok()?))
     }
 
     fn edit(&mut self) -> Option<i64> {
@@ -336,7 +353,7 @@ impl Shop {
                     grace_ms: 0,
                     from_permanent: self.random.random_bool(0.2),
                 };
-                self.step(id, |view| period::plan(view, request, MAX_BYTES, 1))?;
+                self.step(id, |view| period::plan(view, request, &NoChecks, 1))?;
                 self.random.random_bool(0.9).then(|| self.approve(id))
             }
             4 | 5 => self.edit().and_then(|id| self.review_and_publish(id, "edit")),
@@ -356,7 +373,7 @@ impl Shop {
             }
             8 => {
                 let id = self.pick(|it| it.published_revision != 0)?;
-                let id = self.step(id, |view| revert::plan(view, &Default::default(), MAX_BYTES))?;
+                let id = self.step(id, |view| revert::plan(view, &Default::default(), &NoChecks))?;
                 self.review_and_publish(id, "revert")
             }
             9 => {

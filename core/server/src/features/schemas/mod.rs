@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::cause;
-use cfgstore_common::namespace::{CANARY_PREFIX, is_reserved};
+use cfgstore_common::namespace::CANARY_PREFIX;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_schema::{MAX_VIOLATIONS, Pattern, Rule, Schema, Schemas, Steps};
 use cfgstore_store::{Access, Command, CommandError, KeyRange, Range, SchemaRule, SetSchema, State};
@@ -12,6 +12,7 @@ use tonic::{Code, Response, Status};
 
 use super::fields;
 use crate::auth;
+use crate::context::validation::has_schema;
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::errors;
 use crate::grpc::{Reply, Request};
@@ -208,7 +209,10 @@ fn validate_existing(state: &State, checked: &Checked, call: &Cancellation) -> R
     }
     let mut left = Steps::PER_BIND;
     let mut all = pb::Violations::default();
-    let validated = found.records.iter().filter(|record| !is_reserved(record.key()));
+    let validated = found
+        .records
+        .iter()
+        .filter(|record| has_schema(record.key(), record.value()));
     for record in validated {
         if call.is_cancelled() {
             return Err(Status::cancelled("the client has disconnected"));

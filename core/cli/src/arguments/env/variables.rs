@@ -1,0 +1,123 @@
+//! Arguments of the commands that read and write variables.
+
+use cfgstore_client::environment::Name;
+use clap::{Args, Subcommand};
+
+use crate::arguments::{Intent, Wait};
+
+#[derive(Debug, Subcommand)]
+pub enum VariablesCommand {
+    /// Add or change variables, in one revision
+    ///
+    /// A secret stays encrypted, and so is a variable whose name or value looks like one. ${OTHER} in a value follows
+    /// that variable, so put such a value in single quotes.
+    Set(SetVariables),
+    /// List the variables, with a column for each environment and secrets masked
+    List {
+        /// An application such as shop, or one environment. Without it, the environments are listed
+        name: Option<Name>,
+        /// Show the secrets, which needs a permission and is audited
+        #[arg(long, requires = "name")]
+        reveal: bool,
+    },
+    /// Print a variable as the application sees it
+    ///
+    /// For a secret, this needs the permission to reveal it, and is audited.
+    Get {
+        /// The environment, such as shop/prod
+        environment: Name,
+        /// The variable
+        name: String,
+        /// Print ${OTHER} instead of that variable's value
+        #[arg(long)]
+        unresolved: bool,
+        /// Print the value at this revision
+        #[arg(long, value_parser = clap::value_parser!(i64).range(1..))]
+        revision: Option<i64>,
+    },
+    /// Delete variables
+    ///
+    /// The application then sees what its own .env file says, or its default.
+    Unset {
+        /// The environment, such as shop/prod
+        environment: Name,
+        /// The variables
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        writing: Writing,
+    },
+    /// Start an environment from another one, or add the variables that it lacks
+    ///
+    /// Secrets arrive empty, so that staging does not get production's passwords. Existing variables stay as they are.
+    Copy {
+        /// The environment to read
+        source: Name,
+        /// The environment to write, which is created if necessary
+        target: Name,
+        /// Copy the secrets' values too, which needs the permission to reveal them
+        #[arg(long)]
+        with_secrets: bool,
+        #[command(flatten)]
+        writing: Writing,
+    },
+    /// Create an empty environment, for a user without the root role to fill
+    Create {
+        /// The environment, such as shop/prod
+        environment: Name,
+    },
+    /// Allow reserved names such as HTTP_TIMEOUT in an environment
+    ///
+    /// Whoever may write such a variable can then control what it controls. The command needs the root role.
+    Allow {
+        /// The environment, such as shop/prod
+        environment: Name,
+        /// The exact names
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        /// Reserve the names again
+        #[arg(long)]
+        remove: bool,
+    },
+    /// Delete an environment with all its variables
+    ///
+    /// Unlink its applications first, or their requests fail. Other keys below its prefix stay.
+    Delete {
+        /// The environment, such as shop/prod
+        environment: Name,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct SetVariables {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// The variables. For one NAME without a value, the command prompts, or reads standard input without its last newline
+    #[arg(required = true, value_name = "NAME[=VALUE]")]
+    pub variables: Vec<String>,
+    /// Encrypt the values
+    #[arg(long)]
+    pub secret: bool,
+    /// Do not encrypt the values, even if they were secrets
+    #[arg(long, conflicts_with = "secret")]
+    pub plain: bool,
+    /// Keep ${…} as text
+    #[arg(long)]
+    pub literal: bool,
+    #[command(flatten)]
+    pub writing: Writing,
+}
+
+#[derive(Debug, Args)]
+pub struct Writing {
+    /// Show what would change, and write nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub intent: Intent,
+    #[command(flatten)]
+    pub wait: Wait,
+}

@@ -1,0 +1,286 @@
+//! `cfgctl env set`, `get`, `unset` and `copy`, and the commands that create and delete an environment.
+
+use std::collections::HashMap;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+use cfgstore_client::environment::{Name, Text, check_name, resolve};
+use cfgstore_client::environments::{
+    DeclareEnvironmentRequest, ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest,
+    needed_for,
+};
+use cfgstore_client::{Client, Error, ErrorKind, cause};
+use cfgstore_common::{closest, listed};
+use serde_json::json;
+
+use super::list;
+use super::write::write;
+use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::Output;
+use crate::question::{confirm, is_interactive};
+use crate::views::check::{self, unless_refused};
+use crate::{security, stderr};
+
+pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output) -> Result<(), Failure> {
+    let declare = |environment: Name, allow, disallow| {
+        client.declare_environment(DeclareEnvironmentRequest {
+            environment: environment.to_string(),
+            allow,
+            disallow,
+        })
+    };
+    let revision = match command {
+        VariablesCommand::Set(arguments) => return set(client, arguments, output).await,
+        VariablesCommand::List { name: None, .. } => return list::environments(client, output).await,
+        VariablesCommand::List {
+            name: Some(name),
+            reveal,
+        } => return list::variables(client, &name, reveal, output).await,
+        VariablesCommand::Get {
+            environment,
+            name,
+            unresolved,
+            revision,
+        } => {
+            let value = get(client, &environment, &name, unresolved, revision.unwrap_or(0)).await?;
+            return Ok(match output.is_json() {
+                true => output.json(&json!({ "name": name, "value": value })),
+                false if io::stdout().is_terminal() => output.line(&value),
+                false => output.styled_line(&value),
+            }?);
+        }
+        VariablesCommand::Unset {
+            environment,
+            names,
+            writing,
+        } => return unset(client, &environment, names, &writing, output).await,
+        VariablesCommand::Copy {
+            source,
+            target,
+            with_secrets,
+            writing,
+        } => return copy(client, [&source, &target], with_secrets, &writing, output).await,
+        VariablesCommand::Create { environment } => declare(environment, Vec::new(), Vec::new()).await?,
+        VariablesCommand::Allow {
+            environment,
+            names,
+            remove,
+        } => {
+            client.environment(&environment).await?;
+            let (disallow, allow) = names.into_iter().partition(|_| remove);
+            declare(environment, allow, disallow).await?
+        }
+        VariablesCommand::Delete { environment, yes } => {
+            let effect = format!("every request of an application that is linked to {environment} will fail");
+            match yes {
+                true => {}
+                false if is_interactive() => confirm(&format!("Delete it, although {effect}?"))?,
+                false => {
+                    return Err(Failure::invalid(
+                        cause!("nothing is deleted, because {effect}").hint("if none is, add --yes"),
+                    ));
+                }
+            }
+            client.delete_environment(&environment).await?
+        }
+    };
+    Ok(output.written(revision)?)
+}
+
+fn require(name: &str, environment: &Name, stored: &Variables) -> Result<(), Error> {
+    if stored.contains_key(check_name(name.as_bytes())?) {
+        return Ok(());
+    }
+    let hint = closest(name, stored.keys().map(String::as_str)).map(|it| format!("did you mean {it}?"));
+    Err(Error::new(
+        ErrorKind::NotFound,
+        cause!("{environment} has no variable {name}").hint(hint.unwrap_or_default()),
+    ))
+}
+
+async fn get(
+    client: &Client,
+    environment: &Name,
+    name: &str,
+    is_unresolved: bool,
+    revision: i64,
+) -> Result<String, Error> {
+    let stored = client.variables(environment, revision).await?;
+    require(name, environment, &stored)?;
+    let mut needed = needed_for(name, &stored);
+    needed.retain(|it, _| it == name || !is_unresolved);
+    let texts = client.reveal(environment, needed).await?;
+    let value = match is_unresolved {
+        true => texts.get(name).map(Text::template),
+        false => resolve(environment, &texts)?.remove(name),
+    };
+    Ok(value.unwrap_or_default())
+}
+
+async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> Result<(), Failure> {
+    let SetVariables {
+        environment,
+        secret,
+        plain,
+        literal,
+        writing,
+        ..
+    } = &arguments;
+    // In `NAME VALUE`, the second word may be a password, so the message must not repeat it.
+    let bare = Vec::from_iter(arguments.variables.iter().filter(|it| !it.contains('=')));
+    if !bare.is_empty() && bare != [&arguments.variables[arguments.variables.len() - 1]] {
+        return Err(Failure::invalid(
+            cause!("only the last NAME can lack a value, which then comes from the prompt or standard input")
+                .hint("write NAME=VALUE, without spaces"),
+        ));
+    }
+    client.environment(environment).await?;
+    let secrecy = match (secret, plain) {
+        (true, _) => Secrecy::Secret,
+        (_, true) => Secrecy::Plain,
+        _ => Secrecy::Automatic,
+    };
+    let mut request = WriteVariablesRequest::default();
+    for argument in &arguments.variables {
+        let (name, value) = match argument.split_once('=') {
+            Some((name, value)) => (name, value.to_owned()),
+            None => (argument.as_str(), read_value(argument)?),
+        };
+        // A generated password may contain ${ by chance.
+        let is_literal = *literal || name == argument && Text::parse(&value).is_err();
+        request.variables.push(VariableWrite {
+            name: name.to_owned(),
+            template: Some(if is_literal {
+                Text::literal(value).template()
+            } else {
+                value
+            }),
+            secrecy: secrecy.into(),
+            ..Default::default()
+        });
+    }
+    let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
+    let typos = Vec::from_iter(request.variables.iter().filter_map(|VariableWrite { name, .. }| {
+        let meant = closest(name, stored.keys().map(String::as_str)).filter(|it| it != name)?;
+        Some(format!("this adds the variable {name}; did you mean {meant}?"))
+    }));
+    check::refuse_if(writing.intent.strict, &typos)?;
+    let results = write(client, environment, request, writing, &HashMap::new(), output).await?;
+    check::print(&typos);
+    let was_plain = |name| stored.get(name).is_some_and(|it| !it.is_secret());
+    for result in results
+        .iter()
+        .filter(|it| it.secret && was_plain(&it.name) && !output.is_json())
+    {
+        let key = environment.key(&result.name);
+        stderr::hint(&format!(
+            "the history has earlier values of {} in plaintext; `cfgctl redact {key}` removes them",
+            result.name
+        ));
+    }
+    Ok(())
+}
+
+fn read_value(name: &str) -> Result<String, Failure> {
+    check_name(name.as_bytes()).map_err(Error::from)?;
+    let text = match io::stdin().is_terminal() {
+        true => security::read_password(&format!("Value of {name}: "))?
+            .expose()
+            .to_owned(),
+        false => Input::of_file(Path::new("-"))?.text()?,
+    };
+    match text
+        .strip_suffix("\r\n")
+        .or(text.strip_suffix('\n'))
+        .unwrap_or(&text)
+    {
+        // A pipeline whose first command has failed must not erase a password.
+        "" => Err(Failure::invalid(
+            cause!("standard input has no value for {name}").hint(format!("for an empty one, write {name}=")),
+        )),
+        value => Ok(value.to_owned()),
+    }
+}
+
+async fn unset(
+    client: &Client,
+    environment: &Name,
+    names: Vec<String>,
+    writing: &Writing,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    if let Some(stored) = unless_refused(client.variables(environment, 0).await)? {
+        names
+            .iter()
+            .try_for_each(|name| require(name, environment, &stored))?;
+    }
+    let variables = names
+        .into_iter()
+        .map(|name| VariableWrite {
+            name,
+            delete: true,
+            ..Default::default()
+        })
+        .collect();
+    let request = WriteVariablesRequest {
+        variables,
+        ..Default::default()
+    };
+    write(client, environment, request, writing, &HashMap::new(), output)
+        .await
+        .map(drop)
+}
+
+async fn copy(
+    client: &Client,
+    [source, target]: [&Name; 2],
+    with_secrets: bool,
+    writing: &Writing,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let mut missing = client.variables(source, 0).await?;
+    match client.variables(target, 0).await {
+        Ok(present) => missing.retain(|name, _| !present.contains_key(name)),
+        Err(error) if error.kind == ErrorKind::NotFound => {}
+        Err(error) => return Err(error.into()),
+    }
+    if missing.is_empty() {
+        return output.print("nothing to change".to_owned(), json!({ "variables": [] }));
+    }
+    let copied = missing
+        .clone()
+        .into_iter()
+        .filter(|it| with_secrets || !it.1.is_secret());
+    let texts = client.reveal(source, copied.collect()).await?;
+    let variables = missing.iter().map(|(name, it)| VariableWrite {
+        name: name.clone(),
+        template: Some(texts.get(name).map(Text::template).unwrap_or_default()),
+        secrecy: if it.is_secret() {
+            Secrecy::Secret
+        } else {
+            Secrecy::Plain
+        }
+        .into(),
+        ..Default::default()
+    });
+    let request = WriteVariablesRequest {
+        variables: variables.collect(),
+        create: true,
+        ..Default::default()
+    };
+    let results = write(client, target, request, writing, &HashMap::new(), output).await?;
+    let empty = listed(
+        results
+            .into_iter()
+            .filter(|it| it.kind() == ResultKind::Added && !texts.contains_key(&it.name))
+            .map(|it| it.name),
+    );
+    if !empty.is_empty() && !output.is_json() {
+        stderr::hint(&format!(
+            "these secrets are empty until you run `cfgctl env set {target} NAME`: {empty}"
+        ));
+    }
+    Ok(())
+}

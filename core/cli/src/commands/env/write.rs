@@ -1,0 +1,134 @@
+//! How the commands that write variables end: the check, the write, and a report without values.
+
+use std::collections::HashMap;
+
+use cfgstore_check::Write;
+use cfgstore_client::environment::Name;
+use cfgstore_client::environments::{
+    ResultKind, VariableResult, WriteVariablesRequest, WriteVariablesResponse,
+};
+use cfgstore_client::{Client, Range};
+use serde_json::json;
+
+use crate::arguments::env::Writing;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::views::change_set::text::warn_of_timelines;
+use crate::views::check::{self, Check};
+use crate::views::wait::Waiter;
+
+/// Writes the variables of `request`, whose other fields the arguments supply. `sources` names each variable's file.
+pub async fn write(
+    client: &Client,
+    environment: &Name,
+    request: WriteVariablesRequest,
+    Writing {
+        dry_run,
+        intent,
+        wait,
+    }: &Writing,
+    sources: &HashMap<String, String>,
+    output: &mut Output,
+) -> Result<Vec<VariableResult>, Failure> {
+    if intent.proposes && intent.comment.trim().is_empty() {
+        return Err(Failure::invalid(
+            "a change set needs a description; give it with --comment",
+        ));
+    }
+    let send = |dry_run| {
+        let (proposal, comment) = match intent.proposes {
+            true => (intent.comment.clone(), ""),
+            false => (String::new(), intent.comment.as_str()),
+        };
+        client.write_variables(
+            WriteVariablesRequest {
+                environment: environment.to_string(),
+                dry_run,
+                proposal,
+                ..request.clone()
+            },
+            comment,
+        )
+    };
+    let planned = send(true).await?;
+    let writes = planned
+        .results
+        .iter()
+        .filter(|it| is_written(it))
+        .map(|it| Write {
+            is_variable: true,
+            ..Write::new(
+                environment.key(&it.name).as_bytes(),
+                (it.kind() != ResultKind::Deleted).then(|| it.stored.clone()),
+            )
+        });
+    let check = Check {
+        is_change_set: intent.proposes,
+        ..Check::new(client, writes.collect(), intent.strict)
+    };
+    let waiter = Waiter::prepare(client, &Range::prefix(environment.folder()), wait).await?;
+    let done = match dry_run {
+        true => check.report().await.map(|()| planned)?,
+        false => check.write(send(false)).await?,
+    };
+    let printed = report(&done, *dry_run, sources, output);
+    if done.change_set != 0
+        && let Ok(set) = client.change_set(done.change_set).await
+    {
+        check::print(&set.warnings);
+        warn_of_timelines(client, &set);
+    }
+    if let Some(waiter) = waiter.filter(|_| !dry_run) {
+        waiter
+            .wait(done.header.unwrap_or_default().revision, output)
+            .await?;
+    }
+    printed.map(|()| done.results)
+}
+
+fn is_written(result: &VariableResult) -> bool {
+    matches!(
+        result.kind(),
+        ResultKind::Added | ResultKind::Changed | ResultKind::Deleted
+    )
+}
+
+fn report(
+    done: &WriteVariablesResponse,
+    is_dry_run: bool,
+    sources: &HashMap<String, String>,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let revision = done.header.unwrap_or_default().revision;
+    let kind = |it: &VariableResult| it.kind().as_str_name().to_lowercase();
+    if output.is_json() {
+        let entry = |it: &VariableResult| json!({ "name": it.name, "secret": it.secret, "result": kind(it), "source": sources.get(&it.name) });
+        return Ok(output.json(&json!({
+            "revision": revision,
+            "change_set": Some(done.change_set).filter(|it| *it != 0),
+            "dry_run": is_dry_run,
+            "variables": Vec::from_iter(done.results.iter().map(entry)),
+        }))?);
+    }
+    let rows = done.results.iter().map(|it| {
+        let result = match it.kind() {
+            ResultKind::KeptEdit => "kept: it was edited in the store".to_owned(),
+            ResultKind::KeptValue => "kept: the files have only a default".to_owned(),
+            ResultKind::KeptSecret => "kept: you may not compare secrets".to_owned(),
+            _ => kind(it),
+        };
+        let mut row = vec![
+            it.name.clone(),
+            if it.secret { "encrypted" } else { "plain" }.to_owned(),
+        ];
+        row.extend(sources.get(&it.name).cloned().into_iter().chain([result]));
+        row
+    });
+    output.table("", rows)?;
+    Ok(match done.change_set {
+        _ if !done.results.iter().any(is_written) => output.line("nothing to change"),
+        _ if is_dry_run => output.line("dry run: nothing was written"),
+        0 => output.written(revision),
+        id => output.line(&format!("change set {id}")),
+    }?)
+}

@@ -1,0 +1,185 @@
+//! Declared environments. Their names and keys are absolute, so the client's prefix and keyring do not apply.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_common::{closest, prefix_range_end};
+use cfgstore_environment::{Declaration, Name, Stored, Text, check_name};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::cfgstore::v1::environments_client::EnvironmentsClient;
+use cfgstore_proto::cfgstore::v1::history_client::HistoryClient;
+use cfgstore_proto::etcdserverpb::RangeRequest;
+
+use crate::client::Client;
+use crate::data::comment::Comment;
+use crate::error::{Error, ErrorKind, Result};
+use crate::message::Message;
+use crate::transport::call::{Call, send};
+
+pub use pb::variable_result::Kind as ResultKind;
+pub use pb::variable_write::Secrecy;
+pub use pb::{
+    DeclareEnvironmentRequest, Environment, VariableResult, VariableWrite, WriteVariablesRequest,
+    WriteVariablesResponse,
+};
+
+/// An environment's variables by name.
+pub type Variables = BTreeMap<String, Stored>;
+
+/// Says that an environment does not exist, and suggests one of the others.
+pub fn undeclared<'a>(environment: &Name, others: impl IntoIterator<Item = &'a str>) -> Message {
+    cause!("the environment {environment} does not exist").hint(match closest(environment.as_str(), others) {
+        Some(other) if other != environment.as_str() => format!("did you mean {other}?"),
+        _ => "`cfgctl env import` creates one, and `cfgctl env list` shows the others".to_owned(),
+    })
+}
+
+/// Keeps one variable, and all that are needed to resolve it.
+pub fn needed_for(name: &str, variables: &Variables) -> Variables {
+    let (mut needed, mut waiting) = (Variables::new(), BTreeSet::from([name]));
+    while let Some(name) = waiting.pop_first() {
+        if let Some(value) = variables.get(name).filter(|_| !needed.contains_key(name)) {
+            needed.insert(name.to_owned(), value.clone());
+            waiting.extend(value.uses());
+        }
+    }
+    needed
+}
+
+impl Client {
+    /// Lists the environments in which the caller may read or write a variable.
+    pub async fn environments(&self) -> Result<Vec<Environment>> {
+        let (call, request) = (
+            Call::read("listing the environments", b""),
+            pb::ListEnvironmentsRequest {},
+        );
+        Ok(send!(self, call, EnvironmentsClient, list, request)
+            .await?
+            .environments)
+    }
+
+    /// Returns an environment, or fails with [`NotFound`](ErrorKind::NotFound).
+    pub async fn environment(&self, environment: &Name) -> Result<Environment> {
+        let all = self.environments().await?;
+        let missing = || {
+            Error::new(
+                ErrorKind::NotFound,
+                undeclared(environment, all.iter().map(|it| it.name.as_str())),
+            )
+        };
+        all.iter()
+            .find(|it| it.name == environment.as_str())
+            .cloned()
+            .ok_or_else(missing)
+    }
+
+    /// Creates an environment unless it exists, and changes the reserved names that it allows. Returns the revision.
+    pub async fn declare_environment(&self, request: DeclareEnvironmentRequest) -> Result<i64> {
+        let call = Call::write("declaring the environment", b"");
+        Ok(send!(self, call, EnvironmentsClient, declare, request)
+            .await?
+            .header
+            .unwrap_or_default()
+            .revision)
+    }
+
+    /// Deletes an environment with its variables. Returns the revision.
+    pub async fn delete_environment(&self, environment: &Name) -> Result<i64> {
+        let request = pb::DeleteEnvironmentRequest {
+            environment: environment.to_string(),
+        };
+        let call = Call::write("deleting the environment", b"");
+        Ok(send!(self, call, EnvironmentsClient, delete, request)
+            .await?
+            .header
+            .unwrap_or_default()
+            .revision)
+    }
+
+    /// Sets and deletes variables in one revision, or proposes that. The server encrypts the secrets.
+    pub async fn write_variables(
+        &self,
+        request: WriteVariablesRequest,
+        comment: &str,
+    ) -> Result<WriteVariablesResponse> {
+        let (call, comment) = (
+            Call::new("writing variables", b"", !request.dry_run),
+            Comment::new(comment)?,
+        );
+        let response = send!(self, call, EnvironmentsClient, write, request, comment).await?;
+        self.record_cluster_id(response.header.as_ref());
+        Ok(response)
+    }
+
+    /// Reads an environment's variables as they were stored at a revision, or now for 0.
+    pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
+        let folder = environment.folder();
+        let (key, range_end) = (folder.clone().into(), prefix_range_end(folder.as_bytes()));
+        let entries: Vec<_> = if revision == 0 {
+            let found = self
+                .range_as_is(RangeRequest {
+                    key,
+                    range_end,
+                    ..Default::default()
+                })
+                .await?;
+            found.kvs.into_iter().map(|it| (it.key, it.value)).collect()
+        } else {
+            let (call, request) = (
+                Call::read("reading variables", b""),
+                pb::AtRequest {
+                    key,
+                    range_end,
+                    revision,
+                },
+            );
+            let found = send!(self, call, HistoryClient, at, request).await?;
+            found.keys.into_iter().map(|it| (it.key, it.value)).collect()
+        };
+        let Some((_, entries)) = entries
+            .split_first()
+            .filter(|(it, _)| it.0 == folder && Declaration::is_entry(&it.0, &it.1))
+        else {
+            self.environment(environment).await?;
+            return Err(Error::new(
+                ErrorKind::NotFound,
+                cause!("{environment} did not exist at revision {revision}"),
+            ));
+        };
+        let variables = entries.iter().map(|(key, value)| {
+            let name = check_name(&key[folder.len()..])?;
+            Ok((name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?))
+        });
+        variables.collect()
+    }
+
+    /// Returns the texts of variables. The server decrypts the secrets among them, which needs a permission and is audited.
+    pub async fn reveal(&self, environment: &Name, variables: Variables) -> Result<BTreeMap<String, Text>> {
+        let (mut texts, mut secrets) = (BTreeMap::new(), Vec::new());
+        for (name, value) in variables {
+            match value {
+                Stored::Plain(text) => drop(texts.insert(name, text)),
+                secret => secrets.push(pb::SealedVariable {
+                    name,
+                    stored: secret.encode().into(),
+                }),
+            }
+        }
+        // A whole environment in base64 may exceed the limit of a request.
+        let bytes: usize = secrets.iter().map(|it| it.stored.len()).sum();
+        for part in secrets.chunks(if bytes < 1 << 20 { usize::MAX } else { 4 }) {
+            let request = pb::RevealRequest {
+                environment: environment.to_string(),
+                variables: part.to_vec(),
+            };
+            let call = Call::read("revealing secrets", b"");
+            let revealed = send!(self, call, EnvironmentsClient, reveal, request).await?;
+            for (secret, template) in part.iter().zip(revealed.templates) {
+                texts.insert(
+                    secret.name.clone(),
+                    Text::parse(&template).map_err(|it| it.of(&secret.name))?,
+                );
+            }
+        }
+        Ok(texts)
+    }
+}

@@ -1,0 +1,101 @@
+//! Why a variable is refused. No message contains a value.
+
+use cfgstore_common::printable;
+
+use crate::references::{
+    MAX_DEPTH, MAX_ENVIRONMENT_BYTES, MAX_REFERENCES, MAX_VARIABLE_BYTES, MAX_VARIABLES,
+};
+
+/// A problem of one variable or environment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{subject} {problem}; {}", problem.hint())]
+pub struct Error {
+    /// Its name, in printable form.
+    pub subject: Box<str>,
+    /// What is wrong with it.
+    pub problem: Problem,
+}
+
+/// Each message follows the name of a variable or an environment.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Problem {
+    #[error("is not a valid name for an environment")]
+    IllegalEnvironment,
+    #[error("is not a valid name for a variable")]
+    IllegalName,
+    #[error("is reserved, because it can control PHP, the web server or other programs")]
+    Reserved,
+    #[error("is an environment variable, so its value must be a JSON string")]
+    NotText,
+    #[error("contains a zero byte, which a variable cannot hold")]
+    ZeroByte,
+    #[error("has a ${{ that begins no valid reference")]
+    MalformedReference,
+    #[error("refers to {0}, which would not exist")]
+    MissingTarget(Box<str>),
+    #[error("is part of a cycle of references, or of a chain of more than {MAX_DEPTH}")]
+    Cycle,
+    #[error("exceeds {MAX_VARIABLE_BYTES} bytes or {MAX_REFERENCES} references")]
+    TooLarge,
+    #[error("would exceed {MAX_VARIABLES} variables or {MAX_ENVIRONMENT_BYTES} bytes")]
+    Full,
+    #[error("would have no variables, and every request of its applications would fail")]
+    Empty,
+    #[error("is a secret, and this would store it in plaintext")]
+    Plaintext,
+    #[error("looks like a secret, and this would store it in plaintext")]
+    LikelySecret,
+    #[error("is damaged, or was encrypted for another variable or with another key")]
+    Undecryptable,
+    #[error("is a secret, and its encryption key is not available here")]
+    NoKey,
+    #[error("is an environment variable, and this would delete it")]
+    Deletion,
+    #[error("is an environment variable, and cannot have a lease")]
+    Lease,
+    #[error("is an environment, which a write of keys cannot create, copy or delete")]
+    Declaration,
+    #[error("has too many running releases")]
+    TooManyReleases,
+}
+
+impl Problem {
+    /// Names what has this problem. A mistaken `NAME=VALUE` loses its value.
+    pub fn of(self, name: &str) -> Error {
+        let name = name.split_inclusive('=').next().unwrap_or("\"\"");
+        Error {
+            subject: printable(&format!("{name:.200}")).into(),
+            problem: self,
+        }
+    }
+
+    /// Returns what to do about it.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::IllegalEnvironment => {
+                "use a name such as shop/prod, with letters, digits, _, . and -, and no part named env"
+            }
+            Self::IllegalName => "use up to 128 ASCII letters, digits, _ and ., with at least one letter",
+            Self::Reserved => "leave it in the .env file, or have an administrator run `cfgctl env allow`",
+            Self::NotText | Self::Lease | Self::Undecryptable => "write it with `cfgctl env set`",
+            Self::ZeroByte => "encode the value, for example in base64",
+            Self::MalformedReference => {
+                "write ${NAME}, or keep the text as it is with `cfgctl env set --literal`"
+            }
+            Self::MissingTarget(_) => "correct the reference, or add or keep that variable",
+            Self::Cycle => "replace one reference with a value",
+            Self::TooLarge | Self::Full => "keep large values in ordinary keys",
+            Self::Empty => "unlink them, and run `cfgctl env delete`",
+            Self::Plaintext | Self::LikelySecret => {
+                "write it with `cfgctl env set`, and add --plain if it is no secret"
+            }
+            Self::NoKey => "an administrator gives it to this host with `cfgctl env grant`",
+            Self::Deletion => "if that is meant, first run `cfgctl env unset`",
+            Self::Declaration => {
+                "choose keys outside its env/, or use `cfgctl env copy`, `env export` or `env delete`"
+            }
+            Self::TooManyReleases => "wait for the end of one, or withdraw it",
+        }
+    }
+}

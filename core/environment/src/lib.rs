@@ -1,0 +1,31 @@
+//! The rules of declared environments, without I/O. The store, members, `cfgctl` and the extension share them.
+//!
+//! The environment `shop/prod` has these keys:
+//!
+//! | key | value |
+//! |---|---|
+//! | `/shop/prod/env/` | Its [`Declaration`], `{"$environment":1}`, which only the server writes. |
+//! | `/shop/prod/env/NAME` | A JSON string, which is never expanded. |
+//! | | `{"$template":"redis://${HOST}"}`, a [`Text`] with references. |
+//! | | `{"$sealed":"v1.…"}`, one of these two in an envelope. A template adds `"$uses":["HOST"]`. |
+//!
+//! The state machine applies [`check_name`], [`Stored::parse`] and [`check`], so a change of what they accept needs a
+//! new feature level.
+
+#![forbid(unsafe_code)]
+
+mod declaration;
+mod error;
+mod name;
+mod references;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod text;
+
+pub use declaration::{Declaration, without_variables};
+pub use error::{Error, Problem};
+pub use name::{Name, check_name};
+pub use references::{MAX_ENVIRONMENT_BYTES, MAX_VARIABLE_BYTES, MAX_VARIABLES, check, resolve};
+pub use stored::Stored;
+pub use text::{Part, Text};

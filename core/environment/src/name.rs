@@ -1,0 +1,88 @@
+//! The names of environments and variables, and their keys.
+
+use std::fmt;
+use std::str::FromStr;
+
+use cfgstore_common::namespace::is_reserved;
+
+use crate::error::{Error, Problem};
+
+pub(crate) const FOLDER: &str = "/env/";
+const MAX_NAME_BYTES: usize = 128;
+
+/// The name of an environment, such as `shop/prod`. No part is `env`, so one environment never contains another.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Name(String);
+
+impl FromStr for Name {
+    type Err = Error;
+
+    /// Also accepts the environment's prefix, `/shop/prod/`.
+    fn from_str(text: &str) -> Result<Name, Error> {
+        let name = text.strip_prefix('/').unwrap_or(text);
+        let name = Name(name.strip_suffix('/').unwrap_or(name).to_owned());
+        let is_legal = |part: &str| {
+            !matches!(part, "" | "env") && !part.starts_with(['.', '-']) && consists_of(part, b"_.-")
+        };
+        match name.0.len() <= MAX_NAME_BYTES
+            && name.0.split('/').all(is_legal)
+            && !is_reserved(name.prefix().as_bytes())
+        {
+            true => Ok(name),
+            false => Err(Problem::IllegalEnvironment.of(text)),
+        }
+    }
+}
+
+impl Name {
+    /// Returns the environment to which a key would belong if it was declared, and the rest of the key.
+    pub fn of_key(key: &[u8]) -> Option<(Name, &[u8])> {
+        let mut windows = key.windows(FOLDER.len()).take(MAX_NAME_BYTES + 2);
+        let end = windows.position(|it| it == FOLDER.as_bytes())?;
+        let name: Name = str::from_utf8(&key[..end]).ok()?.parse().ok()?;
+        let rest = key.strip_prefix(name.folder().as_bytes())?;
+        Some((name, rest))
+    }
+
+    /// Returns `shop/prod`.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns `/shop/prod/`, where its flags and settings live too.
+    pub fn prefix(&self) -> String {
+        format!("/{}/", self.0)
+    }
+
+    /// Returns `/shop/prod/env/`, which is the prefix of its variables and the key of its declaration.
+    pub fn folder(&self) -> String {
+        self.key("")
+    }
+
+    /// Returns the key of a variable.
+    pub fn key(&self, variable: &str) -> String {
+        format!("/{}{FOLDER}{variable}", self.0)
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// Checks the name of a variable. PHP would take a number for an array index.
+pub fn check_name(name: &[u8]) -> Result<&str, Error> {
+    let is_legal = |name: &&str| {
+        name.len() <= MAX_NAME_BYTES
+            && consists_of(name, b"_.")
+            && name.contains(|it: char| it.is_ascii_alphabetic())
+    };
+    let legal = str::from_utf8(name).ok().filter(is_legal);
+    legal.ok_or_else(|| Problem::IllegalName.of(&String::from_utf8_lossy(name)))
+}
+
+fn consists_of(text: &str, signs: &[u8]) -> bool {
+    text.bytes()
+        .all(|it| it.is_ascii_alphanumeric() || signs.contains(&it))
+}

@@ -1,0 +1,105 @@
+//! A variable's text, with its references.
+
+use crate::error::Problem;
+use crate::name::check_name;
+
+/// A value before its references are resolved.
+///
+/// In a template, `${NAME}` is a reference, `${NAME:-TEXT}` gives `TEXT` while that variable is empty, and `${$}` is a
+/// dollar sign. No other character is special, so that a password needs no escapes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Text(Vec<Part>);
+
+/// A piece of a [`Text`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// It arrives as written.
+    Literal(String),
+    /// The value of another variable, which must exist.
+    Reference {
+        /// That variable.
+        name: String,
+        /// Replaces an empty value. It contains no brace.
+        default: String,
+    },
+}
+
+impl Text {
+    /// Returns a text that is never expanded.
+    pub fn literal(text: impl Into<String>) -> Text {
+        Text::from_iter([Part::Literal(text.into())])
+    }
+
+    /// Reads a template.
+    pub fn parse(mut template: &str) -> Result<Text, Problem> {
+        let mut parts = Vec::new();
+        while let Some((before, rest)) = template.split_once("${") {
+            let (inner, after) = rest.split_once('}').ok_or(Problem::MalformedReference)?;
+            let (name, default) = inner.split_once(":-").unwrap_or((inner, ""));
+            let part = match check_name(name.as_bytes()) {
+                _ if inner == "$" => Part::Literal("$".into()),
+                Ok(name) if !default.contains('{') => Part::Reference {
+                    name: name.into(),
+                    default: default.into(),
+                },
+                _ => return Err(Problem::MalformedReference),
+            };
+            parts.extend([Part::Literal(before.into()), part]);
+            template = after;
+        }
+        parts.push(Part::Literal(template.into()));
+        Ok(Text::from_iter(parts))
+    }
+
+    /// Returns what [`Text::parse`] reads.
+    pub fn template(&self) -> String {
+        String::from_iter(self.0.iter().map(|part| match part {
+            Part::Literal(text) => text.replace("${", "${$}{"),
+            Part::Reference { name, default } if default.is_empty() => format!("${{{name}}}"),
+            Part::Reference { name, default } => format!("${{{name}:-{default}}}"),
+        }))
+    }
+
+    /// Returns its parts. No literal is empty or follows another one.
+    pub fn parts(&self) -> &[Part] {
+        &self.0
+    }
+
+    /// Returns the value, unless it has references.
+    pub fn as_literal(&self) -> Option<&str> {
+        match &self.0[..] {
+            [] => Some(""),
+            [Part::Literal(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// Returns the target of each reference, in order.
+    pub fn uses(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|part| match part {
+            Part::Reference { name, .. } => Some(name.as_str()),
+            Part::Literal(_) => None,
+        })
+    }
+
+    /// Returns all that it can add to a value by itself.
+    pub(crate) fn own_texts(&self) -> impl Iterator<Item = &String> {
+        self.0
+            .iter()
+            .map(|(Part::Literal(text) | Part::Reference { default: text, .. })| text)
+    }
+}
+
+impl FromIterator<Part> for Text {
+    fn from_iter<I: IntoIterator<Item = Part>>(parts: I) -> Text {
+        let mut joined = Vec::new();
+        for part in parts {
+            match (joined.last_mut(), part) {
+                (Some(Part::Literal(last)), Part::Literal(text)) => last.push_str(&text),
+                (_, Part::Literal(text)) if text.is_empty() => {}
+                (_, part) => joined.push(part),
+            }
+        }
+        Text(joined)
+    }
+}

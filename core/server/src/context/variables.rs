@@ -1,0 +1,255 @@
+//! Checks environment variables before they are proposed.
+//!
+//! The store checks their form and references. These checks need an encryption key, or lists that grow from release to
+//! release. They also keep a refused password out of the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cfgstore_check::is_secret_variable;
+use cfgstore_client::cause;
+use cfgstore_client::environment::{Declaration, Error, Name, Problem, Stored, Text, check_name};
+use cfgstore_client::seal::{Keyring, is_envelope};
+use cfgstore_client::variables::php::is_reserved;
+use cfgstore_store::{Caller, Command, Intent, KeyRange, Put, State, Txn, TxnOp, Write};
+use tonic::{Code, Status};
+
+use super::Context;
+use super::secrets::may_reveal;
+use crate::errors;
+
+pub(crate) fn refusal(error: Error) -> Status {
+    errors::of_command(error.into())
+}
+
+pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
+    cause!("cfgstore: {action} needs the permission to reveal the secrets of {environment}")
+        .hint(format!(
+            "an administrator gives it with `cfgctl env grant {environment} --reveal USER`"
+        ))
+        .into_status(Code::PermissionDenied)
+}
+
+pub(crate) fn allowed_names(state: &State, environment: &Name) -> Vec<String> {
+    let record = state.get(environment.folder().as_bytes());
+    record
+        .and_then(|it| Declaration::parse(it.value()))
+        .map_or(Vec::new(), |it| it.allowed)
+}
+
+/// Returns whether a new text is a secret unless its writer says otherwise. A likely secret that is stored in plaintext
+/// shows that somebody has said so.
+pub(crate) fn is_secret(name: &str, old: Option<&Stored>, new: &Text) -> bool {
+    match old {
+        Some(Stored::Secret { .. }) => true,
+        Some(Stored::Plain(old)) if is_secret_variable(name, old) => false,
+        _ => is_secret_variable(name, new),
+    }
+}
+
+/// One caller's writes in one environment.
+pub(crate) struct Writer<'a> {
+    pub state: &'a State,
+    pub caller: &'a Caller,
+    pub environment: &'a Name,
+    /// Plain variables can be written while the secrets are locked.
+    pub keyring: Result<Arc<Keyring>, Status>,
+}
+
+impl Writer<'_> {
+    /// Makes all checks, also those that the store repeats.
+    pub fn check(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
+        self.check_puts(writes, intent)?;
+        self.state
+            .check_environment(self.environment, writes, intent)
+            .map_err(refusal)
+    }
+
+    pub fn may_reveal(&self) -> bool {
+        may_reveal(self.state, self.caller, self.environment)
+    }
+
+    pub fn open(&self, name: &str, value: Stored) -> Result<Text, Status> {
+        let keyring = value.is_secret().then(|| self.keyring.clone()).transpose()?;
+        let opened = value.open(self.environment.key(name).as_bytes(), keyring.as_deref());
+        opened.map_err(|it| {
+            refusal(
+                if it == Problem::NoKey {
+                    Problem::Undecryptable
+                } else {
+                    it
+                }
+                .of(name),
+            )
+        })
+    }
+
+    pub fn stored(&self, name: &str) -> Option<Stored> {
+        Stored::parse(self.state.get(self.environment.key(name).as_bytes())?.value()).ok()
+    }
+
+    /// The puts may be in different branches of a transaction.
+    fn check_puts(&self, writes: &[Write<'_>], intent: Intent) -> Result<(), Status> {
+        let (folder, allowed) = (
+            self.environment.folder(),
+            allowed_names(self.state, self.environment),
+        );
+        let mut written = Vec::new();
+        for (name, value) in writes
+            .iter()
+            .filter_map(|it| it.0.strip_prefix(folder.as_bytes()).zip(it.1))
+        {
+            let name = check_name(name).map_err(refusal)?;
+            let (refuse, old) = (|problem: Problem| refusal(problem.of(name)), self.stored(name));
+            let is_accident = intent < Intent::Explicit && !is_envelope(value);
+            if is_reserved(name, &allowed) {
+                return Err(refuse(Problem::Reserved));
+            } else if is_accident && old.as_ref().is_some_and(Stored::is_secret) {
+                return Err(refuse(Problem::Plaintext));
+            }
+            let new = Stored::parse(value).map_err(refuse)?;
+            let text = self.open(name, new.clone())?;
+            if is_accident && is_secret(name, old.as_ref(), &text) {
+                return Err(refuse(Problem::LikelySecret));
+            }
+            written.push((name, new));
+        }
+        self.check_references(written)
+    }
+
+    /// `APP_NAME=${DB_PASSWORD}` would put the password on every page.
+    fn check_references(&self, written: Vec<(&str, Stored)>) -> Result<(), Status> {
+        if self.may_reveal() {
+            return Ok(());
+        }
+        let folder_bytes = self.environment.folder().len();
+        let mut all = Vec::from_iter(
+            self.state
+                .variables(self.environment)
+                .into_iter()
+                .filter_map(|it| {
+                    check_name(&it.key()[folder_bytes..])
+                        .ok()
+                        .zip(Stored::parse(it.value()).ok())
+                }),
+        );
+        let present = all.len();
+        all.extend(written);
+        match references_to_secrets(&all)
+            .difference(&references_to_secrets(&all[..present]))
+            .next()
+        {
+            Some((target, name)) => Err(may_not_reveal(
+                &format!("the reference from {name} to {target}"),
+                self.environment,
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the target and the source of each reference that leads to a secret.
+fn references_to_secrets<'a>(all: &'a [(&'a str, Stored)]) -> BTreeSet<(&'a str, &'a str)> {
+    let mut rest = BTreeSet::from_iter(
+        all.iter()
+            .flat_map(|(name, it)| it.uses().into_iter().map(|target| (target, *name))),
+    );
+    let mut targets = Vec::from_iter(all.iter().filter(|it| it.1.is_secret()).map(|it| it.0));
+    let mut found = BTreeSet::new();
+    while let Some(target) = targets.pop() {
+        while let Some(&reference) = rest.range((target, "")..).next().filter(|it| it.0 == target) {
+            found.extend(rest.take(&reference));
+            targets.push(reference.1);
+        }
+    }
+    found
+}
+
+/// Returns a client's puts that concern an environment, from all branches.
+pub(super) fn puts_of(state: &State, command: &Command) -> Vec<Put> {
+    fn visit(txn: &Txn, add: &mut impl FnMut(&Put)) {
+        for op in txn.success.iter().chain(&txn.failure) {
+            match op {
+                TxnOp::Put(put) => add(put),
+                TxnOp::Txn(nested) => visit(nested, add),
+                TxnOp::Range(_) | TxnOp::DeleteRange(_) => {}
+            }
+        }
+    }
+    let mut puts = Vec::new();
+    let mut add = |put: &Put| {
+        let is_variable = !put.ignore_value && state.environment_of(KeyRange::Single(&put.key)).is_some();
+        if is_variable || Declaration::is_entry(&put.key, &put.value) {
+            puts.push(put.clone());
+        }
+    };
+    match command {
+        Command::Put(put) => add(put),
+        Command::Txn(txn) => visit(txn, &mut add),
+        _ => {}
+    }
+    puts
+}
+
+/// A copy of an environment's keys would look like one, but lack its checks and its encryption keys.
+fn check_no_declaration<'a>(mut writes: impl Iterator<Item = Write<'a>>) -> Result<(), Status> {
+    match writes.find(|it| Declaration::is_entry(it.0, it.1.unwrap_or_default())) {
+        Some((key, _)) => Err(refusal(Problem::Declaration.of(&String::from_utf8_lossy(key)))),
+        None => Ok(()),
+    }
+}
+
+impl Context {
+    pub(crate) fn writer<'a>(
+        &self,
+        state: &'a State,
+        caller: &'a Caller,
+        environment: &'a Name,
+    ) -> Writer<'a> {
+        Writer {
+            state,
+            caller,
+            environment,
+            keyring: self.secrets.keyring(state, environment),
+        }
+    }
+
+    /// Checks the planned writes of one revision. The caller must be on a worker.
+    pub(crate) fn check_variables<'a>(
+        &self,
+        state: &State,
+        caller: &Caller,
+        writes: impl Iterator<Item = Write<'a>> + Clone,
+        intent: Intent,
+    ) -> Result<(), Status> {
+        check_no_declaration(writes.clone())?;
+        let groups = state.by_environment(writes);
+        groups.iter().try_for_each(|(environment, writes)| {
+            self.writer(state, caller, environment).check(writes, intent)
+        })
+    }
+
+    /// Checks the result of [`puts_of`].
+    pub(super) async fn check_puts(&self, caller: &Caller, puts: Vec<Put>) -> Result<(), Status> {
+        self.linearizable().await?;
+        let (state, secrets, caller) = (self.member.state(), self.secrets.clone(), caller.clone());
+        let check = move || {
+            let writes = puts.iter().map(|it| (&it.key[..], Some(&it.value[..])));
+            check_no_declaration(writes.clone())?;
+            state
+                .by_environment(writes)
+                .iter()
+                .try_for_each(|(environment, writes)| {
+                    let keyring = secrets.keyring(&state, environment);
+                    Writer {
+                        state: &state,
+                        caller: &caller,
+                        environment,
+                        keyring,
+                    }
+                    .check_puts(writes, Intent::Ordinary)
+                })
+        };
+        self.short_work.run(check).await?
+    }
+}

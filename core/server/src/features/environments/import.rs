@@ -1,0 +1,144 @@
+//! What the files held at the last import, so that the next one can tell their changes from edits in the store.
+//!
+//! The record is a JSON object with an [`Entry`] for each name. It contains secrets, so the environment's key seals it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::Keyring;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::TxnOp;
+use pb::variable_result::Kind;
+use serde::{Deserialize, Serialize};
+use tonic::Status;
+
+use crate::context::variables::Writer;
+use crate::features::change_sets::records;
+
+pub fn record_key(environment: &Name) -> Bytes {
+    format!("/_cfgstore/env/imported/{environment}").into()
+}
+
+/// A variable as a file had it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Line {
+    pub template: String,
+    pub precedence: u32,
+    pub is_secret: bool,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Entry {
+    imported: Option<Line>,
+    /// It counts as imported once the change set with this id is published.
+    proposed: Option<(i64, Line)>,
+}
+
+/// What an import does with one variable.
+pub enum Verdict {
+    Take,
+    Keep(Kind),
+    Conflict,
+}
+
+pub struct Base {
+    key: Bytes,
+    keyring: Arc<Keyring>,
+    stored: BTreeMap<String, Entry>,
+    next: BTreeMap<String, Entry>,
+    /// The lines that this import writes or proposes.
+    written: Vec<(String, Line)>,
+}
+
+impl Base {
+    pub fn read(writer: &Writer<'_>, files: &[pb::VariableWrite]) -> Result<Base, Status> {
+        let (key, keyring) = (record_key(writer.environment), writer.keyring.clone()?);
+        // Without the record, every difference is a conflict.
+        let json = writer
+            .state
+            .get(&key)
+            .and_then(|it| keyring.open(&key, it.value()).ok());
+        let mut stored: BTreeMap<String, Entry> = json
+            .and_then(|it| serde_json::from_slice(&it).ok())
+            .unwrap_or_default();
+        stored.retain(|name, _| writer.stored(name).is_some() || files.iter().any(|it| it.name == *name));
+        for (name, entry) in &mut stored {
+            let is_published = |(id, line): &mut (i64, Line)| match records::get(writer.state, *id) {
+                Some(set) => set.state() == pb::change_set::State::Published,
+                None => writer.stored(name).is_some_and(|it| {
+                    writer
+                        .open(name, it)
+                        .is_ok_and(|it| it.template() == line.template)
+                }),
+            };
+            if let Some((_, line)) = entry.proposed.take_if(is_published) {
+                entry.imported = Some(line);
+            }
+        }
+        Ok(Base {
+            key,
+            keyring,
+            next: stored.clone(),
+            stored,
+            written: Vec::new(),
+        })
+    }
+
+    fn imported(&self, name: &str) -> Option<&Line> {
+        self.stored.get(name)?.imported.as_ref()
+    }
+
+    pub fn had_secret(&self, name: &str) -> bool {
+        self.imported(name).is_some_and(|it| it.is_secret)
+    }
+
+    /// Compares a file's line with the last import and with the template in the store.
+    pub fn judge(&self, name: &str, line: &Line, live: Option<&str>, overwrites: bool) -> Verdict {
+        let last = self.imported(name);
+        let last_template = last.map(|it| it.template.as_str());
+        if live == Some(&line.template) {
+            Verdict::Take
+        } else if line.is_secret && live.is_some() && matches!(&*line.template, "" | "null")
+            || last.is_some_and(|it| line.precedence < it.precedence)
+        {
+            Verdict::Keep(Kind::KeptValue)
+        } else if overwrites || live == last_template {
+            Verdict::Take
+        } else if last_template == Some(&line.template) {
+            Verdict::Keep(Kind::KeptEdit)
+        } else {
+            Verdict::Conflict
+        }
+    }
+
+    /// Notes a line that the store has already, or that the import writes.
+    pub fn take(&mut self, name: &str, line: Line, is_written: bool) {
+        match is_written {
+            true => self.written.push((name.to_owned(), line)),
+            false => self.next.entry(name.to_owned()).or_default().imported = Some(line),
+        }
+    }
+
+    pub fn has_changed(&self) -> bool {
+        self.next != self.stored || !self.written.is_empty()
+    }
+
+    pub fn put(&self, change_set: Option<i64>) -> Result<TxnOp, Status> {
+        let mut next = self.next.clone();
+        for (name, line) in self.written.iter().cloned() {
+            let entry = next.entry(name).or_default();
+            match change_set {
+                Some(id) => entry.proposed = Some((id, line)),
+                None => (entry.imported, entry.proposed) = (Some(line), None),
+            }
+        }
+        let json = serde_json::to_vec(&next).expect("strings and numbers are JSON");
+        let sealed = self
+            .keyring
+            .seal(&self.key, &json)
+            .map_err(|it| Status::internal(it.to_string()))?;
+        Ok(records::write(self.key.clone(), Some(sealed.into())))
+    }
+}

@@ -1,0 +1,305 @@
+//! Plans a write of variables: which of them change, and which are encrypted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use cfgstore_client::cause;
+use cfgstore_client::environment::{Stored, Text};
+use cfgstore_client::seal::{Keyring, managed_id};
+use cfgstore_common::listed;
+use cfgstore_proto::ErrorCode;
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{Caller, Command, Intent, KeyRange, Record, State, Txn};
+use pb::variable_result::Kind;
+use pb::variable_write::Secrecy;
+use tonic::{Code, Status};
+
+use super::import::{self, Base, Line, Verdict};
+use super::{contention, declaration};
+use crate::context::variables::{Writer, is_secret, refusal};
+use crate::context::{Context, PUT_COST_BYTES};
+use crate::features::change_sets::forecast::Forecast;
+use crate::features::change_sets::proposal::{Draft, check_description};
+use crate::features::change_sets::{self, records};
+use crate::{auth, errors};
+
+#[derive(Default)]
+pub struct Plan {
+    pub results: Vec<pb::VariableResult>,
+    writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// The revision of each key on which the plan rests.
+    revisions: Vec<(Bytes, i64)>,
+    base: Option<Base>,
+    conflicts: Vec<String>,
+}
+
+fn revision_of(state: &State, key: &[u8]) -> i64 {
+    state.get(key).map_or(0, Record::mod_revision)
+}
+
+impl Plan {
+    pub fn new(mut writer: Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<Plan, Status> {
+        let Writer {
+            state, environment, ..
+        } = writer;
+        check_request(&writer, request)?;
+        if !declaration::exists(state, environment) {
+            check_creation(&writer, request)?;
+            // This plan is only a trial, so any key will do.
+            writer.keyring = Keyring::generate(&managed_id(0), Vec::new())
+                .map(Arc::new)
+                .map_err(Status::internal);
+        }
+        let (mut plan, mut keys) = (Plan::default(), vec![declaration::record_key(environment)]);
+        if request.import {
+            plan.base = Some(Base::read(&writer, &request.variables)?);
+            keys.push(import::record_key(environment));
+        }
+        for variable in &request.variables {
+            let key = Bytes::from(environment.key(&variable.name));
+            let may_read = auth::check(state, writer.caller, |it| Ok(it.may_read(KeyRange::Single(&key))))?;
+            let result = plan.decide(&writer, variable, may_read, request)?;
+            if matches!(result.kind(), Kind::Added | Kind::Changed | Kind::Deleted) {
+                plan.writes
+                    .insert(key.clone(), (!variable.delete).then(|| result.stored.clone()));
+            }
+            keys.extend(may_read.then_some(key));
+            plan.results.push(result);
+        }
+        plan.revisions = keys
+            .iter()
+            .map(|key| (key.clone(), revision_of(state, key)))
+            .collect();
+        plan.check(&writer, request).map(|()| plan)
+    }
+
+    fn decide(
+        &mut self,
+        writer: &Writer<'_>,
+        variable: &pb::VariableWrite,
+        may_read: bool,
+        request: &pb::WriteVariablesRequest,
+    ) -> Result<pb::VariableResult, Status> {
+        let (name, old) = (&variable.name, writer.stored(&variable.name));
+        let was_secret = old.as_ref().is_some_and(Stored::is_secret);
+        let result = |kind: Kind| pb::VariableResult {
+            name: name.clone(),
+            kind: kind.into(),
+            secret: was_secret,
+            stored: Bytes::new(),
+        };
+        let Some(template) = &variable.template else {
+            return Ok(result(if old.is_some() {
+                Kind::Deleted
+            } else {
+                Kind::Unchanged
+            }));
+        };
+        let text = Text::parse(template).map_err(|it| refusal(it.of(name)))?;
+        let secret = match variable.secrecy() {
+            Secrecy::Automatic => is_secret(name, old.as_ref(), &text),
+            chosen => chosen == Secrecy::Secret,
+        };
+        // The result of a comparison would let its caller test guesses.
+        let is_hidden = was_secret || self.base.as_ref().is_some_and(|it| it.had_secret(name));
+        let may_compare = may_read && (!is_hidden || writer.may_reveal());
+        let live = old
+            .clone()
+            .filter(|_| may_compare)
+            .and_then(|it| writer.open(name, it).ok());
+        let is_same = live.as_ref() == Some(&text) && secret == was_secret;
+        if let Some(base) = &mut self.base {
+            if !may_compare {
+                return Ok(result(Kind::KeptSecret));
+            }
+            let line = Line {
+                template: text.template(),
+                precedence: variable.precedence,
+                is_secret: secret,
+            };
+            match base.judge(
+                name,
+                &line,
+                live.as_ref().map(Text::template).as_deref(),
+                request.overwrite,
+            ) {
+                Verdict::Take => base.take(name, line, !is_same),
+                Verdict::Keep(kind) => return Ok(result(kind)),
+                Verdict::Conflict => self.conflicts.push(name.clone()),
+            }
+        }
+        if is_same {
+            return Ok(result(Kind::Unchanged));
+        }
+        let stored = match secret {
+            true => Stored::seal(
+                writer.environment.key(name).as_bytes(),
+                text,
+                &*writer.keyring.clone()?,
+            )
+            .map_err(|it| Status::internal(it.to_string()))?,
+            false => Stored::Plain(text),
+        };
+        Ok(pb::VariableResult {
+            secret,
+            stored: stored.encode().into(),
+            ..result(if old.is_some() { Kind::Changed } else { Kind::Added })
+        })
+    }
+
+    fn check(&self, writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+        if !self.conflicts.is_empty() {
+            let message = cause!(
+                "nothing is imported, because the files and {} have both changed: {}",
+                writer.environment,
+                listed(self.conflicts.clone())
+            )
+            .hint("make them agree, or let the files win with --overwrite");
+            return Err(ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message)));
+        }
+        for key in self
+            .writes
+            .keys()
+            .filter(|_| request.proposal.is_empty() && !request.dry_run)
+        {
+            writer
+                .state
+                .check_unprotected(KeyRange::Single(key))
+                .map_err(|it| errors::of_command(it.into()))?;
+        }
+        let writes = Vec::from_iter(
+            self.writes
+                .iter()
+                .map(|(key, value)| (&key[..], value.as_deref())),
+        );
+        match writes.is_empty() {
+            true => Ok(()),
+            false => writer.check(&writes, Intent::Explicit),
+        }
+    }
+
+    pub fn changes_variables(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty() && !self.base.as_ref().is_some_and(Base::has_changed)
+    }
+
+    /// An import stores each value once more, in its record.
+    pub fn cost_bytes(&self) -> usize {
+        self.results
+            .iter()
+            .map(|it| PUT_COST_BYTES + 2 * it.stored.len())
+            .sum()
+    }
+
+    pub fn command(&self) -> Result<Command, Status> {
+        let mut txn = self.transaction(None)?;
+        txn.success.extend(
+            self.writes
+                .iter()
+                .map(|(key, value)| records::write(key.clone(), value.clone())),
+        );
+        Ok(Command::ServerTxn(txn))
+    }
+
+    pub fn proposal(
+        &self,
+        ctx: &Context,
+        state: &State,
+        caller: &Caller,
+        description: &str,
+    ) -> Result<change_sets::Plan, Status> {
+        if self
+            .revisions
+            .iter()
+            .any(|(key, revision)| revision_of(state, key) != *revision)
+        {
+            return Err(contention());
+        }
+        let forecast = Forecast::of(state);
+        let differences = self
+            .writes
+            .iter()
+            .map(|(key, value)| forecast.difference(key, value.clone()));
+        let mut draft = Draft::new(
+            ctx,
+            state,
+            caller,
+            description,
+            differences.collect(),
+            Intent::Explicit,
+        )?;
+        let own = self.transaction(Some(draft.set.id))?;
+        draft.txn.compare.extend(own.compare);
+        draft.txn.success.extend(own.success);
+        Ok(draft.into_plan())
+    }
+
+    /// Returns the conditions of the plan, and the put of the import's record.
+    fn transaction(&self, change_set: Option<i64>) -> Result<Txn, Status> {
+        Ok(Txn {
+            compare: self
+                .revisions
+                .iter()
+                .map(|(key, revision)| records::unchanged(key.clone(), *revision))
+                .collect(),
+            success: self
+                .base
+                .iter()
+                .map(|it| it.put(change_set))
+                .collect::<Result<_, _>>()?,
+            failure: Vec::new(),
+        })
+    }
+}
+
+fn check_request(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+    let invalid = |message| Err(errors::refusal(Code::InvalidArgument, message));
+    let (mut names, proposes) = (BTreeSet::new(), !request.proposal.is_empty());
+    if proposes {
+        check_description(&request.proposal)?;
+    }
+    for pb::VariableWrite {
+        name,
+        template,
+        delete,
+        ..
+    } in &request.variables
+    {
+        let key = writer.environment.key(name);
+        let key = KeyRange::Single(key.as_bytes());
+        auth::check(writer.state, writer.caller, |access| access.check_write(key))?;
+        if proposes || request.import {
+            auth::check(writer.state, writer.caller, |access| access.check_read(key))?;
+        }
+        if !names.insert(name) || template.is_some() == *delete {
+            return invalid(cause!("{name} needs exactly one value or deletion"));
+        }
+    }
+    match names.is_empty() {
+        true => invalid(cause!("there are no variables to write")),
+        false => Ok(()),
+    }
+}
+
+fn check_creation(writer: &Writer<'_>, request: &pb::WriteVariablesRequest) -> Result<(), Status> {
+    let Writer {
+        state,
+        caller,
+        environment,
+        ..
+    } = *writer;
+    if !request.create {
+        return Err(declaration::not_found(state, caller, environment));
+    } else if !auth::check(state, caller, |access| Ok(access.is_root()))? {
+        let message =
+            cause!("the environment {environment} does not exist, and creating it needs the root role").hint(
+                format!("have an administrator run `cfgctl env create {environment}`"),
+            );
+        return Err(errors::refusal(Code::PermissionDenied, message));
+    }
+    declaration::declare(state, environment, &Default::default()).map(drop)
+}
