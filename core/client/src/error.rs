@@ -121,6 +121,16 @@ pub struct Parts {
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
+    /// Returns the error of a call that would need the plaintext of an environment's secret.
+    pub fn managed_secret(key: &[u8]) -> Error {
+        let message = cause!(
+            "key {} is a secret of an environment",
+            cfgstore_common::quoted_key(key)
+        )
+        .hint("applications get it as a variable, and `cfgctl env` reads and writes it");
+        Error::new(ErrorKind::Sealed, message)
+    }
+
     /// Returns the error of a client without a keyring that needs the content of a sealed key.
     #[cold]
     pub fn needs_keyring(key: &[u8]) -> Error {

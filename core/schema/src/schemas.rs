@@ -169,7 +169,15 @@ impl Binding {
 }
 
 pub(crate) fn is_sealed(value: &serde_json::Value) -> bool {
-    let Some(members) = value.as_object().filter(|members| members.len() == 1) else {
+    // An environment's secret lists its references beside the ciphertext.
+    let has_references = value["$uses"].is_array()
+        && value["$sealed"]
+            .as_str()
+            .is_some_and(|it| it.starts_with("v1._env_"));
+    let Some(members) = value
+        .as_object()
+        .filter(|members| members.len() == 1 + usize::from(has_references))
+    else {
         return false;
     };
     let sealed = members.get("$sealed").and_then(serde_json::Value::as_str);

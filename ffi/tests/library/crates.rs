@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-const OURS: &str = "client common discovery documents etcd-snapshot flags gateway http join local mirror notify os paths promotion \
-                    proto releases replica schema seal server-core store tls";
+const OURS: &str = "check client common discovery documents environment etcd-snapshot flags gateway http join local mirror notify os \
+                    paths promotion proto releases replica schema seal server-core store tls";
 const OF_THE_PROGRAMS: &str = "clap hickory-proto mimalloc openidconnect signal-hook tracing-subscriber";
 
 #[test]

@@ -131,4 +131,7 @@ pub struct Migrate {
     /// the copy runs. They keep their ids where those are free.
     #[arg(long)]
     pub follow: bool,
+    /// Leave out the variables of environments, which cannot be copied as keys
+    #[arg(long)]
+    pub skip_variables: bool,
 }

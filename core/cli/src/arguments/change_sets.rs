@@ -43,7 +43,7 @@ pub enum ChangeSetCommand {
     Show {
         /// The change set
         id: i64,
-        /// Decrypt sealed values with --keyring, and print them
+        /// Print the secrets. An environment's need the permission to reveal them, and others a --keyring
         #[arg(long)]
         reveal: bool,
     },

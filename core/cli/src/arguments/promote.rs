@@ -38,6 +38,9 @@ pub enum PromoteCommand {
     /// `variants`, `defaultVariant` and `targeting` are promoted together or not at all, and a new flag also needs its
     /// `state`.
     ///
+    /// Of an environment's variables, the command adds those that the target lacks. It changes one only if --only
+    /// names it, as in `--only env/MAIL_HOST`, and deletes none.
+    ///
     /// If nothing differs, the command succeeds without creating a change set. It exits with 4 if an affected key or a
     /// `not_promoted` list changes after the comparison. It exits with 9 if a running release has frozen a key of the
     /// target: wait, or use --except. The source must have keys. Its stored values are promoted, not those that a
@@ -64,7 +67,8 @@ pub struct Environments {
     /// Include encrypted secrets, which are re-encrypted for the target with --keyring and never printed
     ///
     /// Without this option, a key is skipped if it is encrypted on either side, or if the keyring would encrypt it in
-    /// the target. With it, the keyring's patterns must match the target's key.
+    /// the target. With it, the keyring's patterns must match the target's key. An environment's secrets need no
+    /// keyring, but the permission to reveal them on both sides.
     #[arg(long)]
     pub secrets: bool,
     /// Read SOURCE from this cluster, which never receives the target's credentials

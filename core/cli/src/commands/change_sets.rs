@@ -1,6 +1,7 @@
 //! `cfgctl change`.
 
 use bytes::Bytes;
+use cfgstore_client::seal::is_managed;
 use cfgstore_client::{ChangeSet, Client, KeyDifference, Period, Range, Schedule, TimelineOutcome};
 
 use crate::arguments::{ChangeSetCommand, Connection, Step, Wait};
@@ -14,6 +15,7 @@ use crate::views::change_set::json::{Details, Summary};
 use crate::views::change_set::text;
 use crate::views::check::{self, unless_refused};
 use crate::views::proposal::{self, UNDECIDED, explain_refusal, warnings};
+use crate::views::sealed;
 use crate::views::secrets::for_log;
 use crate::views::wait::{Waiter, report_written};
 
@@ -319,15 +321,32 @@ async fn list(
 }
 
 async fn show(client: &Client, id: i64, reveal: bool, output: &mut Output) -> Result<(), Failure> {
-    if reveal && client.options().keyring.is_none() {
+    let stored = client.as_stored().change_set(id).await;
+    let changes = stored.iter().flat_map(|it| &it.differences).map(|it| &it.change);
+    let has_managed = changes
+        .flat_map(|it| [&it.before, &it.after])
+        .flatten()
+        .any(|it| is_managed(it));
+    if reveal && client.options().keyring.is_none() && !has_managed {
         return Err(Failure::invalid(
             "--reveal needs a keyring: use --keyring FILE, or set $CFGSTORE_KEYRING".to_owned(),
         ));
     }
-    let mut set = client.as_stored().change_set(id).await?;
+    let mut set = stored?;
     let warnings = warnings(client, &set).await;
     if reveal {
         set = client.change_set(id).await?;
+        for KeyDifference {
+            key, before, after, ..
+        } in set.differences.iter_mut().map(|it| &mut it.change)
+        {
+            for value in [before, after].into_iter().flatten() {
+                let plain = sealed::reveal(client, [(&*key, &*value)].into_iter())
+                    .await?
+                    .remove(key);
+                *value = plain.unwrap_or(value.clone());
+            }
+        }
     }
     print(client, &set, reveal, warnings, output)?;
     let unopened = set.differences.into_iter().find_map(|it| it.change.unopened);

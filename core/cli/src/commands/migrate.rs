@@ -7,7 +7,8 @@ mod leases;
 mod source;
 mod target;
 
-use cfgstore_client::{Client, KeyValue};
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Client, KeyValue, cause};
 use serde_json::json;
 
 use crate::arguments::{Connection, Migrate};
@@ -48,25 +49,34 @@ pub async fn run(connection: &Connection, migrate: &Migrate, output: &mut Output
             migrate.from
         )));
     }
+    let skipped = source.environments(&migrate.prefix).await?;
+    if let Some(environment) = skipped.first().filter(|_| !migrate.skip_variables) {
+        return Err(Failure::invalid(cause!("nothing is copied, because {environment} is an environment, whose encryption keys stay in its cluster")
+            .hint("add --skip-variables, and move the variables with `cfgctl env export` and `env import`")));
+    }
     if !migrate.force && !migrate.dry_run {
         check_target_is_empty(&target, &migrate.prefix).await?;
     }
     let mut writer = Writer::new(target.clone(), migrate.dry_run);
     let mut leases = Leases::new(&source, &target, migrate);
     let counts = tokio::select! {
-        copied = copy(&source, &target, migrate, &mut leases, &mut writer, output) => copied?,
+        copied = copy(&source, &target, migrate, &skipped, &mut leases, &mut writer, output) => copied?,
         _ = signals.next() => return Err(Failure::new("interrupted before all keys were copied; run it again with --force to continue")),
     };
     report(&source, &counts, &leases, migrate, output)?;
     if !migrate.follow || migrate.dry_run {
         return Ok(());
     }
-    let followed = follow(&source, migrate, &mut leases, &mut writer, &mut signals).await?;
+    let followed = follow(&source, migrate, &skipped, &mut leases, &mut writer, &mut signals).await?;
     let (changes, revision) = followed;
     output.print(
         format!("followed {changes} changes, up to source revision {revision}"),
         json!({ "followed": changes, "source_revision": revision }),
     )
+}
+
+fn is_in(environments: &[Name], key: &[u8]) -> bool {
+    Name::of_key(key).is_some_and(|it| environments.contains(&it.0))
 }
 
 async fn check_target_is_empty(target: &Client, prefix: &str) -> Result<(), Failure> {
@@ -87,6 +97,7 @@ async fn copy(
     source: &Source,
     target: &Client,
     migrate: &Migrate,
+    skipped: &[Name],
     leases: &mut Leases<'_>,
     writer: &mut Writer,
     output: &Output,
@@ -103,6 +114,9 @@ async fn copy(
     let mut next_target = target_keys.next().await?;
     while let Some(kv) = source_keys.next().await? {
         progress.advance(1);
+        if is_in(skipped, &kv.key) {
+            continue;
+        }
         renew_if_due(leases, writer).await?;
         while let Some(other) = next_target.take_if(|other| other.key < kv.key) {
             counts.kept += 1;
@@ -191,6 +205,7 @@ fn report(
 async fn follow(
     source: &Source,
     migrate: &Migrate,
+    skipped: &[Name],
     leases: &mut Leases<'_>,
     writer: &mut Writer,
     signals: &mut Signals,
@@ -205,7 +220,7 @@ async fn follow(
         tokio::select! {
             batch = watch.next() => {
                 let batch = batch?;
-                for change in batch.changes.into_iter().filter(|change| !is_server_key(&change.key)) {
+                for change in batch.changes.into_iter().filter(|change| !is_server_key(&change.key) && !is_in(skipped, &change.key)) {
                     changes += 1;
                     match change.kind {
                         cfgstore_client::ChangeKind::Delete => writer.delete(change.key).await?,

@@ -1,9 +1,11 @@
 //! A read for commands that work on plaintexts, but must remember which keys were sealed.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::environment::{Name, Stored, check_name};
+use cfgstore_client::environments::Variables;
+use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, RangeResult, cause};
 
 use crate::clients::seals;
@@ -27,10 +29,34 @@ pub async fn read(client: &Client, range: &Range) -> Result<(RangeResult, Envelo
     Ok((found, envelopes))
 }
 
+/// Has the server decrypt the environments' secrets among some stored values, and returns their plaintexts by key.
+pub async fn reveal(
+    client: &Client,
+    entries: impl Iterator<Item = (&Bytes, &Bytes)>,
+) -> Result<HashMap<Bytes, Bytes>, Error> {
+    let (mut secrets, mut revealed) = (BTreeMap::<_, Variables>::new(), HashMap::new());
+    for (key, value) in entries.filter(|it| is_managed(it.1)) {
+        if let Some((environment, name)) = Name::of_key(key) {
+            let name = check_name(name)?;
+            secrets
+                .entry(environment)
+                .or_default()
+                .insert(name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?);
+        }
+    }
+    for (environment, variables) in secrets {
+        for (name, text) in client.reveal(&environment, variables).await? {
+            revealed.insert(environment.key(&name).into(), Stored::Plain(text).encode().into());
+        }
+    }
+    Ok(revealed)
+}
+
 /// Fails if a value is still encrypted.
 pub fn check_opened(kv: &KeyValue) -> Result<(), Error> {
     match &kv.unopened {
         Some(error) => Err(Error::clone(error)),
+        None if is_managed(&kv.value) => Err(Error::managed_secret(&kv.key)),
         None if is_envelope(&kv.value) => {
             let message =
                 cause!("key {} is sealed", to_line(&kv.key)).hint("name its keyring with --keyring");

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 
+use cfgstore_client::environment::Stored;
 use cfgstore_client::{DifferenceKind, KeyDifference};
 use cfgstore_common::printable;
 use cfgstore_documents::{Value, diff};
@@ -241,7 +242,12 @@ fn whole_bytes(bytes: &[u8]) -> String {
 fn whole(value: &Value) -> String {
     match value.to_json() {
         json if json.as_bytes() == HIDDEN_PLAINTEXT => "<hidden plaintext>".to_owned(),
-        _ if value.is_sealed() => "<sealed>".to_owned(),
+        json if value.is_sealed() => match Stored::parse(json.as_bytes()) {
+            Ok(Stored::Secret { uses, .. }) if !uses.is_empty() => {
+                format!("<sealed, uses {}>", uses.join(" "))
+            }
+            _ => "<sealed>".to_owned(),
+        },
         json => printable(&json).into_owned(),
     }
 }

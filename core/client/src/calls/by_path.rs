@@ -142,6 +142,9 @@ impl Client {
         if !needs_value {
             return Ok(Some(KeyValue::without_value(stored, keyspace)));
         }
+        if cfgstore_seal::is_managed(&stored.value) {
+            return Err(Error::managed_secret(&full_key));
+        }
         if is_envelope(&stored.value) && !is_envelope(&keyspace.seal(&full_key, Bytes::new())?) {
             let message = format!(
                 "key {} is sealed; change it with a keyring whose patterns cover it",

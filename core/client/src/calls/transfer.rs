@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use cfgstore_common::namespace::RESERVED_PREFIX;
+use cfgstore_environment::{Declaration, Problem};
 use cfgstore_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
@@ -246,6 +247,13 @@ impl Client {
 
     /// A seal is bound to the name of its key, so a sealed value is opened and sealed again.
     fn value_for(&self, source: &mvccpb::KeyValue, target: &[u8]) -> Result<Bytes> {
+        if Declaration::is_entry(&source.key, &source.value) {
+            return Err(Problem::Declaration
+                .of(&String::from_utf8_lossy(&source.key))
+                .into());
+        } else if cfgstore_seal::is_managed(&source.value) {
+            return Err(Error::managed_secret(&source.key));
+        }
         let (plain, unopened) = self.keyspace().open(&source.key, source.value.clone());
         if let Some(error) = unopened {
             return Err(*error);

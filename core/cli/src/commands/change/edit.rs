@@ -353,6 +353,9 @@ impl Key<'_> {
         let Some(mut kv) = self.client.get(name).await? else {
             return Ok(None);
         };
+        if cfgstore_client::seal::is_managed(&kv.value) {
+            return Err(Error::managed_secret(&kv.key));
+        }
         if is_envelope(&kv.value) && !self.is_sealed() {
             return Err(self.needs_keyring());
         }

@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use cfgstore_client::environment::without_variables;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_client::{Client, KeyDifference, KeyValue, Message, Range, cause};
 use cfgstore_common::printable;
@@ -67,7 +68,15 @@ pub async fn run(client: &Client, arguments: &Apply, output: &mut Output) -> Res
     let range = Range::prefix(&arguments.prefix);
     let waiter = Waiter::prepare(client, &range, &arguments.wait).await?;
     let progress = Progress::spinner(output, "Reading the store");
-    let (stored, envelopes) = sealed::read(client, &range).await?;
+    let (mut stored, envelopes) = sealed::read(client, &range).await?;
+    // --prune leaves variables alone, unless a file is meant for one.
+    let mut is_ordinary = without_variables();
+    let has_file = |key: &[u8]| {
+        str::from_utf8(&key[arguments.prefix.len()..]).is_ok_and(|it| source.documents.contains_key(it))
+    };
+    stored
+        .kvs
+        .retain(|kv| is_ordinary(&kv.key, &kv.value) || has_file(&kv.key));
     match &base {
         Some(base) => {
             live_edits::keep(

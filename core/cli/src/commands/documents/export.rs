@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::services::Instance;
 use cfgstore_client::{Client, KeyValue, Range, cause};
 use cfgstore_documents::{Format, MAX_DOCUMENT_BYTES, Value};
@@ -35,6 +36,14 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     let progress = Progress::spinner(output, "Reading the store");
     let mut found = client.range(&range).await?;
     drop(progress);
+    let mut is_ordinary = without_variables();
+    for kv in found.kvs.extract_if(.., |kv| !is_ordinary(&kv.key, &kv.value)) {
+        if let Some((environment, [])) = Name::of_key(&kv.key) {
+            output.warn(&format!(
+                "skipped the variables of {environment}, which `cfgctl env export {environment}` prints"
+            ));
+        }
+    }
     // Applied again, a key would never expire, and an instance would outlive its host.
     let is_omitted = |kv: &mut KeyValue| {
         kv.lease != 0 && (!arguments.include_leased || Instance::read(&kv.key, &kv.value).is_some())

@@ -1,7 +1,7 @@
 //! The change sets that the rotation of a key has to respect, and those that it creates.
 
 use bytes::Bytes;
-use cfgstore_client::seal::{is_envelope, key_id_of};
+use cfgstore_client::seal::{is_envelope, is_managed, key_id_of};
 use cfgstore_client::{ChangeSetState, Client, ErrorKind, KeyValue, Range, Result, Txn};
 
 use crate::output::Output;
@@ -49,7 +49,11 @@ pub async fn pending(client: &Client, prefix: &str) -> Result<Vec<Pending>> {
                 },
                 // A slice would keep the whole response in memory.
                 key: Bytes::copy_from_slice(&change.key),
-                sealed_with: next.as_deref().and_then(key_id_of).map(str::to_owned),
+                sealed_with: next
+                    .as_deref()
+                    .filter(|it| !is_managed(it))
+                    .and_then(key_id_of)
+                    .map(str::to_owned),
             });
         }
     }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use cfgstore_client::seal::{Keyring, is_envelope, key_id_of};
+use cfgstore_client::environment::without_variables;
+use cfgstore_client::seal::{Keyring, is_envelope, is_managed, key_id_of};
 use cfgstore_client::{Client, ErrorKind, KeyValue, PutOptions, Range};
 
 use super::proposals::{self, Pending, Proposer};
@@ -19,14 +20,15 @@ const ATTEMPTS: usize = 20;
 
 /// Reads the keys with a prefix in pages, each at the then current revision. The client must have no keyring,
 /// so that values are returned as stored.
-struct Pages<'a> {
+struct Pages<'a, F> {
+    is_ordinary: F,
     client: &'a Client,
     prefix: &'a str,
     after: Option<Vec<u8>>,
     done: bool,
 }
 
-impl Pages<'_> {
+impl<F: FnMut(&[u8], &[u8]) -> bool> Pages<'_, F> {
     async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Failure> {
         if self.done {
             return Ok(None);
@@ -42,12 +44,17 @@ impl Pages<'_> {
         found
             .kvs
             .retain(|kv| !is_server_key(&kv.key) || is_envelope(&kv.value));
+        // The cluster encrypts the variables of an environment.
+        found
+            .kvs
+            .retain(|kv| (self.is_ordinary)(&kv.key, &kv.value) && !is_managed(&kv.value));
         Ok(Some(found.kvs))
     }
 }
 
-fn pages<'a>(client: &'a Client, prefix: &'a str) -> Pages<'a> {
+fn pages<'a>(client: &'a Client, prefix: &'a str) -> Pages<'a, impl FnMut(&[u8], &[u8]) -> bool> {
     Pages {
+        is_ordinary: without_variables(),
         client,
         prefix,
         after: None,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::time::Duration;
 
+use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, KeyValue, Range, WatchOptions};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::{Record, State, prefix_range_end};
@@ -14,6 +15,7 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::is_server_key;
 use crate::progress::Progress;
+use crate::views::check::unless_refused;
 
 /// Number of keys per request.
 const PAGE_KEYS: u32 = 200;
@@ -55,6 +57,19 @@ impl Source {
         let _progress = Progress::spinner(output, "Reading the snapshot");
         let loaded = SnapshotFile::open(Path::new(from), false)?.load()?;
         Ok(Source::File(Box::new(loaded.store.state())))
+    }
+
+    /// Returns the environments whose variables may have the prefix.
+    pub async fn environments(&self, prefix: &str) -> Result<Vec<Name>, Failure> {
+        let mut all: Vec<Name> = match self {
+            Source::File(state) => state.environments().cloned().collect(),
+            Source::Server { client, .. } => {
+                let listed = unless_refused(client.environments().await)?.unwrap_or_default();
+                listed.iter().filter_map(|it| it.name.parse().ok()).collect()
+            }
+        };
+        all.retain(|it| it.folder().starts_with(prefix) || prefix.starts_with(&it.folder()));
+        Ok(all)
     }
 
     pub fn client(&self) -> Option<&Client> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::environment::{Stored, check_name};
-use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest};
+use cfgstore_client::environments::{ResultKind, Secrecy, VariableWrite, WriteVariablesRequest};
 use cfgstore_client::seal::is_managed;
 use cfgstore_client::{Client, Error, ErrorKind, KeyValue, LiveKeyring, Range};
 use cfgstore_promotion::{Entry, Plan, check_prefixes, outer_keys};
@@ -15,6 +15,7 @@ use crate::clients::{connect_as_stored, live_keyring, options_for};
 use crate::failure::Failure;
 use crate::prefixes::closed;
 use crate::security;
+use crate::views::sealed;
 
 type Keyring = Option<Arc<LiveKeyring>>;
 
@@ -75,8 +76,10 @@ impl Sides {
             if target.keyring.is_none() && !has_secrets(&source) && !has_secrets(&target) {
                 return Err(Failure::invalid("--secrets needs a --keyring".to_owned()));
             }
-            source.reveal().await?;
-            target.reveal().await?;
+            for Side { client, content, .. } in [&mut source, &mut target] {
+                content.revealed =
+                    sealed::reveal(client, content.entries.iter().map(|it| (&it.key, &it.value))).await?;
+            }
         }
         Ok(Sides { source, target })
     }
@@ -100,27 +103,6 @@ impl Side {
             keyring,
             prefix,
         })
-    }
-
-    async fn reveal(&mut self) -> Result<(), Error> {
-        let mut secrets = BTreeMap::<_, Variables>::new();
-        for Entry { key, value, .. } in self.content.entries.iter().filter(|it| is_managed(&it.value)) {
-            if let Some((environment, name)) = self.content.variable(key) {
-                let name = check_name(name)?;
-                secrets
-                    .entry(environment)
-                    .or_default()
-                    .insert(name.to_owned(), Stored::parse(value).map_err(|it| it.of(name))?);
-            }
-        }
-        for (environment, variables) in secrets {
-            for (name, text) in self.client.reveal(&environment, variables).await? {
-                self.content
-                    .revealed
-                    .insert(environment.key(&name).into(), Stored::Plain(text).encode().into());
-            }
-        }
-        Ok(())
     }
 
     /// Has the server encrypt the secrets among the variables. It gets all of them, because they may refer to each other.

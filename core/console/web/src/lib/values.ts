@@ -16,7 +16,11 @@ export function isJson(text: string): boolean {
 
 /** Only the exact envelope counts. Otherwise a property "$sealed" would hide the rest of a document from a reviewer. */
 export const isSealed = (value: Bytes | undefined): boolean =>
-  /^\s*\{\s*"\$sealed"\s*:\s*"v\d+(\.[\w-]+){3}"\s*\}\s*$/.test(value ?? "");
+  /^\s*\{\s*"\$sealed"\s*:\s*"v\d+(\.[\w-]+){3}"\s*\}\s*$/.test(value ?? "") || isManaged(value);
+
+/** The secret of an environment, which no keyring opens. It lists the variables that it refers to. */
+export const isManaged = (value: Bytes | undefined): boolean =>
+  /^\{"\$sealed":"v1\._env_\w{16}(\.[\w-]+){2}"(,"\$uses":\[[\w.",]+\])?\}$/.test(value ?? "");
 
 /** Removes the white space between the tokens of JSON. Other text is returned as it is. */
 export function compact(text: string): string {

@@ -50,6 +50,8 @@ const NOT_LOCAL: &str = "FailedPrecondition: cfgstore: services belong to a host
                          that host's cfgstored; run an agent there";
 const NO_TOKENS: &str = "FailedPrecondition: this store has no join tokens; `cfgctl cluster create` turns a single host \
                          into a cluster that has them";
+const NO_REVEAL: &str = "PermissionDenied: cfgstore: reading a secret needs the permission to reveal the secrets of shop; \
+                         an administrator gives it with `cfgctl env grant shop --reveal USER`";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -140,6 +142,11 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Tokens/Create", "", ROOT, NO_TOKENS),
     ("Tokens/List", "", ROOT, NO_TOKENS),
     ("Tokens/Revoke", "", ROOT, NO_TOKENS),
+    ("Environments/Declare", "'environment':'shop'", ROOT, OK),
+    ("Environments/List", "", ANY_USER, OK),
+    ("Environments/Write", "'environment':'shop','variables':[{'name':'A','template':'1'}]", ROOT, OK),
+    ("Environments/Reveal", "'environment':'shop'", [Some(NO_USER), Some(BAD_TOKEN), Some(NO_REVEAL), Some(NO_REVEAL)], OK),
+    ("Environments/Delete", "'environment':'shop'", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
     ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
@@ -292,6 +299,7 @@ async fn run(server: &TestServer, agent: Option<&Path>, anonymous: &Session, bad
                     ("Lease/LeaseRevoke", OK) => grant_lease(anonymous).await,
                     ("Notifications/Remove", OK) => repeat(anonymous, "Notifications/Set").await,
                     ("Protection/Remove", OK) => repeat(anonymous, "Protection/Set").await,
+                    ("Environments/Delete", OK) => repeat(anonymous, "Environments/Declare").await,
                     ("Schemas/Unbind", OK) => repeat(anonymous, "Schemas/Bind").await,
                     _ => {}
                 }

@@ -111,6 +111,9 @@ impl Environments {
         request: Request<pb::WriteVariablesRequest>,
     ) -> Reply<pb::WriteVariablesResponse> {
         let (asked, caller) = (request.get_ref(), request.caller());
+        if asked.dry_run {
+            request.describe(|_| format!("environment {:.128}, dry run", asked.environment));
+        }
         let environment = describe(
             &request,
             &asked.environment,

@@ -77,7 +77,8 @@ function Content({ set }: { set: ChangeSet }) {
       </div>
       {set.differences.some(({ proposed }) => isSealed(proposed)) && (
         <Notice>
-          To read the sealed values, run <code>cfgctl change show {String(set.id)} --reveal</code> with the keyring.
+          To read the sealed values, run <code>cfgctl change show {String(set.id)} --reveal</code> with the keyring, or
+          with the permission to reveal an environment’s secrets.
         </Notice>
       )}
       {set.timelines.length > 0 && (

@@ -11,7 +11,7 @@ const CANDIDATES = "/_cfgstore/canary/";
 
 export type Comparison = Awaited<ReturnType<typeof compare>>;
 
-type Reason = "kept" | "leased" | "sealed" | "sealed_part" | "unnamed";
+type Reason = "kept" | "leased" | "sealed" | "sealed_part" | "unnamed" | "variable" | "own_variable" | "undeclared";
 
 /** `key` and `before` are the target's, and `after` is the source's value. */
 export interface Difference {

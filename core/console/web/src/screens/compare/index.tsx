@@ -33,6 +33,9 @@ const SKIPPED = {
   sealed: "Encrypted: use cfgctl promote --secrets",
   sealed_part: "Contains an encrypted secret",
   unnamed: "Has an empty name in its path",
+  variable: "A variable: use cfgctl promote --only",
+  own_variable: "A variable of the target only",
+  undeclared: "The target is no environment",
 };
 
 export default function Compare() {

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { openSealed } from "../../api/keyring";
 import type { Bytes } from "../../lib/bytes";
-import { isSealed } from "../../lib/values";
+import { isManaged, isSealed } from "../../lib/values";
 import { draft, removeFromDraft } from "../../state/draft";
 import { editOf } from "../../state/edits";
 import { useAction } from "../../state/load";
@@ -31,6 +31,15 @@ export function ValueTab({ subject, form = keyForm }: { subject: Subject; form?:
         <Card>
           <Empty icon="key" title="No value">
             If the key was deleted, its history says when and by whom.
+          </Empty>
+        </Card>
+      );
+    }
+    if (!editing && isManaged(source)) {
+      return (
+        <Card>
+          <Empty icon="lock" title="This value is encrypted">
+            It is a secret of an environment. To change it, run cfgctl env set.
           </Empty>
         </Card>
       );

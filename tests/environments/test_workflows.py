@@ -1,0 +1,115 @@
+"""History, approvals, promotion, schedules, releases and notifications work for each variable, and show no secret."""
+
+import json
+import time
+
+import harness
+import pytest
+from environments.test_writes import ENV, FOLDER, PASSWORD, declare, refusal, revision, value
+from situations.situations import Site
+from situations.test_notifications import Webhook
+
+PROPOSE, NEXT = ("--propose", "--comment", "why"), "battery-staple-0815"
+
+
+@pytest.fixture
+def host(world):
+    return declare(world.store("--bcrypt-cost", 4))
+
+
+def assert_named_but_hidden(text):
+    assert "DB_PASSWORD" in text and PASSWORD not in text and NEXT not in text
+
+
+def test_history_rollback_and_notifications(world):
+    site = Site(world)
+    host, webhook = declare(site.host), Webhook(site)
+    url, before = f"http://127.0.0.1:{webhook.server_port}/", revision(host)
+    host.ctl("notify", "set", "ops", "--prefix", "/shop/", "--values", "--webhook", url)
+    assert_named_but_hidden(host.ctl("env", "set", ENV, "DB_PASSWORD=${HOST}" + NEXT, "--wait"))
+    assert_named_but_hidden(host.ctl("rollback", "--prefix", "/shop/", "--to", before))
+    assert value(host, "URL") == f"db1/{PASSWORD}"
+    assert host.ctl("env", "get", ENV, "DB_PASSWORD", "--revision", before + 1) == f"db1{NEXT}\n"
+    for command in ("log",), ("--json", "log"), ("env", "list", "shop"), ("get", "--prefix", "/"):
+        assert_named_but_hidden(host.ctl(*command))
+    harness.eventually(lambda: webhook.changes() == [f"put {FOLDER}DB_PASSWORD"] * 2)
+    assert_named_but_hidden(json.dumps(webhook.accepted))
+    assert "$sealed" not in json.dumps(webhook.accepted)
+
+
+def test_approval_and_revert(world, host):
+    host.enable_auth({"ci": {"/shop/": "readwrite"}, "lead": {"/shop/": "read"}})
+    host.ctl("protect", "set", "/shop/", "--approvals", 1, "--role", "lead")
+    ci, lead = world.login("ci"), world.login("lead")
+    assert host.try_ctl("env", "set", ENV, "HOST=db2").returncode == 9
+    assert host.try_ctl("env", "delete", ENV, "--yes").returncode == 9
+    host.ctl(*ci, "env", "set", ENV, f"DB_PASSWORD={NEXT}", "NEW=1", *PROPOSE)
+    assert_named_but_hidden(host.ctl(*lead, "change", "show", 1))
+    assert "permission to reveal" in refusal(host, *lead, "change", "show", 1, "--reveal")
+    assert NEXT in host.ctl("change", "show", 1, "--reveal")
+    host.ctl(*lead, "change", "approve", 1)
+    host.ctl(*ci, "change", "publish", 1)
+    assert value(host, "URL") == f"db1/{NEXT}"
+    host.ctl(*ci, "change", "revert", 1)
+    host.ctl(*lead, "change", "approve", 2)
+    host.ctl(*ci, "change", "publish", 2)
+    assert value(host, "URL") == f"db1/{PASSWORD}" and "NEW" not in host.ctl("env", "list", ENV)
+
+
+def test_a_temporary_secret_ends(host):
+    host.ctl("env", "set", ENV, f"DB_PASSWORD={NEXT}", "NEW=1", *PROPOSE)
+    start_ms = int(time.time() + 3600) * 1000
+    host.call("changesets/setperiod", {"id": 1, "period": {"start_unix_ms": start_ms, "end_unix_ms": start_ms + 1}})
+    assert_named_but_hidden(host.ctl("change", "show", 1))
+    host.ctl("change", "publish", 1)
+    assert value(host, "DB_PASSWORD") == NEXT
+    assert "change set 1" in refusal(host, "env", "set", ENV, "NEW=2", "--strict")
+    harness.eventually(lambda: host.call("changesets/amend", {"id": 1, "end_unix_ms": int(time.time() + 2) * 1000}))
+    harness.eventually(lambda: value(host, "DB_PASSWORD") == PASSWORD)
+    assert "NEW" not in host.ctl("env", "list", ENV)
+
+
+def test_references_hold_for_late_publications_and_in_canaries(host):
+    host.ctl("env", "set", ENV, "TITLE=${NAME}", *PROPOSE)
+    host.ctl("env", "unset", ENV, "NAME", *PROPOSE)
+    start = "--steps", "10%", "--manual"
+    host.ctl("release", "start", 1, *start)
+    for arguments in ("env", "unset", ENV, "NAME"), ("change", "publish", 2), ("release", "start", 2, *start):
+        assert "TITLE refers to NAME" in refusal(host, *arguments)
+    assert "would not exist" in refusal(host, "env", "set", ENV, "HOST=${TITLE}")
+    host.ctl("release", "advance", 1)
+    assert value(host, "TITLE") == "Shop"
+
+
+def test_promotion_adds_variables_and_changes_only_named_ones(host):
+    def promote(*options):
+        report = host.ctl("--json", "promote", "/shop/staging/", "/shop/prod/", "--comment", "why", *options)
+        assert PASSWORD not in report and NEXT not in report
+        host.ctl("change", "publish", json.loads(report)["change_set"])
+        return [it["key"] for it in json.loads(report)["changes"]]
+
+    host.ctl("env", "copy", ENV, "shop/staging")
+    assert value(host, "DB_PASSWORD", "shop/staging") == ""
+    host.ctl("env", "set", "shop/staging", "HOST=test", "NEW=${HOST}", f"API_TOKEN={NEXT}", "DB_PASSWORD=test")
+    host.ctl("env", "unset", "shop/staging", "NAME")
+    assert promote("--prune") == ["env/NEW"]
+    assert promote("--secrets") == ["env/API_TOKEN"]
+    assert [value(host, it) for it in ("NEW", "API_TOKEN", "DB_PASSWORD", "NAME")] == ["db1", NEXT, PASSWORD, "Shop"]
+    assert promote("--only", "env/HOST") == ["env/HOST"]
+    assert "no environment" in host.ctl("compare", "/shop/prod/", "/shop/other/")
+
+
+def test_commands_for_ordinary_keys_skip_variables(world, host):
+    before, files, keyring = host.ctl("get", "--prefix", FOLDER), world.dir / "files", ("--keyring", world.dir / "ring")
+    host.ctl("put", "/shop/prod/a", "1")
+    host.ctl("put", "/shop/prod/z", "1")
+    host.ctl("export", "--output", files, "--prefix", "/shop/prod/")
+    assert sorted(it.stem for it in files.rglob("*")) == ["a", "z"]
+    assert "env/" not in host.ctl("apply", files, "--prefix", "/shop/prod/", "--prune")
+    host.ctl(*keyring, "keys", "new", "--pattern", "/shop/*")
+    host.ctl(*keyring, "keys", "reseal")
+    assert host.ctl(*keyring, "get", "--prefix", FOLDER) == before
+    other = world.store()
+    assert "--skip-variables" in refusal(other, "migrate", "--from", host.socket)
+    other.ctl("migrate", "--from", host.socket, "--skip-variables")
+    assert other.ctl("get", "--prefix", "/", "--keys-only").split() == ["/shop/prod/a", "/shop/prod/z"]
