@@ -3,12 +3,12 @@
 # in its usr/share/php, and its autoload.php makes that the include path. Nothing is installed on the machine.
 # The packages.txt beside its tests names the packages, one on each line. Suites after a name limit it to those suites.
 # The PHP libraries that the packages depend on are unpacked too.
-# usage: get-framework.sh laravel|symfony|wordpress|applications bookworm|trixie|forky
+# usage: get-framework.sh laravel|symfony|wordpress|applications|environments bookworm|trixie|forky
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-list=$(find bindings/php/tests tests/applications -ipath "*/${1:-}/packages.txt")
+list=$(find bindings/php/tests tests/{applications,environments} -ipath "*/${1:-}/packages.txt")
 [[ $# -eq 2 && -f $list && $2 == @(bookworm|trixie|forky) ]] ||
-    { echo "usage: get-framework.sh laravel|symfony|wordpress|applications bookworm|trixie|forky" >&2; exit 2; }
+    { echo "usage: get-framework.sh laravel|symfony|wordpress|applications|environments bookworm|trixie|forky" >&2; exit 2; }
 suite=$2
 folder=$(realpath -m "${CFGSTORE_FOREIGN_DIR:-target/foreign}/frameworks")/$1-$suite
 wanted=$(sed 's/#.*//' "$list" | awk -v suite="$suite" 'NF == 1 || $0 " " ~ "[ \t]" suite "[ \t]" { print $1 }' | sort -u)

@@ -1,0 +1,1 @@
+report: { path: /, controller: App\Shop::page }
