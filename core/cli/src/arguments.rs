@@ -45,7 +45,7 @@ pub use cluster::{ClusterCommand, ClusterCreate, ClusterInit};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
 pub use flags::{FlagCommand, FlagEdit};
-pub use history::{Diff, History, HistoryCommand, Keys, Log, RetentionCommand, Rollback};
+pub use history::{Diff, History, HistoryCommand, Keys, Log, Redact, RetentionCommand, Rollback};
 pub use join::{ContextCommand, CreateToken, Join, Placement, TokenCommand};
 pub use keyring::KeyringCommand;
 pub use keys::KeysCommand;

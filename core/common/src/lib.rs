@@ -11,6 +11,7 @@ mod pattern;
 pub mod person;
 mod poison;
 mod printable;
+pub mod redacted;
 mod spelling;
 mod stat;
 pub mod text;

@@ -20,6 +20,10 @@ pub const CHANGE_PREFIX: &[u8] = b"/_cfgstore/change/";
 pub const ENVIRONMENT_PREFIX: &[u8] = b"/_cfgstore/env/";
 /// The tokens and identities of a cluster that hosts join.
 pub const JOIN_PREFIX: &[u8] = b"/_cfgstore/join/";
+/// The namespace of [`REDACTION_KEY`].
+pub const REDACT_PREFIX: &[u8] = b"/_cfgstore/redact/";
+/// Names the key that was redacted last, so its history lists the redactions.
+pub const REDACTION_KEY: &[u8] = b"/_cfgstore/redact/last";
 /// Followed by the id of a running release.
 pub const RELEASE_PREFIX: &[u8] = b"/_cfgstore/release/";
 /// Follows the name of a work queue in the keys of its jobs.
@@ -28,13 +32,14 @@ pub const JOBS: &[u8] = b"##queue/jobs/";
 pub const TREE_KEY: &[u8] = b"/_cfgstore/tree";
 
 /// All namespaces, in key order.
-pub const NAMESPACES: [Namespace; 8] = [
+pub const NAMESPACES: [Namespace; 9] = [
     row(CANARY_PREFIX, Server, OfKey, NotKept),
     row(CHANGE_PREFIX, Server, OfKey, Except(b"/entries")),
     row(ENVIRONMENT_PREFIX, Server, OfKey, NotKept),
     row(JOIN_PREFIX, Server, OfKey, NotKept),
     row(LOCK_PREFIX, Clients, OfName, Except(JOBS)),
     row(b"/_cfgstore/protect/", Server, OfKey, Kept),
+    row(REDACT_PREFIX, Server, OfKey, Kept),
     row(RELEASE_PREFIX, Server, OfKey, NotKept),
     row(TREE_KEY, Clients, OfKey, NotKept),
 ];

@@ -134,6 +134,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.History/At", Keys).retryable(),
     rpc("/cfgstore.v1.History/Apply", Keys).waits_for_mirror(),
     rpc("/cfgstore.v1.History/Rollback", Keys).waits_for_mirror(),
+    rpc("/cfgstore.v1.History/Redact", Root),
     rpc("/cfgstore.v1.History/SetRetention", Root),
     rpc("/cfgstore.v1.History/ListRetention", User).retryable(),
     rpc("/cfgstore.v1.Hosts/Report", User).long_running(),

@@ -1,5 +1,6 @@
 //! Checkpoints, snapshots and log purges. A task decides when they are due, and a worker writes the files.
 
+mod scrub;
 mod worker;
 
 use std::io;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Instant as _, LogIdOptionExt, RaftMetrics};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use crate::MemberConfig;
@@ -74,6 +75,10 @@ struct Shared {
     keep_from: watch::Sender<u64>,
     /// Bytes of log entries since the newest snapshot when the member started.
     log_bytes_at_start: u64,
+    /// The revision of the last redaction whose files are gone.
+    scrubbed: watch::Sender<Option<i64>>,
+    /// Makes the scheduler check at once.
+    wake: Notify,
 }
 
 impl Shared {
@@ -166,7 +171,10 @@ impl Maintenance {
             follower_timeout: Duration::from_millis(10 * config.election_timeout_max_ms),
             keep_from,
             log_bytes_at_start,
+            scrubbed: watch::Sender::new(None),
+            wake: Notify::new(),
         });
+        shared.scrubbed.send_replace(shared.read_scrubbed());
         let worker = Worker {
             shared: shared.clone(),
             start,
@@ -209,6 +217,7 @@ impl Maintenance {
         let current_term = || raft.metrics().borrow_watched().current_term;
         let mut snapshot_bytes_base: Option<u64> = None;
         let mut retry = Retry::default();
+        let mut scrub = None;
         let mut noted_term = 0;
         let (mut seen_frame, mut noted_frame) = (0, 0);
         self.purge(&raft, false).await;
@@ -226,10 +235,15 @@ impl Maintenance {
                 false
             };
             // Other programs use the disk too, so free space can change while this member writes nothing.
-            let woken = timeout(POLL_INTERVAL, progressed).await;
+            let woken = tokio::select! {
+                biased;
+                woken = timeout(POLL_INTERVAL, progressed) => woken,
+                () = shared.wake.notified() => Ok(true),
+            };
             if woken == Ok(false) {
                 return;
             }
+            self.scrub_if_due(&raft, &mut scrub).await;
             // Once the log is idle, only this note tells damage to its last frame from an incomplete write.
             let frame = shared.log.writer().stats().next_sequence.load(Relaxed);
             let is_idle = std::mem::replace(&mut seen_frame, frame) == frame && woken.is_err();
@@ -323,7 +337,7 @@ impl Maintenance {
 
     /// Purges the log up to the oldest retained snapshot, so that damage to the newest snapshot loses no
     /// data. Entries that a slightly lagging follower needs are kept, which spares it a snapshot transfer.
-    /// When space is low (`is_only`), the log is purged up to the single verified snapshot.
+    /// When space is low or after a redaction (`is_only`), the log is purged up to the single verified snapshot.
     async fn purge(&self, raft: &Raft, is_only: bool) {
         let snapshots = self.shared.snapshots.list();
         let Some(oldest) = snapshots.first().filter(|_| is_only || snapshots.len() >= KEPT) else {

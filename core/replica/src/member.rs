@@ -531,6 +531,11 @@ impl Member {
         let _ = removed.wait_for(|removed| *removed).await;
     }
 
+    /// Waits until this member has replaced the files that it wrote before the redaction at `revision`.
+    pub async fn scrubbed(&self, revision: i64) {
+        self.0.maintenance.scrubbed(revision).await;
+    }
+
     /// Checks that the log is still at its path, and returns the file that was removed, moved or replaced if it
     /// is not. The member then stores nothing any more, and should be shut down.
     pub fn displaced_file(&self) -> Option<&Path> {

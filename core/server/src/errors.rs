@@ -42,6 +42,7 @@ pub(crate) fn of_command(error: CommandError) -> Status {
         E::NotKept { .. } => {
             return ErrorCode::HistoryPruned.attach(cfgstore_error(Code::OutOfRange, &error));
         }
+        E::Redacted { .. } => return about_keys(&error),
         E::SchemaViolation { report } => return violations::refusal_of(report),
         E::SchemasChanged { .. } | E::ValuesChanged => return contention(error),
         E::RuleNotFound { .. } => return cfgstore_error(Code::NotFound, &error),

@@ -55,6 +55,17 @@ pub enum Command {
     Publish(Publication),
     /// A step of a release. Unlike [`Command::Publish`], it may write the keys that the release has frozen.
     Release(Publication),
+    /// Removes the old values of keys. It also works in a full store.
+    Redact(Redaction),
+}
+
+/// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Redaction {
+    /// Rewrites the server's records first. If a comparison fails, so does the command.
+    pub txn: Txn,
+    /// The keys. Their current values stay.
+    pub keys: Vec<Bytes>,
 }
 
 /// A transaction of the server that may also put and delete single protected keys, if their rules are satisfied.
@@ -241,6 +252,7 @@ impl Command {
             | Command::Publish(_)
             | Command::Rollback(_) => self.has_puts(),
             Command::DeleteRange(_)
+            | Command::Redact(_)
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
             | Command::Alarm(_)
@@ -250,7 +262,7 @@ impl Command {
         }
     }
 
-    /// Returns whether any branch of the command puts a key.
+    /// Returns whether any branch of the command puts a key. The records of a redaction do not count.
     pub fn has_puts(&self) -> bool {
         match self {
             Command::Put(_) | Command::Rollback(_) => true,
@@ -261,6 +273,7 @@ impl Command {
             Command::Validated(validated) => validated.command.has_puts(),
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)
+            | Command::Redact(_)
             | Command::Compact(_)
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)

@@ -120,6 +120,12 @@ pub enum CommandError {
         /// The revision at which the retained history of the affected keys begins.
         kept_from: i64,
     },
+    /// A write would restore a value that no longer exists.
+    #[error("that value of {} was redacted, so it cannot be restored; {}", cfgstore_common::quoted_key(key), self.hint())]
+    Redacted {
+        /// The key.
+        key: Bytes,
+    },
     /// The schemas changed after the command was validated. Validate and propose it again.
     #[error("the schemas have changed meanwhile; the values have to be validated again")]
     SchemasChanged {
@@ -214,6 +220,7 @@ impl CommandError {
             Self::Protected(cause) => cause.hint(),
             Self::Variable(error) => error.problem.hint(),
             Self::CannotProtect { .. } => "move it, or choose a longer prefix",
+            Self::Redacted { .. } => "write a new value, and restore any other keys separately",
             Self::CannotFreeze { .. } => "publish the change set instead",
             _ => "",
         }

@@ -24,7 +24,7 @@
 //! 9. The first release, scheduled release or protection rule with `--compare-responses`.
 //! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
 //! 11. The first `change amend` or `change extend`.
-//! 12. The first environment.
+//! 12. The first environment or redaction.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -38,7 +38,7 @@
 //! `/_cfgstore/release/`. A put, deletion, rollback or apply within one of them fails with `FailedPrecondition`, also
 //! for root, and a wider range skips them. Raising the level deletes the keys that clients wrote there in one
 //! revision, which the history shows with a comment. Level 8 does the same for `/_cfgstore/join/`, and level 12 for
-//! `/_cfgstore/env/`.
+//! `/_cfgstore/env/` and `/_cfgstore/redact/`.
 //!
 //! From level 5 on, a role that may read a key may also read `/_cfgstore/canary/KEY`, and a role that may read any
 //! key may read `/_cfgstore/release/`. `cfgctl role get` does not list these permissions.
@@ -89,7 +89,7 @@ pub enum FeatureLevel {
     Periods = 10,
     /// Change sets that replace a running one, which an older member would publish beside it.
     Amendments = 11,
-    /// Environments, whose variables an older member would not check.
+    /// Environments, whose variables an older member would not check, and redactions.
     Environments = 12,
 }
 
@@ -183,6 +183,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::SetNotification(_)
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
+        Command::Redact(_) => FeatureLevel::Environments,
         Command::Txn(txn) => of_txn(txn),
         Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
             FeatureLevel::Environments

@@ -74,7 +74,7 @@ impl State {
     }
 
     /// Like [`State::previous`], but a creation leads to the tombstone before it.
-    fn predecessor(&self, record: &Record) -> Option<&Record> {
+    pub(crate) fn predecessor(&self, record: &Record) -> Option<&Record> {
         if record.is_creation() {
             // A missing predecessor is a compacted tombstone, so the key did not exist.
             self.log.get(record.prev_seq())

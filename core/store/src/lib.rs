@@ -54,6 +54,7 @@ mod protection;
 mod queues;
 mod range;
 mod record;
+mod redact;
 mod relocate;
 mod rollback;
 mod rules;
@@ -82,8 +83,8 @@ pub use change_log::{
 pub use check::{CheckLimits, MAX_LEASE_TTL_SECS, MAX_TXN_DEPTH, check};
 pub use command::{
     AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Rollback, SetNotification,
-    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction, Rollback,
+    SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 pub use environments::{DECLARED_PREFIX, Intent, Write};
 pub use error::CommandError;

@@ -39,6 +39,8 @@ pub enum Outcome {
     Rules,
     /// Result of [`Command::Rollback`](crate::Command::Rollback).
     Rollback,
+    /// The old values were removed.
+    Redact,
     /// Result of [`Command::Auth`](crate::Command::Auth).
     Auth,
     /// Result of [`Command::Tree`](crate::Command::Tree), unless it opens or closes a session.

@@ -30,7 +30,7 @@ impl State {
     /// are not restored, and keys that have a lease now are not deleted. The server's keys are skipped.
     ///
     /// # Errors
-    /// As [`State::check_client_write`] and [`State::keys_at`].
+    /// As [`State::check_client_write`], [`State::check_not_redacted`] and [`State::keys_at`].
     pub fn rollback_plan(&self, keys: KeyRange<'_>, revision: i64) -> Result<RollbackPlan, CommandError> {
         self.check_client_write(keys)?;
         let mut then = self.keys_at(keys, revision)?.into_iter().peekable();
@@ -54,6 +54,8 @@ impl State {
         };
         puts.retain(is_clients);
         deletes.retain(is_clients);
+        puts.iter()
+            .try_for_each(|it| self.check_not_redacted(it.key(), it.value()))?;
         Ok(RollbackPlan { puts, deletes })
     }
 

@@ -3,7 +3,9 @@
 //! They belong to the server from a feature level on, and every snapshot and backup has the level. A
 //! deletion or rollback reaches them only if its range lies within one namespace. A wider one skips them.
 
-use cfgstore_common::namespace::{ENVIRONMENT_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, Writers};
+use cfgstore_common::namespace::{
+    ENVIRONMENT_PREFIX, JOIN_PREFIX, NAMESPACES, Namespace, REDACT_PREFIX, Writers,
+};
 
 use crate::caller::Caller;
 use crate::error::CommandError;
@@ -21,7 +23,7 @@ pub(crate) fn prefix_of(keys: KeyRange<'_>) -> Option<&'static [u8]> {
 /// Returns the level from which one of these namespaces belongs to the server.
 pub(crate) fn level_of(prefix: &[u8]) -> FeatureLevel {
     match prefix {
-        ENVIRONMENT_PREFIX => FeatureLevel::Environments,
+        ENVIRONMENT_PREFIX | REDACT_PREFIX => FeatureLevel::Environments,
         JOIN_PREFIX => FeatureLevel::Join,
         _ => FeatureLevel::ServerKeys,
     }

@@ -99,6 +99,7 @@ impl Store {
                 self.write(by, command, &[])
             }
             Command::Compact(compact) => self.state.compact(compact.revision).map(|()| Outcome::Compact),
+            Command::Redact(redaction) => self.state.redact(by, redaction).map(|()| Outcome::Redact),
             Command::LeaseGrant(grant) => self.lease_grant(caller, grant),
             Command::LeaseRevoke(revoke) => self.lease_revoke(by, revoke),
             Command::Alarm(change) => self.alarm(change),

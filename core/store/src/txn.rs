@@ -106,6 +106,7 @@ pub(crate) fn check_put_can_run(state: &State, put: &Put, by: Authority<'_>) -> 
     // A client could delete a key with a lease by revoking that lease.
     let by = if put.lease == 0 { by } else { Authority::Client };
     by.check_write(state, KeyRange::Single(&put.key))?;
+    state.check_not_redacted(&put.key, &put.value)?;
     if !matches!(by, Authority::Client) {
         state.check_new_protection(&put.key, &put.value)?;
     }

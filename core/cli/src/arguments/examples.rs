@@ -88,6 +88,8 @@ cfgctl blame /shop/database
 cfgctl rollback /shop/database --to 41 --comment 'db2 is too slow'
 # Preview the rollback of a whole prefix
 cfgctl rollback --prefix /shop/ --to 41 --dry-run
+# Remove a leaked password from a key's history
+cfgctl redact /shop/database --comment 'it had a password'
 # Keep up to 500 changes per key, for up to 90 days
 cfgctl retention set /shop/ --count 500 --max-age 90d
 # Create a flag that is on for 10% of users

@@ -11,7 +11,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("Files and environments", "apply export compare promote"),
     (
         "History and rollback",
-        "history log diff blame rollback retention",
+        "history log diff blame rollback redact retention",
     ),
     ("Feature flags, canaries", "flag release"),
     ("Approvals and validation", "change protect schema"),

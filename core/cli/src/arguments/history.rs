@@ -38,6 +38,14 @@ pub enum HistoryCommand {
     /// A key that had a TTL or lease at that revision is treated as if it did not exist then. A key that has one now is
     /// left alone, unless it was permanent then. In that case it becomes permanent again, with a warning.
     Rollback(Rollback),
+    /// Remove a key's old values, such as a leaked password
+    ///
+    /// Change or delete the key first, because its current value stays. So do authors, times, comments, and the
+    /// encrypted values of an environment's variable. No rollback or revert can restore a redacted value.
+    ///
+    /// The command needs the root role, and says where copies remain. `cfgctl history /_cfgstore/redact/last` lists
+    /// the redactions.
+    Redact(Redact),
     /// Configure how much history is kept
     #[command(subcommand)]
     Retention(RetentionCommand),
@@ -115,6 +123,18 @@ pub struct Rollback {
     pub dry_run: bool,
     #[command(flatten)]
     pub intent: super::Intent,
+}
+
+#[derive(Debug, Args)]
+pub struct Redact {
+    /// The key, which may be deleted or protected
+    pub key: String,
+    /// Only show what would be removed
+    #[arg(long)]
+    pub dry_run: bool,
+    /// The reason, which the history keeps
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub comment: String,
 }
 
 #[derive(Debug, Subcommand)]

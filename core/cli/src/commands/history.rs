@@ -1,8 +1,9 @@
-//! `cfgctl history`, `log`, `diff`, `blame`, `rollback` and `retention`.
+//! `cfgctl history`, `log`, `diff`, `blame`, `rollback`, `redact` and `retention`.
 
 mod blame;
 mod compare;
 mod log;
+mod redact;
 mod retention;
 
 use std::process::ExitCode;
@@ -38,6 +39,7 @@ pub async fn run(
         HistoryCommand::Diff(arguments) => return compare::diff(client, &arguments, output).await,
         HistoryCommand::Blame { key } => return blame::run(client, &key, output).await,
         HistoryCommand::Rollback(arguments) => return compare::rollback(client, &arguments, output).await,
+        HistoryCommand::Redact(arguments) => redact::run(client, &arguments, output).await?,
         HistoryCommand::Retention(command) => retention::run(client, command, output).await?,
     }
     Ok(ExitCode::SUCCESS)

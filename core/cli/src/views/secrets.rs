@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::{Client, HistoryChange, KeyDifference};
+use cfgstore_common::redacted::is_placeholder;
 use cfgstore_documents::Value;
 
 /// Stands for a sealed value. Text output shows it as `<sealed>`.
@@ -21,7 +22,9 @@ pub fn is_sealed(value: &[u8]) -> bool {
 pub fn masked<const N: usize>(versions: [&Option<Bytes>; N]) -> [Option<Bytes>; N] {
     let is_secret = versions.into_iter().flatten().any(|it| is_sealed(it));
     versions.map(|version| match version {
-        Some(value) if is_secret && !is_sealed(value) => Some(HIDDEN_PLAINTEXT.into()),
+        Some(value) if is_secret && !is_sealed(value) && !is_placeholder(value) => {
+            Some(HIDDEN_PLAINTEXT.into())
+        }
         other => other.clone(),
     })
 }
@@ -55,7 +58,7 @@ pub fn mask_history(changes: &mut [HistoryChange], keyring: Option<&Keyring>) {
                 .get(&change.key)
                 .is_some_and(|&last| change.revision <= last);
         for value in change.previous_value.iter_mut().chain([&mut change.value]) {
-            if is_secret && !is_sealed(value) {
+            if is_secret && !is_sealed(value) && !is_placeholder(value) {
                 *value = HIDDEN_PLAINTEXT.into();
             }
         }

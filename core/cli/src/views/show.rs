@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::{DifferenceKind, KeyDifference};
 use cfgstore_common::printable;
+use cfgstore_common::redacted::is_placeholder;
 use cfgstore_documents::{Value, diff};
 use cfgstore_flags::FlagChange;
 
@@ -79,9 +80,14 @@ impl Style {
     /// Returns the two documents, unless their paths would show a seal, or hide a change of the format or order.
     fn documents(&self, difference: &KeyDifference) -> Option<(Value, Value)> {
         let needs_whole = |(old, new): &(Value, Value)| old == new || is_reordered(old, new);
+        let is_redacted = difference
+            .before
+            .iter()
+            .chain(&difference.after)
+            .any(|it| is_placeholder(it));
         difference
             .documents()
-            .filter(|(old, new)| !old.is_sealed() && !new.is_sealed())
+            .filter(|(old, new)| !old.is_sealed() && !new.is_sealed() && !is_redacted)
             .filter(|both| !(self.is_unabridged && needs_whole(both)))
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cfgstore_common::redacted::is_placeholder;
 use cfgstore_common::{closest, prefix_range_end};
 use cfgstore_environment::{Declaration, Name, Stored, Text, check_name};
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -110,7 +111,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Reads an environment's variables as they were stored at a revision, or now for 0.
+    /// Reads an environment's variables as they were stored at a revision, or now for 0. Redacted ones are left out.
     pub async fn variables(&self, environment: &Name, revision: i64) -> Result<Variables> {
         let folder = environment.folder();
         let (key, range_end) = (folder.clone().into(), prefix_range_end(folder.as_bytes()));
@@ -133,7 +134,8 @@ impl Client {
                 },
             );
             let found = send!(self, call, HistoryClient, at, request).await?;
-            found.keys.into_iter().map(|it| (it.key, it.value)).collect()
+            let kept = found.keys.into_iter().filter(|it| !is_placeholder(&it.value));
+            kept.map(|it| (it.key, it.value)).collect()
         };
         let Some((_, entries)) = entries
             .split_first()

@@ -282,6 +282,23 @@ impl Client {
         Ok(applied(self.keyspace(), response))
     }
 
+    /// Removes the old values of a key for good, and keeps their authors, times and comments. It needs root.
+    pub async fn redact(
+        &self,
+        key: impl AsRef<[u8]>,
+        dry_run: bool,
+        comment: &str,
+    ) -> Result<pb::RedactResponse> {
+        let key = key.as_ref();
+        let request = pb::RedactRequest {
+            key: self.keyspace().key(key)?,
+            dry_run,
+        };
+        let comment = Comment::new(comment)?;
+        let call = Call::new("redaction", key, !dry_run);
+        send!(self, call, HistoryClient, redact, request, comment).await
+    }
+
     /// Sets a retention rule. History beyond its limits is pruned immediately.
     pub async fn set_retention(&self, rule: &Retention) -> Result<()> {
         self.retention_rule(rule, false).await

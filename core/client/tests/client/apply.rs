@@ -47,6 +47,10 @@ impl History for StubServer {
         Err(Status::unimplemented(""))
     }
 
+    async fn redact(&self, _: Request<pb::RedactRequest>) -> Result<Response<pb::RedactResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn set_retention(
         &self,
         _: Request<pb::SetRetentionRequest>,

@@ -13,7 +13,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 use super::LOG;
 
 /// The rules, flags, log, mirror and services belong to the host, and stay.
-const OF_THE_STORE: [&str; 11] = [
+const OF_THE_STORE: [&str; 12] = [
     "checkpoint",
     "cluster",
     "deadlines",
@@ -23,6 +23,7 @@ const OF_THE_STORE: [&str; 11] = [
     "last.rights",
     "last.snap",
     "progress",
+    "scrubbed",
     "snapshot",
     "wal",
 ];

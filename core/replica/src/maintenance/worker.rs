@@ -28,6 +28,11 @@ pub(super) enum Job {
         is_tight: bool,
         done: oneshot::Sender<Done>,
     },
+    /// Replaces the checkpoint and all snapshots with one snapshot, and reports whether that succeeded.
+    ReplaceFiles {
+        position: Position,
+        done: oneshot::Sender<bool>,
+    },
     Close {
         position: Position,
         done: oneshot::Sender<Result<(), String>>,
@@ -80,6 +85,9 @@ impl Worker {
                     self.measure();
                     let _ = done.send(Done { snapshot, is_only });
                 }
+                Job::ReplaceFiles { position, done } => {
+                    let _ = done.send(self.replace_files(&position));
+                }
                 Job::Close { position, done } => {
                     // A member that is restarted after few writes need not open sled each time.
                     let snapshot = self.shared.snapshots.newest().map(|info| info.log_id);
@@ -127,13 +135,25 @@ impl Worker {
         Ok(())
     }
 
-    /// Removes the checkpoint to free space. Startup does not depend on it.
+    fn replace_files(&mut self, position: &Position) -> bool {
+        // An update would leave the old pages in sled's files.
+        self.remove_checkpoint("values were redacted");
+        self.measure();
+        self.write_progress(position);
+        let snapshots = &self.shared.snapshots;
+        self.snapshot(position).is_some()
+            && snapshots.keep_newest()
+            && snapshots.newest().map(|it| it.log_id) >= position.log_id
+            && self.shared.checkpoint_bytes.load(Relaxed) == 0
+    }
+
+    /// Removes the checkpoint. Startup does not depend on it.
     fn remove_checkpoint(&mut self, reason: &str) {
         if self.shared.checkpoint_bytes.load(Relaxed) > 0 {
             tracing::info!("{reason}: removing the checkpoint");
             self.start.progress.checkpoint = None;
             if let Err(error) = checkpoint::remove(&self.start.dir) {
-                tracing::warn!(%error, "cannot remove the checkpoint to free space");
+                tracing::warn!(%error, "cannot remove the checkpoint");
             }
         }
     }

@@ -46,6 +46,16 @@ impl Index {
         self.first
     }
 
+    /// Returns the index of the next entry.
+    pub(crate) fn next(&self) -> u64 {
+        self.first + self.locations.len() as u64
+    }
+
+    /// Returns the id of the segment that is being written.
+    pub(crate) fn newest_file(&self) -> u64 {
+        self.files.last_key_value().map_or(0, |(id, _)| *id)
+    }
+
     /// Returns the number of segment files.
     pub(crate) fn file_count(&self) -> usize {
         self.files.len()

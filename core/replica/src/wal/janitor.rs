@@ -118,6 +118,13 @@ impl Janitor {
         }
     }
 
+    /// Takes the next segment if it is ready.
+    pub(crate) fn try_take(&self) -> Option<Spare> {
+        let spare = self.shared.lock().spare.take()?;
+        self.shared.wake.notify_one();
+        Some(spare)
+    }
+
     /// Records that a write failed on a full disk, and waits until it should be retried.
     pub(crate) async fn wait_for_space(&self, error: &io::Error) -> io::Result<()> {
         self.shared.report_no_space(error);

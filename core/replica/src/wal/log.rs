@@ -211,6 +211,23 @@ impl Log {
         })
     }
 
+    /// Continues the log in a new segment.
+    pub(crate) fn rotate(&mut self, spare: Spare) -> io::Result<()> {
+        self.active = Self::start_segment(
+            &self.settings,
+            spare,
+            self.active.id + 1,
+            self.next_sequence,
+            self.state,
+        )?;
+        let file = SegmentFile {
+            file: self.active.file.clone(),
+            salt: self.active.salt,
+        };
+        self.index.lock().add_file(self.active.id, file);
+        Ok(())
+    }
+
     /// Returns the bytes that can still be written to the active segment.
     pub(crate) fn remaining_bytes(&self) -> u64 {
         self.active.size_bytes.saturating_sub(self.active.offset)
@@ -255,19 +272,7 @@ impl Log {
     ) -> io::Result<Vec<u64>> {
         let total = frame_bytes(records.iter().map(record_bytes).sum()) as u64;
         if let Some(size) = self.next_segment_bytes(records) {
-            let spare = spares.take(size)?;
-            self.active = Self::start_segment(
-                &self.settings,
-                spare,
-                self.active.id + 1,
-                self.next_sequence,
-                self.state,
-            )?;
-            let file = SegmentFile {
-                file: self.active.file.clone(),
-                salt: self.active.salt,
-            };
-            self.index.lock().add_file(self.active.id, file);
+            self.rotate(spares.take(size)?)?;
         }
 
         self.builder.reset();

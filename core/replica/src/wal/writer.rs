@@ -66,6 +66,8 @@ struct Shared {
     index: SharedIndex,
     janitor: Janitor,
     wants_probe: AtomicBool,
+    /// The segment that the writer leaves before it is full, or 0.
+    unwanted_segment: AtomicU64,
     worker: OnceLock<Worker>,
 }
 
@@ -90,6 +92,7 @@ impl Writer {
             index: log.index.clone(),
             janitor,
             wants_probe: AtomicBool::new(false),
+            unwanted_segment: AtomicU64::new(0),
             worker: OnceLock::new(),
         });
         let worker = Worker::start("cfgstore-wal", run(shared.clone(), log, fatal))?;
@@ -132,6 +135,13 @@ impl Writer {
         if !self.0.wants_probe.swap(true, Relaxed) {
             self.submit(Vec::new(), None);
         }
+    }
+
+    /// Asks the writer to leave a segment, so that a purge can remove it. Returns whether it has done so.
+    pub(crate) fn leave_segment(&self, id: u64) -> bool {
+        self.0.unwanted_segment.store(id, Relaxed);
+        self.submit(Vec::new(), None);
+        self.0.index.lock().newest_file() > id
     }
 
     /// Returns the index of durable entries.
@@ -243,6 +253,18 @@ async fn write_until_closed(shared: &Shared, mut log: Log) -> io::Result<()> {
 }
 
 async fn commit(shared: &Shared, log: &mut Log, records: &[Record]) -> io::Result<()> {
+    if log.active.id == shared.unwanted_segment.load(Relaxed)
+        && let Some(spare) = shared.janitor.try_take()
+    {
+        match log.rotate(spare) {
+            Err(error) if is_out_of_space(&error) => {}
+            rotated => rotated?,
+        }
+        shared.stats.remaining.store(log.remaining_bytes(), Relaxed);
+        // No purge follows if the log is empty already.
+        let unused = log.index.lock().take_unused_files(log.active.id);
+        shared.janitor.remove(unused);
+    }
     let is_probed = shared.wants_probe.swap(false, Relaxed);
     if records.is_empty() {
         return if is_probed { log.active.file.sync() } else { Ok(()) };

@@ -13,6 +13,7 @@ mod keys;
 mod monitoring;
 mod notifications;
 mod protection;
+mod redaction;
 mod releases;
 mod schedules;
 mod schemas;
@@ -35,6 +36,7 @@ pub(crate) struct Features {
     pub keys: keys::KeysService,
     pub notifications: Arc<notifications::Notifier>,
     pub protection: protection::ProtectionService,
+    pub redaction: redaction::Redactions,
     pub releases: Arc<releases::Releases>,
     pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
@@ -57,6 +59,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         keys: keys::start(ctx),
         notifications: notifications::start(ctx, tasks),
         protection: protection::start(ctx),
+        redaction: redaction::start(ctx),
         schemas: schemas::start(ctx),
     })
 }

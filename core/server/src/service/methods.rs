@@ -212,6 +212,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
         "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),
         "/cfgstore.v1.History/Rollback" => method!(features.history.rollback, single => single),
+        "/cfgstore.v1.History/Redact" => method!(features.redaction.redact, single => single),
         "/cfgstore.v1.History/SetRetention" => method!(features.history.set_retention, single => single),
         "/cfgstore.v1.History/ListRetention" => method!(features.history.list_retention, single => single),
         "/cfgstore.v1.Hosts/Report" => method!(features.hosts.report, stream => stream),

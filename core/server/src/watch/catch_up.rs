@@ -169,7 +169,7 @@ impl Walk {
 
     fn visit(&mut self, record: &Record, spec: &Spec) {
         self.revision = record.mod_revision();
-        if !spec.keys().contains(record.key()) || !spec.wants(record) {
+        if !spec.keys().contains(record.key()) || !spec.wants(&self.state, record) {
             return;
         }
         let with_previous = spec.prev_kv && self.previous_bytes < MAX_PREVIOUS_BYTES;

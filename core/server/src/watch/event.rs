@@ -41,7 +41,10 @@ impl SharedEvent {
     /// Converts `record`, with the previous value if `prev_kv` is set. `state` must contain the record.
     pub fn new(state: &State, record: &Record, prev_kv: bool) -> SharedEvent {
         let prev_kv = if prev_kv {
-            state.previous(record).map(convert::key_value)
+            state
+                .previous(record)
+                .filter(|it| !state.is_redacted(it))
+                .map(convert::key_value)
         } else {
             None
         };

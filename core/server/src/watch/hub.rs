@@ -382,7 +382,7 @@ impl Inner {
                 }
                 continue;
             };
-            if record.mod_revision() < synced.min_revision || !synced.spec.wants(record) {
+            if record.mod_revision() < synced.min_revision || !synced.spec.wants(&walk.state, record) {
                 continue;
             }
             let made = if synced.spec.prev_kv {

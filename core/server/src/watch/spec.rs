@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use cfgstore_proto::etcdserverpb::WatchCreateRequest;
 use cfgstore_proto::etcdserverpb::watch_create_request::FilterType;
-use cfgstore_store::{KeyRange, Record};
+use cfgstore_store::{KeyRange, Record, State};
 
 /// The key range, filters and options of one watch.
 #[derive(Debug)]
@@ -50,11 +50,12 @@ impl Spec {
     }
 
     /// Returns whether `record` passes the event filters. Does not check its key.
-    pub fn wants(&self, record: &Record) -> bool {
+    pub fn wants(&self, state: &State, record: &Record) -> bool {
         if record.is_tombstone() {
             !self.no_delete
         } else {
-            !self.no_put
+            // A watcher would take the placeholder for a value. A later event of the key always follows.
+            !self.no_put && !state.is_redacted(record)
         }
     }
 }

@@ -88,6 +88,7 @@ impl<'a> Checker<'a> {
             | Command::SetRetention(_)
             | Command::SetNotification(_)
             | Command::NotificationProgress(_)
+            | Command::Redact(_)
             | Command::Compact(_)
             | Command::Alarm(_)
             | Command::Auth(_) => self.access.check_root(),

@@ -364,6 +364,22 @@ impl ChangeLog {
         }
     }
 
+    /// Exchanges logged puts for ones that differ only in their values, then enforces [`MAX_CHANGE_LOG_BYTES`].
+    pub fn replace_values(&mut self, puts: impl Iterator<Item = Record>) {
+        for put in puts {
+            let change = self
+                .changes
+                .get_mut(&position_of(&put))
+                .expect("the put is logged");
+            self.size_bytes -= change.cost_bytes();
+            change.record = put;
+            self.size_bytes += change.cost_bytes();
+        }
+        if self.size_bytes > MAX_CHANGE_LOG_BYTES {
+            self.prune_oldest();
+        }
+    }
+
     /// Checks the next `count` changes and prunes those that the rules no longer retain.
     fn sweep(&mut self, live: &Live, mut count: usize, level: FeatureLevel) {
         while count > 0 {

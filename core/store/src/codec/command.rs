@@ -13,8 +13,8 @@ use crate::change_log::Retention;
 use crate::check::MAX_TXN_DEPTH;
 use crate::command::{
     AlarmChange, Command, Compact, Compare, CompareResult, CompareTarget, Consent, DeleteRange, LeaseGrant,
-    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Rollback, SetNotification,
-    SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
+    LeaseRevoke, NotificationProgress, Publication, Put, PutViolation, Range, Redaction, Rollback,
+    SetNotification, SetRetention, SetSchema, SortOrder, SortTarget, Txn, TxnOp, Validated,
 };
 use crate::rules::SchemaRule;
 
@@ -37,6 +37,7 @@ const KIND_TREE: u8 = 17;
 const KIND_SERVER_TXN: u8 = 18;
 const KIND_PUBLISH: u8 = 19;
 const KIND_RELEASE: u8 = 20;
+const KIND_REDACT: u8 = 21;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -100,6 +101,11 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
                 *amends,
                 *manages_environments,
             ]));
+        }
+        Command::Redact(Redaction { txn, keys }) => {
+            encode_txn(KIND_REDACT, txn, out);
+            put_count(out, keys.len());
+            keys.iter().for_each(|key| put_bytes(out, key));
         }
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
@@ -355,6 +361,10 @@ impl Decoder<'_> {
             KIND_SERVER_TXN => Command::ServerTxn(self.txn(1)?),
             KIND_PUBLISH => Command::Publish(self.publication()?),
             KIND_RELEASE => Command::Release(self.publication()?),
+            KIND_REDACT => Command::Redact(Redaction {
+                txn: self.txn(1)?,
+                keys: self.list(|decoder| decoder.bytes())?,
+            }),
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),

@@ -86,6 +86,19 @@ impl Column {
         }
     }
 
+    /// Replaces the record in a slot, unless that is empty.
+    pub fn replace(&mut self, seq: u64, record: &Record) {
+        if let Some(chunk) = self.chunks.get_mut(&(seq / CHUNK))
+            && let Some(slot) = &mut Arc::make_mut(&mut chunk.slots)[(seq % CHUNK) as usize]
+        {
+            *slot = record.clone();
+            chunk.totals = Totals::default();
+            for counted in chunk.slots.iter().flatten().filter(|it| (self.is_counted)(it)) {
+                chunk.totals += Totals::of(counted);
+            }
+        }
+    }
+
     pub fn get(&self, seq: u64) -> Option<&Record> {
         self.slots_around(seq)?[(seq % CHUNK) as usize].as_ref()
     }

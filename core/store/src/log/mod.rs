@@ -70,6 +70,12 @@ impl Log {
         self.replaced.get(seq)
     }
 
+    /// Exchanges the put that record `successor_seq` replaced for one that differs only in its value.
+    pub fn replace_superseded(&mut self, successor_seq: u64, put: &Record) {
+        self.records.replace(put.seq(), put);
+        self.replaced.replace(successor_seq, put);
+    }
+
     /// Returns all superseded puts, including those that are older than the first record.
     pub fn replaced(&self) -> impl Iterator<Item = &Record> {
         self.replaced.iter()

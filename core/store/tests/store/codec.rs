@@ -389,6 +389,8 @@ fn rule_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
         generate::txn().prop_map(Command::ServerTxn),
+        (generate::txn(), proptest::collection::vec(bytes(), 0..3))
+            .prop_map(|(txn, keys)| Command::Redact(Redaction { txn, keys })),
         generate::txn().prop_map(publication).prop_map(Command::Publish),
         release(),
         validated.prop_map(|(schema_revision, violations, command)| {

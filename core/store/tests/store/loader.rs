@@ -122,6 +122,27 @@ fn a_saved_state_loads_unchanged() {
 }
 
 #[test]
+fn a_redacted_state_loads_and_compacts_with_the_same_sizes() {
+    let mut store = load(&sample()).unwrap();
+    let redact = Command::Redact(Redaction {
+        keys: vec!["a".into(), "b".into(), "c".into()],
+        ..Redaction::default()
+    });
+    let compact = |revision| Command::Compact(Compact { revision });
+    for (command, expected) in [(redact, &[3, 7][..]), (compact(7), &[7]), (compact(8), &[])] {
+        store.apply(0, &Caller::default(), &command).unwrap();
+        let state = store.state();
+        let redacted = state.records_in_seq_order().filter(|it| state.is_redacted(it));
+        assert_eq!(Vec::from_iter(redacted.map(|it| it.seq())), expected);
+        let loaded = load(&pieces(&state)).unwrap().state();
+        assert_eq!(
+            (loaded.size_bytes(), loaded.history_bytes()),
+            (state.size_bytes(), state.history_bytes())
+        );
+    }
+}
+
+#[test]
 fn a_lock_has_the_same_holder_after_loading() {
     let mut store = Store::new();
     let mut apply = |command| store.apply(0, &Caller::default(), &command).map(|_| ()).unwrap();

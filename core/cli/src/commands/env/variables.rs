@@ -108,8 +108,24 @@ async fn get(
     revision: i64,
 ) -> Result<String, Error> {
     let stored = client.variables(environment, revision).await?;
-    require(name, environment, &stored)?;
     let mut needed = needed_for(name, &stored);
+    let targets = needed
+        .values()
+        .flat_map(|it| it.uses())
+        .filter(|_| !is_unresolved);
+    if let Some(missing) = targets
+        .chain([name])
+        .find(|it| revision != 0 && !stored.contains_key(*it))
+    {
+        check_name(missing.as_bytes())?;
+        return Err(Error::new(
+            ErrorKind::NotFound,
+            cause!(
+                "{environment} had no variable {missing} at revision {revision}, or its value was redacted"
+            ),
+        ));
+    }
+    require(name, environment, &stored)?;
     needed.retain(|it, _| it == name || !is_unresolved);
     let texts = client.reveal(environment, needed).await?;
     let value = match is_unresolved {

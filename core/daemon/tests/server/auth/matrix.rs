@@ -151,6 +151,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),
     ("History/Apply", "'entries':[{'key':<a/k>}]", OWNER, OK),
     ("History/Rollback", "'key':<a/k>,'revision':1", OWNER, OK),
+    ("History/Redact", "'key':<a/k>,'dry_run':true", ROOT, OK),
     ("History/SetRetention", "'retention':{'prefix':<a/>,'count':9}", ROOT, OK),
     ("History/ListRetention", "", ANY_USER, OK),
     ("Hosts/Report", "'name':'web'", ANY_USER, OK),

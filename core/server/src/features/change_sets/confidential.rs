@@ -103,7 +103,7 @@ fn check_retained(state: &State, before: Access<'_>, after: Access<'_>) -> Resul
             return Vec::new();
         }
         let mut records = state.retained_puts(keys);
-        records.retain(|record| state.is_server_key(record.key()));
+        records.retain(|record| state.is_server_key(record.key()) && !state.is_redacted(record));
         records
     };
     let refusal = |what: &str, key: &[u8], id: i64| {

@@ -11,6 +11,7 @@ use super::forecast::Forecast;
 use super::proposal::{Checks, Draft};
 use super::view::View;
 use super::{Plan, period, records, steps};
+use crate::errors;
 
 /// Returns the new change set as it would be stored, and the sentence about the fields that it leaves alone.
 pub fn draft(
@@ -41,6 +42,13 @@ pub fn draft(
             "cfgstore: change set {} has replaced change set {id}; revert that one",
             later.id
         )));
+    }
+    for it in &view.differences {
+        for value in it.base.iter().chain(&it.proposed) {
+            view.state
+                .check_not_redacted(&it.key, value)
+                .map_err(errors::of_command)?;
+        }
     }
     let (differences, kept) = period::undo(view);
     let kept = kept.map(|kept| {

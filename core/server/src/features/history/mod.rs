@@ -43,7 +43,7 @@ fn to_wire(state: &State, change: &LoggedChange, keys_only: bool) -> pb::Change 
     let record = &change.record;
     let caller = &change.commit.caller;
     let before = state.change_before(change).map(|before| &before.record);
-    let previous = before.filter(|before| !before.is_tombstone());
+    let previous = before.filter(|before| !before.is_tombstone() && !state.is_redacted(before));
     let kind = if record.is_tombstone() {
         pb::change::Kind::Delete
     } else {

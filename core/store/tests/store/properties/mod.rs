@@ -120,7 +120,7 @@ fn response(outcome: &Outcome) -> Response {
         &Outcome::LeaseGrant { id, ttl_secs } => Response::LeaseGrant { id, ttl_secs },
         Outcome::LeaseRevoke => Response::LeaseRevoke,
         &Outcome::Alarm(alarm) => Response::Alarm(alarm),
-        Outcome::Rules | Outcome::Rollback | Outcome::Auth | Outcome::Tree(_) => {
+        Outcome::Rules | Outcome::Redact | Outcome::Rollback | Outcome::Auth | Outcome::Tree(_) => {
             unreachable!("these commands are not generated")
         }
     }

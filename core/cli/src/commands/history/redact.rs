@@ -1,0 +1,81 @@
+//! `cfgctl redact`.
+
+use cfgstore_client::Client;
+use cfgstore_common::listed;
+use serde_json::json;
+
+use crate::arguments::Redact;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::value::to_line;
+
+pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Result<(), Failure> {
+    let Redact {
+        key,
+        dry_run,
+        comment,
+    } = arguments;
+    let done = client.redact(key, *dry_run, comment).await?;
+    let plural = |count: u64| if count == 1 { "" } else { "s" };
+    let sets = |ids: &[i64]| {
+        format!(
+            "change set{} {}",
+            plural(ids.len() as u64),
+            listed(ids.iter().map(i64::to_string))
+        )
+    };
+    let verb = if *dry_run { "would redact" } else { "redacted" };
+    let mut summary = format!(
+        "{verb} {} old value{} of {}",
+        done.values,
+        plural(done.values),
+        to_line(key.as_bytes())
+    );
+    if !done.change_sets.is_empty() {
+        summary += &format!(", and its values in {}", sets(&done.change_sets));
+    }
+    let mut copies = Vec::new();
+    if done.is_plaintext {
+        copies.push(
+            "the current value, which is plaintext: if it has the secret, change it and redact again"
+                .to_owned(),
+        );
+    }
+    if !done.kept_change_sets.is_empty() {
+        copies.push(format!(
+            "{}, which a publication or an end still needs: finish or discard the key's change sets, and redact again",
+            sets(&done.kept_change_sets)
+        ));
+    }
+    let files = match done.files_replaced || *dry_run {
+        true => "the files of any member that is down, behind or short of disk space, until it recovers",
+        false => "each member's files, until it logs \"replaced the files that held redacted values\"",
+    };
+    let elsewhere = [
+        files,
+        "earlier backups, seeds and exports, and hosts that are offline",
+        "comments, notifications, other keys, and whatever has read the value",
+    ];
+    copies.extend(elsewhere.map(String::from));
+    let advice = "Change the password or token, because somebody may have read it.";
+    if output.is_json() {
+        return Ok(output.json(&json!({
+            "key": key,
+            "dry_run": dry_run,
+            "revision": done.revision,
+            "values": done.values,
+            "change_sets": done.change_sets,
+            "kept_change_sets": done.kept_change_sets,
+            "is_plaintext": done.is_plaintext,
+            "files_replaced": done.files_replaced,
+            "copies": copies,
+            "advice": advice,
+        }))?);
+    }
+    output.line(&summary)?;
+    output.line("Copies may remain in:")?;
+    copies
+        .iter()
+        .try_for_each(|place| output.line(&format!("  - {place}")))?;
+    Ok(output.line(advice)?)
+}

@@ -1,0 +1,21 @@
+//! The placeholder that stands for a redacted value.
+//!
+//! It is an ordinary JSON value, so etcd's backup format keeps it and every client can show it. Members must agree on
+//! it, so a change needs a new feature level.
+
+const START: &str = r#"{"$redacted":"revision "#;
+const END: &str = r#""}"#;
+
+/// Returns the placeholder for a value that `revision` stored. The number keeps two values from comparing as equal.
+pub fn placeholder(revision: i64) -> Vec<u8> {
+    format!("{START}{revision}{END}").into_bytes()
+}
+
+/// Returns whether a value is a placeholder.
+#[inline]
+pub fn is_placeholder(value: &[u8]) -> bool {
+    let number = value
+        .strip_prefix(START.as_bytes())
+        .and_then(|it| it.strip_suffix(END.as_bytes()));
+    number.is_some_and(|it| it.iter().all(u8::is_ascii_digit))
+}

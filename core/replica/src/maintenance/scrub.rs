@@ -1,0 +1,109 @@
+//! Replaces all files that a member wrote before a redaction.
+//!
+//! The state names the last redaction, and the file `scrubbed` the last one whose files are gone. So a member also does
+//! this after a crash, and after it has received the redaction within a snapshot.
+
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use super::worker::Job;
+use super::{Maintenance, POLL_INTERVAL, Retry, Shared, is_from, raft_has};
+use crate::disk::{read_file, write_file_atomically};
+use crate::platform;
+use crate::raft::types::Raft;
+use crate::wal::log::segment_name;
+
+const FILE_NAME: &str = "scrubbed";
+
+/// The work for one redaction.
+pub(super) struct Scrub {
+    revision: i64,
+    /// The newest log segment that may hold a redacted value.
+    segment: u64,
+    retry: Retry,
+}
+
+impl Shared {
+    /// An unreadable file only repeats the work.
+    pub(super) fn read_scrubbed(&self) -> Option<i64> {
+        let file = self.snapshots.disk().open(&self.data_dir.join(FILE_NAME)).ok()?;
+        Some(i64::from_le_bytes(read_file(&*file).ok()?.try_into().ok()?))
+    }
+}
+
+impl Maintenance {
+    /// Waits until the files from before the redaction at `revision` are gone.
+    pub(crate) async fn scrubbed(&self, revision: i64) {
+        self.shared.wake.notify_one();
+        // The sender lives as long as this handle.
+        let _ = self
+            .shared
+            .scrubbed
+            .subscribe()
+            .wait_for(|done| *done >= Some(revision))
+            .await;
+    }
+
+    pub(super) async fn scrub_if_due(&self, raft: &Raft, pending: &mut Option<Scrub>) {
+        let shared = &self.shared;
+        let last = shared.published.state().last_redaction();
+        let Some(revision) = last.filter(|_| last != *shared.scrubbed.borrow()) else {
+            return;
+        };
+        pending.take_if(|it| it.revision != revision);
+        let scrub = pending.get_or_insert_with(|| Scrub {
+            revision,
+            segment: shared.log.writer().index().lock().newest_file(),
+            retry: Retry::default(),
+        });
+        if !scrub.retry.is_due() {
+            return;
+        }
+        if self.scrub(raft, scrub).await.is_some() {
+            tracing::info!(revision, "replaced the files that held redacted values");
+            shared.scrubbed.send_replace(last);
+        } else {
+            tracing::warn!(
+                revision,
+                "files still hold redacted values; trying again, which needs free disk space"
+            );
+            scrub.retry.failed();
+        }
+    }
+
+    async fn scrub(&self, raft: &Raft, scrub: &Scrub) -> Option<()> {
+        let (shared, writer) = (&self.shared, self.shared.log.writer());
+        shared.check_space().fits_snapshot().then_some(())?;
+        soon(|| writer.leave_segment(scrub.segment)).await?;
+        // A segment is removed only if the snapshot covers all its entries.
+        let next = writer.index().lock().next();
+        soon(|| shared.published.position().index() + 1 >= next).await?;
+
+        let (position, (done, finished)) = (shared.published.position(), oneshot::channel());
+        let index = position.index();
+        self.send(Job::ReplaceFiles { position, done });
+        finished.await.ok()?.then_some(())?;
+        raft.trigger().snapshot().await.ok()?;
+        raft_has(raft, |metrics| is_from(&metrics.snapshot, index)).await;
+        self.purge(raft, true).await;
+        let segment = shared.data_dir.join("wal").join(segment_name(scrub.segment));
+        soon(|| self.disk().is_missing(&segment)).await?;
+
+        let (shared, bytes) = (shared.clone(), scrub.revision.to_le_bytes());
+        let note =
+            move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, FILE_NAME, &bytes);
+        platform::blocking(note).await.ok()?.ok()
+    }
+}
+
+/// Waits only briefly, because all other maintenance waits too.
+async fn soon(condition: impl Fn() -> bool) -> Option<()> {
+    let met = async {
+        while !condition() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(POLL_INTERVAL, met).await.ok()
+}
