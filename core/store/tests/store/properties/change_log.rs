@@ -406,7 +406,7 @@ fn queries_select_by_time_author_and_revision() {
             to_revision: 3,
             ..all
         }),
-        []
+        [0_i64; 0]
     );
     assert_eq!(
         state.last_change(b"k").unwrap().commit.caller.comment.as_deref(),
