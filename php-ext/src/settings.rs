@@ -355,7 +355,8 @@ unsafe extern "C" fn on_modify(
 }
 
 pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
-    take_seed_from_environment()?;
+    take_from_environment("cfgstore.seed", "CFGSTORE_SEED")?;
+    take_from_environment("cfgstore.keyring", cfgstore_client::variables::EXEC_KEYRING)?;
     IniEntryDef::register(ENTRIES.as_slice(), module);
     security::start();
     LazyLock::force(&HOST);
@@ -367,17 +368,17 @@ pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     Ok(())
 }
 
-/// Reads `CFGSTORE_SEED` in the master process, because php-fpm clears the environment of its workers.
-fn take_seed_from_environment() -> ext_php_rs::error::Result<()> {
+/// Reads a setting's default in the master process, because php-fpm clears the environment of its workers.
+fn take_from_environment(setting: &str, variable: &str) -> ext_php_rs::error::Result<()> {
     // SAFETY: the parsed php.ini exists at startup, when only one thread runs.
     let configured = unsafe { &mut *sys::php_ini_get_configuration_hash() };
-    let seed = std::env::var_os("CFGSTORE_SEED").unwrap_or_default();
-    if seed.is_empty() || configured.get("cfgstore.seed").is_some() {
+    let text = std::env::var_os(variable).unwrap_or_default();
+    if text.is_empty() || configured.get(setting).is_some() {
         return Ok(());
     }
     let mut value = Zval::new();
-    value.set_zend_string(ZendStr::new(seed.as_bytes(), true));
-    configured.insert("cfgstore.seed", value)
+    value.set_zend_string(ZendStr::new(text.as_bytes(), true));
+    configured.insert(setting, value)
 }
 
 /// PHP ignores unregistered settings, so a misspelled name would go unnoticed.

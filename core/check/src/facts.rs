@@ -6,6 +6,7 @@ use bytes::Bytes;
 use cfgstore_client::Timeline;
 use cfgstore_client::environment::{Declaration, Name};
 use cfgstore_client::paths::path;
+use cfgstore_client::variables::php::successor;
 use cfgstore_common::Pattern;
 use cfgstore_proto::cfgstore::v1::IdentityResponse;
 use cfgstore_proto::etcdserverpb::{RangeRequest, RangeResponse};
@@ -120,7 +121,12 @@ impl Facts {
         let folders = BTreeSet::from_iter(
             writes
                 .iter()
-                .filter_map(|it| Some(Name::of_key(&it.key)?.0.folder())),
+                .filter_map(|it| {
+                    Name::of_key(&it.key)
+                        .map(|it| it.0)
+                        .or_else(|| successor(&it.key))
+                })
+                .map(|it| it.folder()),
         );
         requests.extend(folders.iter().map(|it| single(it.as_bytes())));
         requests.retain(may_read);

@@ -12,6 +12,7 @@ mod flags;
 mod hidden_paths;
 mod likely_secrets;
 mod scheduled;
+mod secret_variables;
 mod secrets;
 mod timeline;
 mod types;
@@ -27,7 +28,8 @@ use cfgstore_client::seal::Keyring;
 use change::Change;
 pub use change::Write;
 pub use facts::{Facts, Store, documents};
-pub use likely_secrets::{is_secret_variable, without_likely_secrets};
+pub use likely_secrets::without_likely_secrets;
+pub use secret_variables::is_secret_variable;
 pub use timeline::over_time;
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
@@ -48,6 +50,7 @@ pub fn check(writes: &[Write], facts: &Facts, keyring: Option<&Keyring>) -> Vec<
         warnings.extend(flags::check(change));
         warnings.extend(types::check(change));
         warnings.extend(variables::check(change));
+        warnings.extend(variables::superseded(change, facts));
         warnings.extend(undone::check(change, facts.edits.get(&write.key), keyring));
     }
     warnings.extend(dropped_leases(writes, facts));

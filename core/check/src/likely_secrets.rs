@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use cfgstore_client::KeyDifference;
-use cfgstore_client::environment::Text;
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_documents::Value;
 
@@ -17,7 +16,8 @@ const WORDS: &str = "pass pwd pw salt pepper authorization";
 /// These say which of several secrets is meant, as in `DB_PASSWORD_OLD`.
 const QUALIFIERS: &str = "prod production live stage staging dev development test local default current new old previous read write";
 const SECRET_KEYS: &str = "api access app auth encryption license licence master private secret signing";
-const OTHER_KEYS: &str = "cache foreign partition primary public publishable routing site sort targeting";
+pub(crate) const OTHER_KEYS: &str =
+    "cache foreign partition primary public publishable routing site sort targeting";
 const MARKS: &[&str] = &[
     "private key-----",
     "private key block-----",
@@ -48,12 +48,6 @@ pub(crate) fn is_likely(name: &str, value: &Value) -> bool {
         Value::Number(_) => value.to_json().len() >= 6 && has_secret_name(name, &value.to_json()),
         _ => false,
     }
-}
-
-/// Returns whether an environment encrypts a variable by default. An empty password counts, so that the real one will
-/// be encrypted.
-pub fn is_secret_variable(name: &str, text: &Text) -> bool {
-    has_secret_name(name, "text") || is_likely(name, &Value::String(text.template()))
 }
 
 /// Returns the name that says what a member of the object `parent` holds.
@@ -89,12 +83,15 @@ fn is_collection(name: &str) -> bool {
     }
 }
 
-fn is_in(list: &str, word: &str) -> bool {
+pub(crate) fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|it| it.eq_ignore_ascii_case(word))
 }
 
-fn has_secret_name(name: &str, text: &str) -> bool {
-    let is_secret = |word: &str| is_in(WORDS, word) || ENDINGS.split(' ').any(|it| word.ends_with(it));
+pub(crate) fn is_secret_word(word: &str) -> bool {
+    is_in(WORDS, word) || ENDINGS.split(' ').any(|it| word.ends_with(it))
+}
+
+pub(crate) fn has_secret_name(name: &str, text: &str) -> bool {
     let text = text.trim();
     if text.is_empty()
         || is_in("null true false none", text)
@@ -109,7 +106,7 @@ fn has_secret_name(name: &str, text: &str) -> bool {
         && text.contains(char::is_alphabetic)
         && !(text.contains(' ') || text.contains("://") || text.starts_with('/'));
     match &words(name)[..] {
-        [.., last] if is_secret(last) => true,
+        [.., last] if is_secret_word(last) => true,
         [.., kind, last] if last == "key" && is_in(SECRET_KEYS, kind) => true,
         [.., kind, last] if last == "key" && is_in(OTHER_KEYS, kind) => false,
         [.., last] if is_in("key keys auth", last) => is_random,
@@ -117,13 +114,13 @@ fn has_secret_name(name: &str, text: &str) -> bool {
             is_random
                 && all
                     .iter()
-                    .any(|it| is_secret(it) || is_secret(it.trim_end_matches('s')))
+                    .any(|it| is_secret_word(it) || is_secret_word(it.trim_end_matches('s')))
         }
     }
 }
 
 /// Splits a name in any of the usual spellings into lower-case words, without digits.
-fn words(name: &str) -> Vec<String> {
+pub(crate) fn words(name: &str) -> Vec<String> {
     let (mut spaced, mut previous) = (String::new(), ' ');
     // The end says the most, and each item of a list is examined under the list's name.
     let start = name.char_indices().nth_back(MAX_NAME_CHARS).map_or(0, |it| it.0);
@@ -144,7 +141,7 @@ fn words(name: &str) -> Vec<String> {
 }
 
 /// Finds a URL with a login, a well-known token, or an assignment as in a query, a DSN or a whole file.
-fn contains_secret(text: &str) -> bool {
+pub(crate) fn contains_secret(text: &str) -> bool {
     if text.starts_with(['{', '['])
         && let Some(inner) = document(text.as_bytes()).filter(Value::is_nested)
     {

@@ -2,12 +2,18 @@
 
 use std::collections::HashSet;
 
-use cfgstore_client::variables::php::problems;
+use cfgstore_client::variables::php::{problems, successor};
 use cfgstore_common::listed;
 use cfgstore_documents::Value;
 
-use crate::change::Change;
+use crate::change::{Change, members};
+use crate::facts::Facts;
 use crate::warning::{Kind, Warning};
+
+/// A shorter value occurs in others by chance.
+const MIN_COPY_BYTES: usize = 6;
+/// Each changed value is searched in the whole document.
+const MAX_SEARCHES: usize = 32;
 
 pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
     // A key of this name may also be an ordinary setting, such as "production".
@@ -22,7 +28,11 @@ pub(crate) fn check(change: &Change<'_>) -> Vec<Warning> {
         );
         return vec![change.warning(Kind::DeletedVariables, cause)];
     }
-    refused(change).into_iter().chain(split(change)).collect()
+    refused(change)
+        .into_iter()
+        .chain(split(change))
+        .chain(outdated_copies(change))
+        .collect()
 }
 
 /// Reports only new problems, because `cfgstore.env_allow` may accept the stored names.
@@ -66,6 +76,39 @@ fn split(change: &Change<'_>) -> Option<Warning> {
     let cause = format!(
         "a list or an object arrives as one variable for each of its parts, not under its own name: {place}"
     );
-    let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does";
+    let hint = "to keep JSON as text, store it as a string, as `cfgctl set --text` does, or use `cfgctl env`";
     Some(change.warning(Kind::SplitVariable, cause).with_hint(hint))
+}
+
+/// A document has no references, so `DATABASE_URL` keeps the password that it was imported with.
+fn outdated_copies(change: &Change<'_>) -> Option<Warning> {
+    let (Some(Value::Object(old)), new) = (&change.old, members(change.new.as_ref())) else {
+        return None;
+    };
+    let texts = old.iter().filter_map(|(name, value)| match value {
+        Value::String(text) if text.len() >= MIN_COPY_BYTES => {
+            Some((name, text, *new.get(name.as_str())? == value))
+        }
+        _ => None,
+    });
+    let (mut kept, changed): (Vec<_>, Vec<_>) = texts.partition(|it| it.2);
+    kept.retain(|(_, text, _)| {
+        text.contains(':') && changed.iter().take(MAX_SEARCHES).any(|it| text.contains(it.1))
+    });
+    kept.first()?;
+    let place = change.place(&listed(kept.iter().map(|it| it.0.clone())));
+    let cause = format!("the old value of a changed variable remains in {place}");
+    let hint = "change that too, or move to `cfgctl env`, where ${NAME} follows a variable";
+    Some(change.warning(Kind::OutdatedCopy, cause).with_hint(hint))
+}
+
+pub(crate) fn superseded(change: &Change<'_>, facts: &Facts) -> Option<Warning> {
+    change.write.value.as_ref()?;
+    let environment = successor(&change.write.key).filter(|it| facts.is_declared(it))?;
+    let cause = format!(
+        "applications that are linked to {environment} do not get their variables from {}",
+        change.name
+    );
+    let hint = format!("change theirs with `cfgctl env set {environment}`");
+    Some(change.warning(Kind::SupersededDocument, cause).with_hint(hint))
 }

@@ -32,6 +32,10 @@ pub enum Kind {
     DeletedVariables,
     /// A variable holds a list or an object, and so arrives as several others.
     SplitVariable,
+    /// A variable changes, and another one still contains its old value.
+    OutdatedCopy,
+    /// A document of variables is written, although its prefix has become an environment.
+    SupersededDocument,
     /// A password or a variable of one line ends with a line break.
     FinalLineBreak,
     /// What looks like a secret is stored unencrypted.

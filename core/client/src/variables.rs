@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_common::printable;
 use cfgstore_documents::Value;
-use cfgstore_environment::MAX_VARIABLE_BYTES;
+use cfgstore_environment::{MAX_VARIABLE_BYTES, check_name};
 use cfgstore_seal::is_envelope;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -15,6 +15,9 @@ pub use problem::{Problem, Reason};
 
 /// The key that `apply` makes of a file `.env`. Its members are variables already.
 pub const DOTENV_KEY: &[u8] = b"env";
+
+/// Gives PHP the keyring of `cfgctl exec`. PHP ignores `CFGSTORE_KEYRING`, which shells export for `cfgctl` alone.
+pub const EXEC_KEYRING: &str = "CFGSTORE_EXEC_KEYRING";
 
 /// Linux takes no more, whatever the size of the stack. This also bounds the work for long names with many leaves.
 const MAX_ENVIRONMENT_BYTES: usize = 6 << 20;
@@ -39,6 +42,7 @@ const RUNS_CODE: &str = "\
     OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES CFGSTORE_*";
 
 /// The value of one variable, and where it comes from.
+#[derive(Clone)]
 pub struct Variable {
     /// It contains no zero byte.
     pub value: Vec<u8>,
@@ -60,6 +64,8 @@ struct Rank {
 pub struct Variables {
     /// The candidates for each name.
     by_name: BTreeMap<String, Vec<Variable>>,
+    /// Members such as `database.host`, which arrive under that name too.
+    as_written: Vec<(String, Variable)>,
     problems: Vec<Problem>,
     size_bytes: usize,
 }
@@ -79,7 +85,16 @@ impl Variables {
             Ok(Value::Object(members)) if name == DOTENV_KEY => {
                 members.iter().try_for_each(|(name, member)| {
                     let mut origin = format!("{key}.{}", printable(name));
-                    self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)
+                    self.add_leaves(rank, &mut origin, &mut with_underscores(name), member)?;
+                    if name.contains('.') && check_name(name.as_bytes()).is_ok() {
+                        let added = self.by_name.get(&with_underscores(name)).and_then(|it| it.last());
+                        self.as_written.extend(
+                            added
+                                .filter(|it| it.origin == origin)
+                                .map(|it| (name.clone(), it.clone())),
+                        );
+                    }
+                    Ok(())
                 })
             }
             Ok(document) => self.add_leaves(rank, &mut { key }, &mut upper_case(text), &document),
@@ -201,6 +216,15 @@ impl Variables {
                 report(reason, &format!("gives {name}, {clause}"));
             }
             if is_usable {
+                chosen.insert(name, variable);
+            }
+        }
+        // The second name shares the verdict on the first, so it cannot make a request fail.
+        for (name, variable) in self.as_written {
+            if chosen
+                .get(&with_underscores(&name))
+                .is_some_and(|it| it.origin == variable.origin)
+            {
                 chosen.insert(name, variable);
             }
         }

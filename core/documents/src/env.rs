@@ -5,43 +5,95 @@
 //!
 //! It reads `export`, quotes, values of several lines, and `${NAME}` of an earlier line. It refuses `a#b`, `$NAME`,
 //! `${NAME:-default}`, `"\t"`, `$(command)`, undefined names, and curly quotes or no-break spaces around a value.
+//! `${NAME:?message}` has the meaning that sh and Docker Compose give it.
+//!
+//! A caller that knows the reader names its [`Dialect`], which settles most of these forms.
 
+use cfgstore_common::listed;
 use indexmap::IndexMap;
 
 use crate::budget::Budget;
+use crate::env_entry::{Dialect, Entry, Piece};
 use crate::env_value::{MARK, MARK_INSIDE, ValueReader};
 use crate::error::ParseError;
+use crate::format::decoded;
+use crate::pasted::fence;
 use crate::scanner::{Scanner, is_blank};
 use crate::value::{MAX_DOCUMENT_BYTES, Value};
 
 pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError> {
-    let mut scanner = Scanner::new(text);
-    let mut variables = IndexMap::new();
-    let (mut size_bytes, mut open) = (0, None);
-    loop {
-        scanner.take_while(|c| c.is_ascii_whitespace() || c == '\x0b');
+    let (mut variables, mut size_bytes) = (IndexMap::new(), 0);
+    each_entry(text, Dialect::Common, |scanner| {
         let start = scanner.offset();
-        match scanner.peek() {
-            None => break,
-            Some('#') => {}
-            Some(_) => {
-                let name = name(&mut scanner)?;
-                let value = ValueReader::read(&mut scanner, &variables, budget)?;
-                size_bytes += value.len();
-                // In both readers, a repeated name keeps its first place and gets its last value.
-                size_bytes -= variables.insert(name, value).map_or(0, |old| old.len());
-            }
-        }
+        let name = name(scanner, is_name_char, false)?;
+        scanner.eat("=");
+        let value = ValueReader::resolved(scanner, &variables, budget)?;
+        size_bytes += value.len();
+        // In both readers, a repeated name keeps its first place and gets its last value.
+        size_bytes -= variables.insert(name, value).map_or(0, |old| old.len());
         if size_bytes > MAX_DOCUMENT_BYTES {
             let message =
                 format!("the variables expand to more than {MAX_DOCUMENT_BYTES} bytes; repeat less");
             return Err(scanner.error_at(start, message));
         }
+        Ok(())
+    })?;
+    let member = |(name, value): (&str, String)| (name.to_owned(), Value::String(value));
+    Ok(Value::Object(variables.into_iter().map(member).collect()))
+}
+
+/// Reads the assignments of a `.env` file, and leaves their names and references to the caller. No error quotes the file.
+pub fn env_entries(bytes: &[u8], dialect: Dialect) -> Result<Vec<Entry>, ParseError> {
+    let (text, mut entries) = (decoded(bytes)?, Vec::new());
+    each_entry(&text, dialect, |scanner| {
+        let is_allowed = |c: char| is_name_char(c) || c.is_alphanumeric() || c == '-';
+        let name = name(scanner, is_allowed, dialect == Dialect::Phpdotenv)?.to_owned();
+        let pieces = scanner
+            .eat("=")
+            .then(|| ValueReader::pieces(scanner, dialect))
+            .transpose()?;
+        entries.push(Entry { name, pieces });
+        Ok(())
+    })
+    .map_err(|error| fence(&text, true, error.line).unwrap_or(error))?;
+    Ok(entries)
+}
+
+/// Returns a warning if a file has references, which a document cannot keep.
+pub(crate) fn lost_references(bytes: &[u8]) -> Option<String> {
+    let mut entries = env_entries(bytes, Dialect::Common).ok()?;
+    entries.retain(|it| {
+        it.pieces
+            .iter()
+            .flatten()
+            .any(|it| matches!(it, Piece::Reference(..)))
+    });
+    entries.first()?;
+    Some(format!(
+        "the references in {} are replaced now, and will not follow a change in the store; `cfgctl env import` keeps them",
+        listed(entries.into_iter().map(|it| it.name))
+    ))
+}
+
+fn each_entry<'a>(
+    text: &'a str,
+    dialect: Dialect,
+    mut read: impl FnMut(&mut Scanner<'a>) -> Result<(), ParseError>,
+) -> Result<(), ParseError> {
+    let (mut scanner, mut open) = (Scanner::new(text), None);
+    loop {
+        scanner.take_while(|c| c.is_ascii_whitespace() || c == '\x0b');
+        let start = scanner.offset();
+        match scanner.peek() {
+            None => return Ok(()),
+            Some('#') => {}
+            Some(_) => read(&mut scanner)?,
+        }
         scanner.take_while(|c| c != '\n' && c != MARK);
         refuse_mark(&scanner)?;
         let entry = &text[start..scanner.offset()];
         let open_before = open;
-        open = unclosed_for_phpdotenv(entry, start, open);
+        open = unclosed_for_phpdotenv(entry, start, open).filter(|_| dialect != Dialect::Symfony);
         // A group of comments alone, such as a disabled value of several lines, loses nothing.
         if let Some(at) = open_before.or(open).filter(|_| !entry.starts_with('#')) {
             return Err(scanner.error_at(
@@ -51,12 +103,14 @@ pub(crate) fn parse(text: &str, budget: &mut Budget) -> Result<Value, ParseError
             ));
         }
     }
-    let member = |(name, value): (&str, String)| (name.to_owned(), Value::String(value));
-    Ok(Value::Object(variables.into_iter().map(member).collect()))
 }
 
-/// Reads a name and its `=`.
-fn name<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
+/// Reads a name, up to its `=`.
+fn name<'a>(
+    scanner: &mut Scanner<'a>,
+    is_allowed: fn(char) -> bool,
+    may_be_alone: bool,
+) -> Result<&'a str, ParseError> {
     if let Some(rest) = scanner.rest().strip_prefix("export")
         && rest.starts_with(is_blank)
         && !rest.trim_start_matches(is_blank).starts_with('=')
@@ -65,10 +119,15 @@ fn name<'a>(scanner: &mut Scanner<'a>) -> Result<&'a str, ParseError> {
         scanner.take_while(is_blank);
     }
     let quote = ["'", "\""].into_iter().find(|quote| scanner.eat(quote));
-    let name = scanner.take_while(is_name_char);
+    let name = scanner.take_while(is_allowed);
     let is_whole = !name.is_empty() && quote.is_none_or(|quote| scanner.eat(quote));
     scanner.take_while(is_blank);
-    if is_whole && scanner.eat("=") {
+    if is_whole
+        && scanner
+            .peek()
+            .filter(|&c| c != '\n')
+            .map_or(may_be_alone, |c| c == '=')
+    {
         return Ok(name);
     }
     refuse_mark(scanner)?;

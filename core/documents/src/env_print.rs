@@ -5,6 +5,7 @@
 
 use crate::budget::Budget;
 use crate::env::{self, is_name_char, unclosed_for_phpdotenv};
+use crate::env_entry::{Dialect, Piece};
 use crate::error::PrintError;
 use crate::value::{Value, join_path};
 
@@ -52,28 +53,65 @@ fn line(name: &str, value: &Value) -> Result<String, String> {
     }
     // phpdotenv allows no line break in single quotes, and does not join quoted parts.
     let needs_double = "an apostrophe (') or a line break needs double quotes in a .env file, and there";
-    let mut line = if !text.contains(['\'', '\n']) {
+    let line = if !text.contains(['\'', '\n']) {
         format!("{name}='{text}'")
     } else if text.contains('`') {
         return Err(format!(
             "{needs_double} sh runs a backtick (`), which PHP's readers can't escape"
         ));
     } else {
-        let escaped = text
-            .replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('$', "\\$");
-        format!("{name}=\"{escaped}\"")
+        format!("{name}=\"{}\"", escaped(text))
     };
-    if unclosed_for_phpdotenv(&line, 0, None).is_some() {
-        line.push_str(" # phpdotenv needs this \"");
-    }
+    let line = ended(line);
     // The parser knows the escapes on which the readers disagree.
     if let Err(error) = env::parse(&line, &mut Budget::default()) {
         let cause = error.message.split("; ").next().unwrap_or_default();
         return Err(format!("{needs_double} {cause}"));
     }
-    Ok(line + "\n")
+    Ok(line)
+}
+
+fn escaped(text: &str) -> String {
+    text.replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('$', "\\$")
+}
+
+fn ended(line: String) -> String {
+    match unclosed_for_phpdotenv(&line, 0, None) {
+        Some(_) => line + " # phpdotenv needs this \"\n",
+        None => line + "\n",
+    }
+}
+
+/// Returns a line that is read as these pieces, if the dialect has one. It is not meant for `sh`.
+pub fn env_line(name: &str, pieces: &[Piece], dialect: Dialect) -> Option<String> {
+    let spelled = |spell: fn(&str) -> String| {
+        String::from_iter(pieces.iter().map(|piece| match piece {
+            Piece::Text(text) => spell(text),
+            Piece::Reference(name, if_empty) if if_empty.text().is_empty() => format!("${{{name}}}"),
+            Piece::Reference(name, if_empty) => format!("${{{name}:-{}}}", if_empty.text()),
+            Piece::Command => String::new(),
+        }))
+    };
+    let usual = match pieces {
+        [] => String::new(),
+        [Piece::Text(text)] if text.chars().all(|c| is_name_char(c) || "-+/:@,=".contains(c)) => text.clone(),
+        [Piece::Text(text)] if !text.contains(['\'', '\n', '\r']) => format!("'{text}'"),
+        _ => format!(
+            "\"{}\"",
+            spelled(|it| escaped(it).replace('\n', "\\n").replace('\r', "\\r"))
+        ),
+    };
+    let other = (dialect == Dialect::Symfony)
+        .then(|| spelled(|it| format!("'{}'", it.replace('\'', r#"'"'"'"#).replace('\r', r#"'"\r"'"#))));
+    let mut lines = [usual]
+        .into_iter()
+        .chain(other)
+        .map(|value| ended(format!("{name}={value}")));
+    lines.find(|line| {
+        matches!(env::env_entries(line.as_bytes(), dialect).as_deref(), Ok([read]) if read.pieces.as_deref() == Some(pieces))
+    })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Reads one value of a `.env` file, and refuses each form on which phpdotenv and Symfony Dotenv disagree.
+//! Reads one value of a `.env` file, and refuses each disputed form that its dialect does not settle.
 //!
 //! A message has the form "cause; remedy". The printer quotes the cause.
 
@@ -6,6 +6,8 @@ use indexmap::IndexMap;
 
 use crate::budget::Budget;
 use crate::env::is_name_char;
+use crate::env_entry::Dialect::{self, Common, Phpdotenv, Symfony};
+use crate::env_entry::{IfEmpty, Piece};
 use crate::error::ParseError;
 use crate::pasted::{CURLY_QUOTE, invisible_in_value, is_curly_quote, is_invisible};
 use crate::scanner::{Scanner, is_blank};
@@ -21,31 +23,65 @@ const INNER_QUOTE: &str = "Symfony removes this quote inside a value, but phpdot
 
 pub(crate) struct ValueReader<'r, 'a> {
     scanner: &'r mut Scanner<'a>,
-    variables: &'r IndexMap<&'a str, String>,
-    budget: &'r mut Budget,
+    dialect: Dialect,
+    /// The variables of earlier lines, if references are resolved at once.
+    earlier: Option<(&'r IndexMap<&'a str, String>, &'r mut Budget)>,
+    pieces: Vec<Piece>,
+    /// The text after the last piece.
     value: String,
 }
 
 impl<'r, 'a> ValueReader<'r, 'a> {
-    /// Reads from after the `=` to the comment or the end of the line.
-    pub fn read(
+    pub fn resolved(
         scanner: &'r mut Scanner<'a>,
         variables: &'r IndexMap<&'a str, String>,
         budget: &'r mut Budget,
     ) -> Result<String, ParseError> {
-        let mut reader = ValueReader {
-            scanner,
-            variables,
-            budget,
-            value: String::new(),
-        };
-        reader.scanner.take_while(is_blank);
-        match reader.scanner.peek() {
-            Some('#') => {}
-            Some('\'' | '"') => reader.quoted()?,
-            _ => reader.unquoted(false)?,
+        let earlier = Some((variables, budget));
+        Ok(ValueReader {
+            earlier,
+            ..ValueReader::new(scanner, Common)
         }
-        Ok(reader.value)
+        .read()?
+        .value)
+    }
+
+    pub fn pieces(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Result<Vec<Piece>, ParseError> {
+        let mut reader = ValueReader::new(scanner, dialect).read()?;
+        reader.end_text(None);
+        Ok(reader.pieces)
+    }
+
+    fn new(scanner: &'r mut Scanner<'a>, dialect: Dialect) -> Self {
+        ValueReader {
+            scanner,
+            dialect,
+            earlier: None,
+            pieces: Vec::new(),
+            value: String::new(),
+        }
+    }
+
+    fn end_text(&mut self, next: Option<Piece>) {
+        let text = Some(std::mem::take(&mut self.value)).filter(|it| !it.is_empty());
+        self.pieces.extend(text.map(Piece::Text).into_iter().chain(next));
+    }
+
+    /// Reads from after the `=` to the comment or the end of the line.
+    fn read(mut self) -> Result<Self, ParseError> {
+        self.scanner.take_while(is_blank);
+        loop {
+            match self.scanner.peek() {
+                Some('#') => {}
+                Some('\'' | '"') => self.quoted()?,
+                _ => self.unquoted(false)?,
+            }
+            // Only for Symfony does an unquoted part end at a quote.
+            self.scanner.take_while(is_blank);
+            if !self.scanner.rest().starts_with(['\'', '"']) {
+                return Ok(self);
+            }
+        }
     }
 
     /// Reads a quoted part, and what Symfony joins to it as a shell does: `'it'\''s'`, `"${A}"/path`.
@@ -59,7 +95,9 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                 continue;
             }
             match self.scanner.peek() {
-                quote @ Some('\'' | '"') if quote == previous => return Err(self.scanner.error(INNER_QUOTE)),
+                quote @ Some('\'' | '"') if quote == previous && self.dialect != Symfony => {
+                    return Err(self.scanner.error(INNER_QUOTE));
+                }
                 Some('\'') => {
                     self.scanner.next();
                     let Some(text) = self.scanner.take_until("'") else {
@@ -74,7 +112,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
                     self.double_quoted()?;
                     previous = Some('"');
                 }
-                Some(c) if !is_blank(c) => return self.unquoted(true),
+                Some(c) if !is_blank(c) || self.dialect == Symfony => return self.unquoted(true),
                 _ => break,
             }
         }
@@ -89,11 +127,12 @@ impl<'r, 'a> ValueReader<'r, 'a> {
 
     fn unquoted(&mut self, after_quote: bool) -> Result<(), ParseError> {
         let rest = self.scanner.rest();
-        let line = &rest[..rest.find('\n').unwrap_or(rest.len())];
-        let comment = line
-            .match_indices('#')
-            .find(|&(at, _)| line[..at].ends_with(is_blank));
-        let text = line[..comment.map_or(line.len(), |(at, _)| at)].trim_end_matches(is_blank);
+        let stop = rest.char_indices().find(|&(at, c)| match c {
+            '#' => self.dialect == Phpdotenv || rest[..at].ends_with(is_blank),
+            '\'' | '"' => self.dialect == Symfony && !rest[..at].ends_with('\\'),
+            _ => c == '\n',
+        });
+        let text = rest[..stop.map_or(rest.len(), |(at, _)| at)].trim_end_matches(is_blank);
         let start = self.scanner.offset();
         let end = start + text.len();
         while self.scanner.offset() < end {
@@ -104,6 +143,19 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             let problem = match c {
                 '$' => {
                     self.dollar(after)?;
+                    continue;
+                }
+                '\\' if self.dialect == Symfony => {
+                    let escapes = after.starts_with(['\\', '$', '\'', '"'])
+                        && !matches!(after.as_bytes(), [b'\\', b'\'' | b'"', ..]);
+                    self.value
+                        .extend(if escapes { self.scanner.next() } else { Some(c) });
+                    continue;
+                }
+                '#' | '\'' | '"' | '\\'
+                    if self.dialect == Symfony || self.dialect == Phpdotenv && !after_quote =>
+                {
+                    self.value.push(c);
                     continue;
                 }
                 '#' => HASH,
@@ -150,6 +202,11 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             match self.scanner.next() {
                 Some('$') => self.dollar(&text[1..])?,
                 Some('\\') => {
+                    if let Some((length, meaning)) = settled_escape(self.dialect, &text[1..]) {
+                        self.value.push_str(meaning);
+                        self.scanner.advance(length);
+                        continue;
+                    }
                     if let Some(cause) = disputed_escape(&text[1..]) {
                         let message = format!(
                             "{cause}; put the value in single quotes, with the characters themselves"
@@ -175,7 +232,7 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
         self.scanner.next();
         match line_break {
-            Some(at) if has_plain_backslash => Err(self.scanner.error_at(
+            Some(at) if has_plain_backslash && self.dialect != Symfony => Err(self.scanner.error_at(
                 at,
                 "this \\n or \\r would be a line break, although another \\ in the value is text; \
                  put the value in single quotes, or write \\\\ for each backslash",
@@ -191,9 +248,21 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         let inner = braced.unwrap_or(after);
         let (name, tail) = inner.split_at(inner.find(|c| !is_name_char(c)).unwrap_or(inner.len()));
         let has_default = tail.starts_with(":-") || tail.starts_with(":=");
+        let is_required =
+            braced.is_some() && !name.is_empty() && tail.starts_with(":?") && self.dialect != Phpdotenv;
+        if is_required && let Some((_, rest)) = tail.split_once('}').filter(|it| !it.0.contains('{')) {
+            return self.reference(at, name, IfEmpty::Fail, rest);
+        } else if self.dialect == Symfony {
+            return self.symfony_dollar(after);
+        }
         let problem = match braced {
             Some(_) if !name.is_empty() && tail.starts_with('}') => {
-                return self.reference(at, name, &tail[1..]);
+                return self.reference(at, name, IfEmpty::Nothing, &tail[1..]);
+            }
+            // phpdotenv would compute the name in `${A${B}}`.
+            _ if self.dialect == Phpdotenv && !(braced.is_some() && tail.starts_with("${")) => {
+                self.value.push('$');
+                return Ok(());
             }
             Some(_) if has_default => {
                 "Symfony reads a default in ${NAME:-default}, but phpdotenv keeps all of it as text; \
@@ -220,8 +289,48 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         Err(self.scanner.error_at(at, problem))
     }
 
-    fn reference(&mut self, at: usize, name: &str, after: &str) -> Result<(), ParseError> {
-        let Some(value) = self.variables.get(name) else {
+    /// For Symfony, the braces and even the name are optional.
+    fn symfony_dollar(&mut self, after: &str) -> Result<(), ParseError> {
+        let inner = after.strip_prefix('{').unwrap_or(after);
+        let (is_braced, name) = (inner.len() < after.len(), symfony_name(inner));
+        let tail = &inner[name.len()..];
+        let has_default = tail.starts_with(":-") || tail.starts_with(":=");
+        let (default, rest) = tail.split_at(if has_default {
+            tail.find('}').unwrap_or(tail.len())
+        } else {
+            0
+        });
+        if after.starts_with('(')
+            && self.scanner.rest().chars().find(|c| matches!(c, ')' | '\n')) == Some(')')
+        {
+            self.end_text(Some(Piece::Command));
+        } else if name.is_empty() && !has_default && !rest.starts_with('}') {
+            self.value.push('$');
+        } else if is_braced && !rest.starts_with('}') || default.contains(['\'', '"', '{', '$', '\\']) {
+            return Err(self.scanner.error(
+                "this reference lacks its }, or its default has a quote, {, $ or \\; \
+                 write ${NAME} or ${NAME:-text}, or put the value in single quotes",
+            ));
+        } else {
+            let if_empty = match default.split_at_checked(2) {
+                Some((":=", text)) => IfEmpty::Assign(text.to_owned()),
+                Some((_, text)) => IfEmpty::Use(text.to_owned()),
+                None => IfEmpty::Nothing,
+            };
+            self.end_text(Some(Piece::Reference(name.to_owned(), if_empty)));
+            self.scanner
+                .advance(after.len() - rest.len() + usize::from(is_braced));
+        }
+        Ok(())
+    }
+
+    fn reference(&mut self, at: usize, name: &str, if_empty: IfEmpty, after: &str) -> Result<(), ParseError> {
+        self.scanner.take_until("}");
+        let Some((variables, budget)) = &mut self.earlier else {
+            self.end_text(Some(Piece::Reference(name.to_owned(), if_empty)));
+            return Ok(());
+        };
+        let Some(value) = variables.get(name) else {
             let message = format!(
                 "no earlier line defines the variable {:?}, so its value would depend on the machine; \
                  define it above, or put the value in single quotes to keep the text",
@@ -229,7 +338,13 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             );
             return Err(self.scanner.error_at(at, message));
         };
-        self.budget.spend(self.scanner.line(), value.len())?;
+        if value.is_empty() && if_empty == IfEmpty::Fail {
+            return Err(self.scanner.error_at(
+                at,
+                "this ${NAME:?message} requires a variable that is empty; give it a value",
+            ));
+        }
+        budget.spend(self.scanner.line(), value.len())?;
         // After substituting, Symfony halves pairs of backslashes, and phpdotenv looks at a preceding $ again.
         if value.contains("\\\\")
             || value.ends_with('\\') && after.starts_with(['\\', '$'])
@@ -242,9 +357,21 @@ impl<'r, 'a> ValueReader<'r, 'a> {
             ));
         }
         self.value.push_str(value);
-        self.scanner.take_until("}");
         Ok(())
     }
+}
+
+/// Returns the length and meaning of a [`disputed_escape`] for one reader.
+fn settled_escape(dialect: Dialect, after: &str) -> Option<(usize, &'static str)> {
+    Some(match (dialect, after.as_bytes()) {
+        (Phpdotenv, [b't', ..]) => (1, "\t"),
+        (Phpdotenv, [b'f', ..]) => (1, "\x0c"),
+        (Phpdotenv, [b'v', ..]) => (1, "\x0b"),
+        (Phpdotenv, [b'\\', ..]) => (1, "\\"),
+        (Phpdotenv, [b'$', ..]) => (1, "$"),
+        (Symfony, [b't' | b'f' | b'v' | b'`', ..] | [b'\\', b'n' | b'r', ..]) => (0, "\\"),
+        _ => return None,
+    })
 }
 
 /// Returns why the readers disagree on a backslash in double quotes, given the text that follows it.
@@ -277,6 +404,11 @@ fn disputed_escape(after: &str) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+/// Returns whether Symfony accepts a name. phpdotenv also allows dots, and a digit at the start.
+pub fn is_symfony_name(name: &str) -> bool {
+    symfony_name(name) == name
 }
 
 /// Returns the start of the text that Symfony takes for the name of a variable.

@@ -1,5 +1,7 @@
 //! The supported file formats and their extensions.
 
+use std::borrow::Cow;
+
 use cfgstore_common::text;
 
 use crate::budget::Budget;
@@ -75,17 +77,7 @@ impl Format {
 
     /// Like [`Format::parse`], for one of several files.
     pub fn parse_within(self, bytes: &[u8], budget: &mut Budget) -> Result<Value, ParseError> {
-        if bytes.len() > MAX_DOCUMENT_BYTES {
-            return Err(ParseError::new(
-                0,
-                format!(
-                    "{} bytes; a document has at most {MAX_DOCUMENT_BYTES}",
-                    bytes.len()
-                ),
-            ));
-        }
-        let text =
-            &text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))?;
+        let text = &decoded(bytes)?;
         let parsed = match self {
             Format::Json => json::parse(text),
             Format::Yaml => yaml::parse(text, budget),
@@ -94,7 +86,7 @@ impl Format {
             Format::Toml => toml::parse(text),
             // A fence is valid here, so it never explains an error.
             Format::Properties => return properties::parse(text),
-            Format::Php => php::parse(text, budget),
+            Format::Php => ini::behind_guard(text).map_or_else(|| php::parse(text, budget), ini::parse),
         };
         let may_be_in_string = matches!(self, Format::Ini | Format::Env | Format::Toml | Format::Php);
         parsed.map_err(|error| pasted::fence(text, may_be_in_string, error.line).unwrap_or(error))
@@ -108,7 +100,10 @@ impl Format {
     ) -> Result<(Value, Omissions), ParseError> {
         match self.parse_within(bytes, budget) {
             Err(error) if self == Format::Php && error.line > 0 => {
-                let text = text::decode(bytes).map_err(|_| error)?;
+                let text = text::decode(bytes)
+                    .ok()
+                    .filter(|it| ini::behind_guard(it).is_none())
+                    .ok_or(error)?;
                 php::partial::parse(&text, budget)
                     .map_err(|error| pasted::fence(&text, true, error.line).unwrap_or(error))
             }
@@ -116,8 +111,8 @@ impl Format {
         }
     }
 
-    /// Returns a warning if a file that was read as `value` has no settings, a part whose settings are all comments, or
-    /// a Markdown fence that became a name.
+    /// Returns a warning if a file that was read as `value` has no settings, a part whose settings are all comments,
+    /// a Markdown fence that became a name, or references to variables.
     pub fn warning(self, bytes: &[u8], value: &Value) -> Option<String> {
         if let (Format::Properties, Value::Object(members)) = (self, value)
             && members.iter().any(|(name, _)| pasted::is_fence(name))
@@ -127,6 +122,7 @@ impl Format {
             );
         }
         emptied::warning(self, &text::decode(bytes).ok()?, value)
+            .or_else(|| (self == Format::Env).then(|| env::lost_references(bytes))?)
     }
 
     /// Writes a file that [`Format::parse`] reads as the same value.
@@ -141,4 +137,17 @@ impl Format {
             Format::Php => Ok(php::print(value)),
         }
     }
+}
+
+pub(crate) fn decoded(bytes: &[u8]) -> Result<Cow<'_, str>, ParseError> {
+    if bytes.len() > MAX_DOCUMENT_BYTES {
+        return Err(ParseError::new(
+            0,
+            format!(
+                "{} bytes; a document has at most {MAX_DOCUMENT_BYTES}",
+                bytes.len()
+            ),
+        ));
+    }
+    text::decode(bytes).map_err(|error| ParseError::new(error.line, error.cause.to_string()))
 }

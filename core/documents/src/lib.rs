@@ -10,6 +10,7 @@ mod budget;
 mod diff;
 mod emptied;
 mod env;
+mod env_entry;
 mod env_print;
 mod env_value;
 mod error;
@@ -32,6 +33,10 @@ mod yaml_print;
 
 pub use budget::{Budget, MAX_EXPANSION_BYTES};
 pub use diff::{Difference, diff};
+pub use env::env_entries;
+pub use env_entry::{Dialect, Entry, IfEmpty, Piece};
+pub use env_print::env_line;
+pub use env_value::is_symfony_name;
 pub use error::{ParseError, PrintError};
 pub use format::Format;
 pub use leaves::leaves;

@@ -1,13 +1,17 @@
 //! Arguments of `cfgctl env`.
 
+mod files;
 mod variables;
 
 use clap::Subcommand;
 
+pub use files::{ExportVariables, FilesCommand, ImportVariables, Reader};
 pub use variables::{SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
 pub enum EnvCommand {
+    #[command(flatten)]
+    Files(FilesCommand),
     #[command(flatten)]
     Variables(VariablesCommand),
 }

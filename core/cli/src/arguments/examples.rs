@@ -26,6 +26,8 @@ cfgctl set /shop/database.host db2 --propose --comment 'Move to db2'
 cfgctl unset /shop/database.port
 # Delete a key, and record why
 cfgctl del /shop/banner --comment 'The sale is over'
+# Store the variables that an application gets from its .env files
+cfgctl env import shop/prod /var/www/shop
 # Change a password, which the command asks for
 cfgctl env set shop/prod DB_PASSWORD
 # Change two variables together
@@ -38,6 +40,8 @@ cfgctl env get shop/prod DB_HOST
 cfgctl env unset shop/prod OLD_API_URL
 # Start staging from production, without its secrets
 cfgctl env copy shop/prod shop/staging
+# Write a .env file for a laptop
+cfgctl env export shop/dev --without-secrets -o .env
 # Edit a JSON value as YAML
 cfgctl edit /shop/database --format yaml
 # Copy one key

@@ -1,5 +1,7 @@
 //! `cfgctl env`: an application's variables and secrets.
 
+mod export;
+mod import;
 mod list;
 mod variables;
 mod write;
@@ -7,7 +9,7 @@ mod write;
 use std::process::ExitCode;
 
 use crate::arguments::Connection;
-use crate::arguments::env::EnvCommand;
+use crate::arguments::env::{EnvCommand, FilesCommand};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -18,6 +20,12 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let done = match command {
+        EnvCommand::Files(FilesCommand::Import(arguments)) => {
+            import::run(connection, &arguments, output).await
+        }
+        EnvCommand::Files(FilesCommand::Export(arguments)) => {
+            export::run(&connect(connection)?, &arguments, output).await
+        }
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

@@ -75,6 +75,16 @@ impl Document<'_> {
         self.path.map_or(Some(value), |path| json::find(value, path))
     }
 
+    /// Returns whether the name selects a variable whose text is a JSON list or object.
+    pub fn is_variable_with_json(&self) -> bool {
+        let text = self
+            .selected()
+            .and_then(|it| serde_json::from_slice::<String>(it).ok());
+        self.path.is_some()
+            && self.layers[0].1.key.ends_with(b"/env")
+            && text.is_some_and(|it| it.starts_with(['[', '{']) && crate::input::is_json(it.as_bytes()))
+    }
+
     fn selected(&self) -> Option<&[u8]> {
         self.at_path(&self.value)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use cfgstore_common::quoted_key;
 use cfgstore_documents::Value;
+use cfgstore_environment::Name;
 use cfgstore_seal::is_envelope;
 
 use super::{DOTENV_KEY, Problem, Reason, Variable, Variables, matches, runs_code};
@@ -35,6 +36,19 @@ pub fn is_reserved(name: &str, allowed: &[String]) -> bool {
 
 fn controls_programs(name: &str) -> bool {
     runs_code(name) || (name != HARMLESS && matches(&name.to_uppercase(), RESERVED.split(' ')))
+}
+
+/// The usual keys of `cfgstore.env` below an application's prefix. The first wins.
+pub const DOCUMENTS: [&str; 3] = ["secret/env", "secrets/env", "env"];
+
+/// Returns the environment that replaces one of the [`DOCUMENTS`], once it is declared.
+pub fn successor(key: &[u8]) -> Option<Name> {
+    let key = str::from_utf8(key).ok()?.strip_prefix('/')?;
+    DOCUMENTS
+        .iter()
+        .find_map(|it| key.strip_suffix(it)?.strip_suffix('/'))?
+        .parse()
+        .ok()
 }
 
 /// Returns the items of `cfgstore.env` or `cfgstore.env_allow`.

@@ -40,6 +40,17 @@ pub(crate) fn parse(text: &str) -> Result<Value, ParseError> {
     Ok(into_value(top))
 }
 
+/// Returns the INI in a `.php` file whose first line only keeps a web server from showing it, such as `; <?php exit; ?>`.
+pub(crate) fn behind_guard(text: &str) -> Option<&str> {
+    let (first, rest) = text.split_at(text.find('\n')?);
+    let code = first.strip_prefix("<?php").unwrap_or_default().trim();
+    match (code.starts_with("exit") || code.starts_with("die")) && code.ends_with("?>") && rest.contains('=')
+    {
+        true => Some(rest),
+        false => text.trim_start().starts_with(';').then_some(text),
+    }
+}
+
 fn into_value(members: Array<Member>) -> Value {
     let is_empty = members.items().is_empty();
     members.into_value(is_empty, |member| match member {

@@ -7,8 +7,10 @@
 //! `use`, `const`, `Foo::class`, PHP's constants, operators, casts, heredoc, `...`, and a guard such as
 //! `defined('APP') or die();`. Refused are calls, closures, `new`, `__DIR__`, class constants, `if`, `require`,
 //! variables inside strings, and a key that is repeated in one literal. [`partial`] skips these instead.
+//! A file may also be one [`class`] of properties.
 
 pub(crate) mod array;
+mod class;
 pub(crate) mod constants;
 pub(crate) mod datum;
 mod effects;

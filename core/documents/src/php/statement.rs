@@ -29,6 +29,17 @@ impl<'a> Parser<'a> {
                 return Err(self.scanner.error("unexpected text after the return statement"));
             } else if !self.skipping.may_have_returned && !self.is_at("return;") && self.eat_here("return") {
                 returned = Some(self.returned()?);
+            } else if !self.skipping.is_on()
+                && self.variables.is_empty()
+                && self.constants.is_empty()
+                && (self.is_at("class") || self.is_at("final"))
+            {
+                returned = Some(self.class()?);
+                self.skip()?;
+                if self.scanner.peek().is_some_and(|c| !"?;}".contains(c)) {
+                    return Err(self.needs_execution(start, "`class`"));
+                }
+                continue;
             } else if self.eat_here("namespace") {
                 self.skip()?;
                 let namespace = if self.is_at("{") {

@@ -16,7 +16,7 @@ use crate::views::proposal;
 pub async fn write(
     client: &Client,
     target: PathWrite,
-    json: Option<Vec<u8>>,
+    mut json: Option<Vec<u8>>,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let PathWrite {
@@ -39,6 +39,14 @@ pub async fn write(
             "the document has a field with dots in its name, and this would add nested fields beside it; write \
              '{meant}'"
         )));
+    }
+    // As a list or an object, the variable would disappear.
+    if let Some(value @ [b'[' | b'{', ..]) = json.as_deref().map(<[u8]>::trim_ascii)
+        && path.contains("/env.")
+        && let Ok(Some(document)) = Reader::new(client, &[], false, 0)?.find(&path).await
+        && document.is_variable_with_json()
+    {
+        json = Some(as_json(String::from_utf8_lossy(value).into_owned(), true)?);
     }
     let options = PathOptions { if_revision, comment };
     let prepare = async {

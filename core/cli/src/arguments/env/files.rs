@@ -1,0 +1,98 @@
+//! Arguments of the commands that take variables from files, and give them to files and programs.
+
+use std::path::PathBuf;
+
+use cfgstore_client::environment::Name;
+use cfgstore_documents::Dialect;
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::variables::Writing;
+
+#[derive(Debug, Subcommand)]
+pub enum FilesCommand {
+    /// Store the variables that an application gets from its .env files, and encrypt the secrets
+    ///
+    /// It reads the files that Laravel or Symfony would read, changes none, and runs no code. A later import writes only
+    /// what has changed in the files, and deletes nothing.
+    Import(ImportVariables),
+    /// Print the variables as a .env file for phpdotenv and Symfony Dotenv
+    ///
+    /// For secrets, this needs the permission to reveal them, and is audited.
+    Export(ExportVariables),
+}
+
+#[derive(Debug, Args)]
+pub struct ImportVariables {
+    /// The environment, such as shop/prod, which is created if necessary
+    pub environment: Name,
+    /// The application's directory, one file, or - for standard input [default: the current directory]
+    #[arg(value_name = "DIR|FILE")]
+    pub path: Option<PathBuf>,
+    /// The `APP_ENV` that the web server or container sets. It chooses the files, and is stored
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub app_env: Option<String>,
+    /// The library that reads the files [default: the one in the directory]
+    #[arg(long)]
+    pub reader: Option<Reader>,
+    /// Encrypt these variables too
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
+    pub secret: Vec<String>,
+    /// Do not encrypt these variables
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
+    pub plain: Vec<String>,
+    /// Leave out these variables, and those that refer to them
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
+    pub except: Vec<String>,
+    /// Replace values that were edited in the store
+    #[arg(long)]
+    pub overwrite: bool,
+    /// Convert these keys of PHP's cfgstore.env, which outrank the files; sealed ones need --keyring
+    ///
+    /// By default, the first import of a directory takes secret/env, secrets/env and env below the environment's prefix.
+    #[arg(long, value_delimiter = ',', value_name = "KEY,…")]
+    pub documents: Vec<String>,
+    /// Convert no keys of cfgstore.env
+    #[arg(long, conflicts_with = "documents")]
+    pub no_documents: bool,
+    #[command(flatten)]
+    pub writing: Writing,
+}
+
+#[derive(Debug, Args)]
+pub struct ExportVariables {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// Write this file, which other users cannot read
+    #[arg(long = "output", short = 'o', value_name = "FILE")]
+    pub file: Option<PathBuf>,
+    /// Replace the file if it exists
+    #[arg(long, requires = "file")]
+    pub force: bool,
+    /// Leave the secrets empty, which needs no permission to reveal them
+    #[arg(long)]
+    pub without_secrets: bool,
+    /// Write for this library alone
+    #[arg(long)]
+    pub reader: Option<Reader>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Reader {
+    /// vlucas/phpdotenv, as in Laravel
+    #[value(alias = "laravel")]
+    Phpdotenv,
+    /// Symfony Dotenv, which resolves references after it has read all files
+    Symfony,
+    /// Its earlier versions, such as 5.4, which resolve them line by line
+    SymfonyLegacy,
+}
+
+impl Reader {
+    pub fn dialect(reader: Option<Reader>) -> Dialect {
+        match reader {
+            None => Dialect::Common,
+            Some(Reader::Phpdotenv) => Dialect::Phpdotenv,
+            Some(Reader::Symfony | Reader::SymfonyLegacy) => Dialect::Symfony,
+        }
+    }
+}

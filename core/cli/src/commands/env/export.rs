@@ -1,0 +1,125 @@
+//! `cfgctl env export`.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal};
+use std::path::Path;
+
+use cfgstore_client::environment::{Part, Stored, Text, resolve};
+use cfgstore_client::{Client, Error, cause};
+use cfgstore_common::listed;
+use cfgstore_documents::{Dialect, IfEmpty, Piece, env_line, is_symfony_name};
+use serde_json::json;
+
+use crate::arguments::env::{ExportVariables, Reader};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::views::check;
+
+pub async fn run(client: &Client, arguments: &ExportVariables, output: &mut Output) -> Result<(), Failure> {
+    let (environment, dialect) = (&arguments.environment, Reader::dialect(arguments.reader));
+    let (mut stored, mut omitted) = (client.variables(environment, 0).await?, Vec::new());
+    for (name, value) in stored
+        .iter_mut()
+        .filter(|it| arguments.without_secrets && it.1.is_secret())
+    {
+        *value = Stored::Plain(Text::default());
+        omitted.push(name.clone());
+    }
+    let texts = client.reveal(environment, stored).await?;
+    let values = resolve(environment, &texts).map_err(Error::from)?;
+    let (mut file, mut resolved) = (String::new(), Vec::new());
+    for name in targets_first(&texts) {
+        let line = |text: &Text| env_line(name, &pieces(text, &values, dialect)?, dialect);
+        let line = line(&texts[name]).or_else(|| {
+            resolved.push(name.clone());
+            line(&Text::literal(&values[name]))
+        });
+        if omitted.contains(name) {
+            file += "# This secret was not exported.\n";
+        }
+        file += &line.ok_or_else(|| {
+            let cause = cause!(
+                "nothing is exported, because phpdotenv and Symfony would not read the value of {name} alike"
+            );
+            Failure::invalid(cause.hint("choose one with --reader"))
+        })?;
+    }
+    let odd = Vec::from_iter(
+        texts
+            .keys()
+            .filter(|it| dialect != Dialect::Phpdotenv && !is_symfony_name(it))
+            .cloned(),
+    );
+    for (what, names) in [
+        ("these secrets are empty in the file", &omitted),
+        (
+            "the file cannot express the references of these variables, and has their present values",
+            &resolved,
+        ),
+        ("Symfony refuses a file with these names", &odd),
+    ] {
+        check::print(
+            names
+                .first()
+                .map(|_| format!("{what}: {}", listed(names.clone())))
+                .as_slice(),
+        );
+    }
+    match arguments.file.as_deref().filter(|it| *it != Path::new("-")) {
+        Some(path) => {
+            save(path, &file, arguments.force).map_err(|error| {
+                Failure::invalid(cause!("cannot write {}", path.display()).because(error.to_string()))
+            })?;
+            output.print(
+                format!("{} variables in {}", values.len(), path.display()),
+                json!({ "count": values.len(), "omitted": omitted }),
+            )
+        }
+        None if output.is_json() || io::stdout().is_terminal() => output.print(
+            file.trim_end().to_owned(),
+            json!({ "variables": values, "omitted": omitted }),
+        ),
+        None => Ok(output.styled_line(file.trim_end())?),
+    }
+}
+
+fn save(path: &Path, file: &str, replaces: bool) -> io::Result<()> {
+    // Deployments link .env to a shared file, which is the one to replace.
+    let path = path.canonicalize().unwrap_or(path.to_owned());
+    match path.symlink_metadata() {
+        Ok(old) if !old.is_file() => Err(io::Error::other("it is not a regular file")),
+        Ok(_) if !replaces => Err(io::Error::other("it exists; add --force")),
+        _ => cfgstore_os::write_files([(&*path, file.as_bytes(), 0o600)]).map_err(|it| it.1),
+    }
+}
+
+/// Most readers know only the variables of earlier lines. The references have been resolved, so they have no cycle.
+fn targets_first(texts: &BTreeMap<String, Text>) -> Vec<&String> {
+    let (mut order, mut waiting) = (Vec::new(), Vec::from_iter(texts.keys()));
+    while !waiting.is_empty() {
+        let unwritten = waiting.clone();
+        order.extend(waiting.extract_if(.., |name| {
+            texts[*name]
+                .uses()
+                .all(|it| unwritten.iter().all(|other| *other != it))
+        }));
+    }
+    order
+}
+
+fn pieces(text: &Text, values: &BTreeMap<String, String>, dialect: Dialect) -> Option<Vec<Piece>> {
+    let pieces = text.parts().iter().map(|part| match part {
+        Part::Literal(text) => Some(Piece::Text(text.clone())),
+        Part::Reference { name, default } => {
+            let value = &values[name];
+            // Some versions of Symfony unescape what they have substituted, and they differ on when a default applies.
+            let suits_symfony = is_symfony_name(name) && !value.contains("\\\\") && !value.ends_with('\\');
+            let if_empty = match default.is_empty() {
+                true => IfEmpty::Nothing,
+                false => (!value.is_empty()).then(|| IfEmpty::Use(default.clone()))?,
+            };
+            (suits_symfony || dialect == Dialect::Phpdotenv).then(|| Piece::Reference(name.clone(), if_empty))
+        }
+    });
+    pieces.collect()
+}

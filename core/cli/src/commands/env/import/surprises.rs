@@ -1,0 +1,103 @@
+//! Signs that the application does not run with the values in its files.
+
+use std::path::Path;
+
+use cfgstore_client::cause;
+use cfgstore_common::listed;
+use cfgstore_documents::Dialect;
+
+use super::files::{APP_ENV, DUMP, has, mentions, precedence};
+use super::values::{Reading, Seen, Values};
+use crate::arguments::env::Reader;
+use crate::failure::Failure;
+
+const PRODUCTION: [&str; 3] = ["prod", "production", "live"];
+const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "testing"];
+
+/// Returns warnings, or fails if the files are probably the wrong ones. `dir` is `None` for a named file.
+pub fn check(
+    reading: &Reading<'_>,
+    values: &Values,
+    dir: Option<&Path>,
+    files: &[String],
+) -> Result<Vec<String>, Failure> {
+    let (environment, mut warnings) = (&reading.arguments.environment, Vec::new());
+    let value = |name| values.get(name).map(Seen::value).unwrap_or_default();
+    let (app_env, is_symfony) = (
+        value(APP_ENV),
+        Reader::dialect(reading.reader) == Dialect::Symfony,
+    );
+    let is_named = |names: &[&str]| {
+        environment
+            .as_str()
+            .split(['/', '-', '_', '.'])
+            .any(|it| names.contains(&it))
+    };
+    let is_settled =
+        reading.given.contains_key(APP_ENV) || reading.stored_app_env().as_ref() == Some(&app_env);
+    if !is_settled && DEVELOPMENT.contains(&&*app_env) && !is_named(&DEVELOPMENT) {
+        let cause =
+            cause!("the files give {environment} APP_ENV={app_env}, but the web server may set another one")
+                .hint("name the one that the application runs with, as in --app-env prod");
+        // Symfony's committed .env says dev on every server.
+        let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
+        if is_named(&PRODUCTION) && (is_default || dir.is_some_and(|it| has(it, ".env.production"))) {
+            return Err(Failure::invalid(cause));
+        }
+        warnings.push(cause.to_string());
+    }
+    if is_named(&PRODUCTION)
+        && !reading.stored.contains_key("APP_DEBUG")
+        && ["1", "true", "(true)", "on", "yes"].contains(&&*value("APP_DEBUG").to_lowercase())
+    {
+        warnings.push(format!("APP_DEBUG is on, so error pages may show secrets; turn it off with `cfgctl env set {environment} APP_DEBUG=0`"));
+    }
+    let Some(dir) = dir else { return Ok(warnings) };
+    let modified = |file: &str| dir.join(file).metadata().and_then(|it| it.modified()).ok();
+    let cache = "bootstrap/cache/config.php";
+    if reading.stored.is_empty() && has(dir, cache) && files.iter().any(|it| modified(it) > modified(cache)) {
+        warnings.push(format!("{cache} is older than the imported file, so the application may still run with other values; check them before you link it"));
+    }
+    if files == [DUMP]
+        && reading
+            .lines
+            .iter()
+            .any(|it| modified(&it.source) > modified(DUMP))
+    {
+        warnings.push(format!("the values are those of {DUMP}, as for Symfony, although other files are newer; `composer dump-env` renews it"));
+    }
+    for option in [
+        "dotenv_overload",
+        "dotenv_path",
+        "dotenv_extra_paths",
+        "disable_dotenv",
+        "env_var_name",
+    ] {
+        if mentions(dir, "composer.json", option) {
+            warnings.push(format!("composer.json sets {option}, which the import does not follow; compare the result with `bin/console debug:dotenv`"));
+        }
+    }
+    if reading.stored.is_empty() && dir.join("config/secrets").join(&app_env).is_dir() {
+        warnings.push("the vault in config/secrets is not imported, and Symfony goes on reading it; keep its decryption key".to_owned());
+    }
+    let own = format!(".env.{app_env}");
+    let is_unread = |file: &String| !is_symfony && has(dir, file) && !files.contains(file);
+    if is_unread(&own) {
+        warnings.push(format!(
+            "{own} is not imported, but Laravel reads it instead of .env once a link or the web server sets APP_ENV; import it with --app-env {app_env}, or remove it"
+        ));
+    } else if !is_settled {
+        let unread = listed(
+            [".env.local", ".env.production"]
+                .map(str::to_owned)
+                .into_iter()
+                .filter(is_unread),
+        );
+        warnings.extend((!unread.is_empty()).then(|| {
+            format!(
+                "these files are not imported: {unread}; if the application reads one, import it by its name"
+            )
+        }));
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,318 @@
+//! Resolves references as the application's reader does, and finds those that can stay references.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cfgstore_check::is_secret_variable;
+use cfgstore_client::cause;
+use cfgstore_client::environment::{MAX_VARIABLE_BYTES, Part, Problem, Text};
+use cfgstore_client::environments::Variables;
+use cfgstore_client::variables::php::is_reserved;
+use cfgstore_documents::{IfEmpty, Piece};
+
+use crate::arguments::env::{ImportVariables, Reader};
+use crate::failure::Failure;
+
+/// Stands for text that only the running application knows. No file contains it.
+const UNKNOWN: &str = "\0";
+
+/// One assignment.
+#[derive(Clone, Default)]
+pub struct Line {
+    pub name: String,
+    pub pieces: Option<Vec<Piece>>,
+    pub source: String,
+    pub precedence: u32,
+}
+
+/// What the application sees of a variable.
+#[derive(Clone, Default)]
+pub struct Seen {
+    pub line: Line,
+    /// What each piece gave, and whether that is a secret.
+    results: Vec<(String, bool)>,
+    pub is_secret: bool,
+    pub lacks_target: bool,
+}
+
+pub type Values = BTreeMap<String, Seen>;
+
+impl Seen {
+    pub fn literal(name: &str, value: &str, source: &str, precedence: u32) -> (String, Seen) {
+        let pieces = Some(Vec::from_iter(
+            (!value.is_empty()).then(|| Piece::Text(value.to_owned())),
+        ));
+        let line = Line {
+            name: name.to_owned(),
+            pieces,
+            source: source.to_owned(),
+            precedence,
+        };
+        (
+            name.to_owned(),
+            Seen {
+                line,
+                results: vec![(value.to_owned(), false)],
+                ..Seen::default()
+            },
+        )
+    }
+
+    pub fn value(&self) -> String {
+        self.results.iter().map(|it| it.0.as_str()).collect()
+    }
+}
+
+impl Line {
+    fn pieces(&self) -> &[Piece] {
+        self.pieces.as_deref().unwrap_or_default()
+    }
+
+    fn references(&self) -> impl Iterator<Item = (&String, &IfEmpty)> {
+        self.pieces().iter().filter_map(|piece| match piece {
+            Piece::Reference(name, if_empty) => Some((name, if_empty)),
+            _ => None,
+        })
+    }
+}
+
+#[derive(Clone)]
+pub struct Reading<'a> {
+    pub arguments: &'a ImportVariables,
+    pub reader: Option<Reader>,
+    pub lines: Vec<Line>,
+    /// The variables that exist before the files are read, and so outrank them.
+    pub given: Values,
+    pub stored: &'a Variables,
+}
+
+impl Reading<'_> {
+    pub fn values(&self) -> Result<Values, Failure> {
+        let mut values = self.given.clone();
+        for line in self.order()? {
+            let seen = self.resolve(line, &mut values)?;
+            let name = line.name.clone();
+            match self.given.get(&name) {
+                // The line says the same, and may have references.
+                Some(given) if given.value() == seen.value() => values.insert(
+                    name,
+                    Seen {
+                        is_secret: given.is_secret,
+                        ..seen
+                    },
+                ),
+                Some(given) => values.insert(name, given.clone()),
+                None if line.pieces.is_none() => values.remove(&name),
+                None => values.insert(name, seen),
+            };
+        }
+        Ok(values)
+    }
+
+    /// Symfony resolves only the last line of each name, whose targets may come later.
+    fn order(&self) -> Result<Vec<&Line>, Failure> {
+        if self.reader != Some(Reader::Symfony) {
+            return Ok(self.lines.iter().collect());
+        }
+        let (mut order, mut waiting) = (
+            Vec::new(),
+            BTreeMap::from_iter(self.lines.iter().map(|it| (&it.name, it))),
+        );
+        while let Some(first) = waiting.keys().next() {
+            let is_ready = |line: &&Line| {
+                line.references()
+                    .all(|(it, _)| *it == line.name || !waiting.contains_key(it))
+            };
+            let next = waiting
+                .values()
+                .copied()
+                .find(is_ready)
+                .ok_or_else(|| refusal(Problem::Cycle, first))?;
+            order.extend(waiting.remove(&next.name));
+        }
+        Ok(order)
+    }
+
+    fn resolve(&self, line: &Line, values: &mut Values) -> Result<Seen, Failure> {
+        let (mut seen, mut size_bytes) = (
+            Seen {
+                line: line.clone(),
+                ..Seen::default()
+            },
+            0,
+        );
+        for piece in line.pieces() {
+            let result = match piece {
+                Piece::Text(text) => (text.clone(), false),
+                Piece::Command => (UNKNOWN.to_owned(), false),
+                Piece::Reference(name, if_empty) => {
+                    let found = self.target(line, name, if_empty, values);
+                    seen.lacks_target |= found.is_none();
+                    let text = self.substitute(line, name, if_empty, found, values)?;
+                    let is_secret = values.get(name).is_some_and(|it| {
+                        it.is_secret
+                            || it.results.iter().any(|it| it.1)
+                            || self.arguments.secret.contains(name)
+                            || is_secret_variable(name, &Text::literal(&text))
+                    });
+                    (text, is_secret)
+                }
+            };
+            size_bytes += result.0.len();
+            if size_bytes > MAX_VARIABLE_BYTES {
+                return Err(refusal(Problem::TooLarge, &line.name));
+            }
+            seen.results.push(result);
+        }
+        Ok(seen)
+    }
+
+    /// Returns the value that a line finds under a name.
+    fn target(&self, line: &Line, name: &String, if_empty: &IfEmpty, values: &Values) -> Option<String> {
+        let (found, unknown) = (values.get(name), Some(UNKNOWN.to_owned()));
+        let mut definitions = self.lines.iter().filter(|it| it.name == *name);
+        if self.arguments.except.contains(name) {
+            return unknown;
+        } else if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
+            // Symfony substitutes unresolved text in several passes. Where that matters, the line is left to it.
+            let assigns = |it: (&String, &IfEmpty)| {
+                it.0 == name && matches!(it.1, IfEmpty::Assign(_)) && it.1 != if_empty
+            };
+            let is_empty = found.is_none_or(|it| it.value().is_empty());
+            let has_side_effect = found.is_some_and(|Seen { line, .. }| {
+                line.references().any(|it| {
+                    it.0 == name && line.pieces().len() > 1 || is_empty && !if_empty.text().is_empty()
+                })
+            });
+            if has_side_effect || is_empty && self.lines.iter().flat_map(Line::references).any(assigns) {
+                return unknown;
+            } else if *name == line.name {
+                let first = definitions.clone().next().filter(|it| it.source != line.source)?;
+                return match definitions.rfind(|it| it.source == first.source)?.pieces() {
+                    [] => Some(String::new()),
+                    [Piece::Text(text)] if !text.contains('\\') => Some(text.clone()),
+                    _ => unknown,
+                };
+            }
+        }
+        let is_elsewhere =
+            self.stored.contains_key(name) || is_reserved(name, &[]) || std::env::var_os(name).is_some();
+        found
+            .map(Seen::value)
+            .or_else(|| unknown.filter(|_| is_elsewhere && definitions.next().is_none()))
+    }
+
+    fn substitute(
+        &self,
+        line: &Line,
+        name: &str,
+        if_empty: &IfEmpty,
+        found: Option<String>,
+        values: &mut Values,
+    ) -> Result<String, Failure> {
+        // The target is not named, because it may be the end of a password.
+        let refuse = |what: &str, hint: &str| {
+            Err(Failure::invalid(
+                cause!("{}: {} {what}", line.source, line.name).hint(hint),
+            ))
+        };
+        Ok(match (found, self.reader, if_empty) {
+            (Some(text), Some(Reader::SymfonyLegacy), _) if !text.is_empty() => text.replace("\\\\", "\\"),
+            (Some(text), ..) if !text.is_empty() => text,
+            (_, _, IfEmpty::Fail) => return refuse("requires a variable that is empty", "give that a value"),
+            (None, None, _) => {
+                return refuse(
+                    "refers to a variable that no earlier line defines",
+                    "define it, or name the application's library with --reader",
+                );
+            }
+            (None, Some(Reader::Phpdotenv), _) => format!("${{{name}}}"),
+            (_, Some(Reader::SymfonyLegacy), IfEmpty::Assign(text)) if !self.given.contains_key(name) => {
+                values.extend([Seen::literal(name, text, &line.source, line.precedence)]);
+                text.clone()
+            }
+            _ => if_empty.text().to_owned(),
+        })
+    }
+
+    /// Returns what to store for the names that `is_wanted`, unless only the application can compute a value.
+    pub fn imports(&self, values: &Values, is_wanted: impl Fn(&String) -> bool) -> BTreeMap<String, Import> {
+        let mut names = BTreeSet::from_iter(values.keys().filter(|it| is_wanted(it)));
+        loop {
+            let mut imports = BTreeMap::new();
+            for &name in &names {
+                let is_target = |it: &String| match values.contains_key(it) {
+                    true => names.contains(it) && !reaches(&imports, it, name),
+                    false => self.stored.contains_key(it),
+                };
+                let import = Import::of(&values[name], values, is_target);
+                imports.insert(name.clone(), import);
+            }
+            names.retain(|it| !imports[*it].text.template().contains(UNKNOWN));
+            if names.len() == imports.len() {
+                return imports;
+            }
+        }
+    }
+}
+
+/// A variable as it will be stored.
+#[derive(Default)]
+pub struct Import {
+    pub text: Text,
+    pub precedence: u32,
+    pub is_secret: bool,
+    /// Whether a reference to another variable of the files became text.
+    pub is_detached: bool,
+}
+
+impl Import {
+    fn of(seen: &Seen, values: &Values, is_target: impl Fn(&String) -> bool) -> Import {
+        let mut import = Import {
+            precedence: seen.line.precedence,
+            is_secret: seen.is_secret,
+            ..Import::default()
+        };
+        let parts = seen
+            .line
+            .pieces()
+            .iter()
+            .zip(&seen.results)
+            .map(|(piece, (result, is_secret))| {
+                if let Piece::Reference(name, if_empty) = piece {
+                    let (target, default) = (values.get(name), if_empty.text().to_owned());
+                    let last = target.map_or(UNKNOWN.to_owned(), Seen::value);
+                    if result == if last.is_empty() { &default } else { &last } && is_target(name) {
+                        return Part::Reference {
+                            name: name.clone(),
+                            default,
+                        };
+                    }
+                    import.is_secret |= is_secret;
+                    import.is_detached |= target.is_some() && *name != seen.line.name;
+                    // Without the overriding file, the next import would see a reference here, and change the value.
+                    import.precedence = import.precedence.max(target.map_or(0, |it| it.line.precedence));
+                }
+                Part::Literal(result.clone())
+            });
+        import.text = parts.collect();
+        import
+    }
+}
+
+fn reaches(imports: &BTreeMap<String, Import>, from: &str, to: &str) -> bool {
+    let (mut visited, mut waiting) = (BTreeSet::from([from]), vec![from]);
+    while let Some(name) = waiting.pop() {
+        waiting.extend(
+            imports
+                .get(name)
+                .into_iter()
+                .flat_map(|it| it.text.uses())
+                .filter(|it| visited.insert(it)),
+        );
+    }
+    visited.contains(to)
+}
+
+fn refusal(problem: Problem, name: &str) -> Failure {
+    cfgstore_client::Error::from(problem.of(name)).into()
+}

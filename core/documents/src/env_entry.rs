@@ -1,0 +1,55 @@
+//! The lines of a `.env` file before their references are resolved.
+
+/// Whose meaning a form has where the readers of `.env` files disagree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// Such a form is refused.
+    Common,
+    /// vlucas/phpdotenv 5, which Laravel uses.
+    Phpdotenv,
+    /// Symfony Dotenv.
+    Symfony,
+}
+
+/// One assignment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Entry {
+    /// The name as written.
+    pub name: String,
+    /// The value. phpdotenv takes a name without `=` to remove the variable.
+    pub pieces: Option<Vec<Piece>>,
+}
+
+/// A part of a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Piece {
+    /// Text without its quotes and escapes. It is not empty, and follows no other text.
+    Text(String),
+    /// The name of a variable, and what happens if that is empty or undefined.
+    Reference(String, IfEmpty),
+    /// The start of a `$(command)`, which Symfony would run.
+    Command,
+}
+
+/// The forms of a reference.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum IfEmpty {
+    /// `${NAME}`
+    Nothing,
+    /// `${NAME:-text}`
+    Use(String),
+    /// `${NAME:=text}`
+    Assign(String),
+    /// `${NAME:?message}`, from sh and Docker Compose.
+    Fail,
+}
+
+impl IfEmpty {
+    /// Returns the text that replaces an empty value.
+    pub fn text(&self) -> &str {
+        match self {
+            IfEmpty::Use(text) | IfEmpty::Assign(text) => text,
+            IfEmpty::Nothing | IfEmpty::Fail => "",
+        }
+    }
+}
