@@ -25,6 +25,7 @@ const FILES: &[&str] = &[
     "cfgstore/v1/locks.proto",
     "cfgstore/v1/releases.proto",
     "cfgstore/v1/schemas.proto",
+    "cfgstore/v1/secrets.proto",
     "cfgstore/v1/services.proto",
     "cfgstore/v1/notifications.proto",
     "cfgstore/v1/zookeeper.proto",

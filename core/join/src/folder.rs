@@ -11,6 +11,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
 use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
@@ -159,6 +160,11 @@ impl Folder {
         };
         self.write("node.crt", &enrolled.certificate)?;
         self.write("ca.crt", &enrolled.trusted)?;
+        if !enrolled.master_keys.is_empty() {
+            let keys = MasterKeys::parse(enrolled.master_keys.as_bytes());
+            let saved = keys.and_then(|it| it.save(&self.0.with_file_name("")));
+            saved.map_err(|error| self.failed("save the master key beside", "", error))?;
+        }
         if !enrolled.keychain.is_empty() {
             self.save_keychain(
                 &serde_json::from_str(&enrolled.keychain).map_err(internal)?,

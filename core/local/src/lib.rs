@@ -24,6 +24,6 @@ pub use min_revision::MinRevision;
 pub use source::{Heartbeat, Need, SILENT_MS, Settings, Source, View, path_setting};
 pub use store::{
     Compiled, Cursor, Found, HeldLock, MirrorStatus, ReadGuard, ReadOptions, ServiceWatch, Store, Watch,
-    interruptible,
+    environment_keyring, interruptible,
 };
 pub use sys::shared_words;

@@ -10,6 +10,7 @@
 
 mod cursor;
 mod flags;
+mod keys;
 mod layered;
 mod lock;
 mod lookup;
@@ -34,6 +35,7 @@ use cfgstore_client::{Error, ErrorKind, Result};
 use crate::releases::ReleaseMode;
 pub use cursor::Cursor;
 pub use flags::Compiled;
+pub use keys::environment_keyring;
 pub use lock::{HeldLock, interruptible};
 pub use lookup::Found;
 pub use services::ServiceWatch;

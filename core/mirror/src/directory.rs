@@ -232,6 +232,7 @@ fn is_our_name(name: &str) -> bool {
     [
         CONTROL_NAME,
         CONTROL_NEW_NAME,
+        crate::keys::KEYS_NAME,
         LOCK_NAME,
         NEXT_NAME,
         releases::PAGE_NAME,

@@ -59,12 +59,16 @@ codes! {
     NotSent = "NOT_SENT",
     /// A protected prefix requires a change set, or more approvals.
     Protected = "PROTECTED",
+    /// Only the members have the master key of the environments. This is only a warning.
+    RecoveryKeyUnsaved = "RECOVERY_KEY_UNSAVED",
     /// A protected prefix requires a gradual release.
     ReleaseRequired = "RELEASE_REQUIRED",
     /// The body of a JSON request exceeds the size limit.
     RequestTooLarge = "REQUEST_TOO_LARGE",
     /// A value violates its schema.
     SchemaViolation = "SCHEMA_VIOLATION",
+    /// The member lacks the master key, as after a restore without the recovery key.
+    SecretsLocked = "SECRETS_LOCKED",
     /// The agent's TLS handshake failed with every member.
     TlsFailed = "TLS_FAILED",
     /// The changes do not fit into one apply or change set.

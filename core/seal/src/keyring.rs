@@ -15,6 +15,7 @@ use crate::error::{KeyringError, SealError};
 use crate::printable;
 
 mod json;
+mod line;
 
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 32;

@@ -7,6 +7,7 @@
 //! - [`Keyring`] contains the keys and patterns, and seals and opens values.
 //! - [`Source`] loads a keyring from a file, an environment variable or a command.
 //! - [`LiveKeyring`], which clients use, loads a keyring on first use and reloads it for key rotation.
+//! - [`master`] has the keys with which members encrypt the secrets of environments.
 //!
 //! The cipher is XChaCha20-Poly1305, whose nonces are long enough to be random for any number of values. The
 //! stored key is authenticated with the value, so a value copied to another key does not open.
@@ -21,6 +22,7 @@ mod envelope;
 mod error;
 mod keyring;
 mod live;
+pub mod master;
 mod source;
 
 pub use cfgstore_common::Pattern;

@@ -28,6 +28,7 @@ use crate::config::Config;
 use crate::errors;
 use crate::metrics::Metrics;
 use crate::net::budget::MemoryBudget;
+use crate::secrets::Secrets;
 use crate::stop::Stop;
 use crate::tasks::compaction_hashes::CompactionHashes;
 use crate::tasks::compactor;
@@ -69,7 +70,7 @@ pub struct Context {
     /// The settings, with the ports that the system chose.
     pub config: Config,
     pub(crate) validator: Validator,
-    pub(crate) secrets: Arc<secrets::Secrets>,
+    pub(crate) secrets: Arc<Secrets>,
     pub(crate) compaction_hashes: CompactionHashes,
     /// Threads for work that takes well under a second.
     pub(crate) short_work: Workers,
@@ -125,7 +126,7 @@ impl Context {
             stop: Stop::default(),
             metrics: Metrics::new(role, &config.metrics),
             leader_loss: LeaderLoss::default(),
-            secrets: Arc::new(secrets::Secrets(config.data_dir.join("master.key"))),
+            secrets: Arc::new(Secrets::new(&config)),
             config,
             validator: Validator::new(short_work.clone(), long_work.clone()),
             compaction_hashes,

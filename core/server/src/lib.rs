@@ -42,6 +42,9 @@ mod supervisor;
 // All settings.
 mod config;
 
+// The encryption keys of environments.
+mod secrets;
+
 // The mirror and lock streams.
 mod host;
 

@@ -166,7 +166,8 @@ impl Server {
         lock: Placed,
     ) -> Result<(MirrorThread, Serving, Tasks, Urls), StartError> {
         zookeeper::check_prefix(ctx)?;
-        let thread = member_source::start(ctx.member.clone(), &ctx.config, rules).await?;
+        let thread =
+            member_source::start(ctx.member.clone(), ctx.secrets.clone(), &ctx.config, rules).await?;
         let opened = HostServices::discovery(&ctx.config, thread.mirror(), None);
         let (discovery, urls) = match opened.and_then(|discovery| Ok((discovery, listeners.publish()?))) {
             Ok(opened) => opened,

@@ -28,6 +28,9 @@ pub struct BackupRestore {
     /// Confirm that you trust all users with passwords in a backup that was made before `cluster create`
     #[arg(long)]
     pub keep_users: bool,
+    /// The file from `cfgctl env recovery-key`, without which secrets stay locked on a new machine
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
     /// Replace existing keys without asking
     #[arg(long)]
     pub yes: bool,
@@ -73,6 +76,9 @@ pub enum SnapshotCommand {
 pub struct Restore {
     /// The file, from cfgstore or from etcd
     pub file: PathBuf,
+    /// The file from `cfgctl env recovery-key`, without which secrets stay locked
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
     /// Name of the member
     #[arg(long, default_value = "default")]
     pub name: String,

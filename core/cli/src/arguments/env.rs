@@ -1,11 +1,13 @@
 //! Arguments of `cfgctl env`.
 
 mod files;
+mod keys;
 mod variables;
 
 use clap::Subcommand;
 
 pub use files::{ExportVariables, FilesCommand, ImportVariables, Reader};
+pub use keys::{Grants, SecretsCommand};
 pub use variables::{SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
@@ -14,4 +16,6 @@ pub enum EnvCommand {
     Files(FilesCommand),
     #[command(flatten)]
     Variables(VariablesCommand),
+    #[command(flatten)]
+    Secrets(SecretsCommand),
 }

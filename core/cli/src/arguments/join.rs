@@ -79,6 +79,11 @@ pub struct CreateToken {
     /// Allow reading and writing the keys with this prefix; can be repeated [default for a host: all keys]
     #[arg(long = "prefix", value_name = "PREFIX")]
     pub prefixes: Vec<String>,
+    /// Let a host or member decrypt this environment's secrets, or a user set them; can be repeated
+    ///
+    /// A user may read and write the environment's prefix, and so may a host without --prefix and --role.
+    #[arg(long = "env", value_name = "ENVIRONMENT")]
+    pub environments: Vec<String>,
     /// Grant this role; can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     pub roles: Vec<String>,

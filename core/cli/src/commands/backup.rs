@@ -8,6 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use cfgstore_backup::{Backup, Overview, STAGED, default_dir, list, unpack};
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Address, cause, host::HostPaths, trust};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_replica::MemberConfig;
@@ -18,7 +19,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::question;
 use crate::sys::host::Account;
-use crate::views::{local::LocalServer, restore::write_store};
+use crate::views::local::LocalServer;
+use crate::views::restore::{master_keys, read_recovery_key, warn_of_locked, write_store};
 use crate::{clients, time};
 
 pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Output) -> Result<(), Failure> {
@@ -110,11 +112,27 @@ fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     file.ok_or_else(|| Failure::invalid(cause!("{} has no backups", dir.display()).hint("name a file")))
 }
 
+/// Each restore and each change of the host's role sets the keys aside with their store.
+fn own_master_keys(data_dir: &Path) -> MasterKeys {
+    let mut all = MasterKeys::load(data_dir);
+    for earlier in data_dir
+        .join("set-aside")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        all.extend(MasterKeys::load(&earlier.path()));
+    }
+    all
+}
+
 async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
     // Perhaps only root can read the file. A link is followed later, with the rights of the store's user.
     let mut no_link = File::options();
     no_link.read(true).custom_flags(libc::O_NOFOLLOW);
     let opened = wish.file.as_ref().and_then(|path| no_link.open(path).ok());
+    let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
     let (server, present) = connect_as_owner(connection).await?;
     let path = wish.file.clone().map_or_else(|| newest(&present), Ok)?;
     let file = opened.map_or_else(|| File::open(&path).map_err(failed(&path)), Ok)?;
@@ -135,12 +153,15 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     let bump = revision.abs_diff(loaded.store.revision());
     let auth = loaded.store.state().auth().clone();
     write_store(&mut loaded, bump, &MemberConfig::new(&staged))?;
+    let masters = master_keys(&loaded, recovery_key, own_master_keys(&present.data_dir))?;
+    masters.save(&staged).map_err(failed(&staged))?;
     let member = first_member::prepare(&manifest, loaded.source.cluster_id, &present, wish.placement).await?;
     if member.is_some() && manifest.keychain.is_none() && !wish.keep_users {
         cfgstore_join::local::check_users(auth.users().map(|(name, it)| (name, it.password_hash.is_some())))?;
     }
 
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
+    warn_of_locked(&loaded, &masters, output);
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {
         let effect = format!("this replaces all keys of this host with {backup}");

@@ -2,6 +2,7 @@
 
 mod export;
 mod import;
+mod keys;
 mod list;
 mod variables;
 mod write;
@@ -26,6 +27,7 @@ pub async fn run(
         EnvCommand::Files(FilesCommand::Export(arguments)) => {
             export::run(&connect(connection)?, &arguments, output).await
         }
+        EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

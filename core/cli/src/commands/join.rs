@@ -47,13 +47,19 @@ pub async fn create(
     let (member, host) = (token(Kind::Member, 2).await?, token(Kind::Host, 1).await?);
     warn_of_rights(&role, output);
     let name = role.node.unwrap_or_default().name;
-    let text = format!(
+    let mut text = format!(
         "This host is the cluster's member {name}, at {}.\n\n\
          To add two more members, run this on each:\n  sudo cfgctl join {member}\n\n\
          To add an application host, which may read and write all keys:\n  sudo cfgctl join {host}\n\n\
          These tokens are secret, and expire in an hour. `cfgctl token create` prints more.",
         request.address.endpoint()
     );
+    if let Some(environment) = server.0.environments().await.unwrap_or_default().first() {
+        text.push_str(&format!(
+            "\nFor a machine whose programs need secrets, add an option such as `--env {}`.",
+            environment.name
+        ));
+    }
     output.print(
         text,
         json!({ "name": name, "member_token": member, "host_token": host }),
@@ -110,6 +116,11 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
     }
     if removed.was_member && members == 3 {
         text.push_str("\nOnly one of the two remaining members votes, so add a third soon.");
+    }
+    if !removed.environments.is_empty() {
+        text.push_str(&format!(
+"\nIt could decrypt the secrets of {}. Unless you erase its disk, run `cfgctl env rotate` for each, and then change the passwords.",
+removed.environments.join(", ")));
     }
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(

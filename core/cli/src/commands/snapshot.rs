@@ -15,7 +15,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::views::restore::write_store;
+use crate::views::restore::{master_keys, read_recovery_key, warn_of_locked, write_store};
 
 pub async fn run(
     connection: &Connection,
@@ -100,6 +100,11 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
                 .to_owned(),
         ));
     }
+    let recovery_key = restore
+        .recovery_key
+        .as_deref()
+        .map(read_recovery_key)
+        .transpose()?;
     let mut config = MemberConfig::new(data_dir);
     config.name = restore.name.clone();
     if let Some(list) = &restore.initial_cluster {
@@ -123,9 +128,14 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
     let progress = Progress::spinner(output, "Reading the snapshot");
     let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
     drop(progress);
+    let masters = master_keys(&loaded, recovery_key, Default::default())?;
     let progress = Progress::spinner(output, "Writing the data directory");
     let member = write_store(&mut loaded, restore.bump_revision, &config)?;
     drop(progress);
+    masters
+        .save(data_dir)
+        .map_err(io_failure("write the master key to", data_dir))?;
+    warn_of_locked(&loaded, &masters, output);
     let state = loaded.store.state();
     let cluster_id = state.cluster_id(member.group_id);
     let text = format!(

@@ -50,6 +50,7 @@ async fn create(client: &Client, asked: CreateToken, output: &mut Output) -> Res
         user: asked.name.unwrap_or_default(),
         roles: asked.roles,
         prefixes: asked.prefixes,
+        environments: asked.environments,
         ttl_secs: asked.ttl,
         uses: asked.uses,
         reusable: asked.reusable,

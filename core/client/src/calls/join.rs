@@ -1,8 +1,9 @@
-//! Join tokens, and the identities of hosts and people.
+//! Join tokens, the identities of hosts and people, and the encryption keys that they get.
 
 use cfgstore_proto::cfgstore::v1 as pb;
 use pb::enrollment_client::EnrollmentClient;
 use pb::nodes_client::NodesClient;
+use pb::secrets_client::SecretsClient;
 use pb::tokens_client::TokensClient;
 
 use crate::client::Client;
@@ -32,4 +33,9 @@ calls! {
     cluster_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.status, read "cluster status";
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";
     rotate_ca(RotateCaRequest) -> RotateCaResponse = NodesClient.rotate_ca, write "rotating the CA";
+    master_keys(MasterKeysRequest) -> MasterKeysFile = EnrollmentClient.master_keys, read "reading the master key";
+    grant_secrets(GrantSecretsRequest) -> GrantSecretsResponse = SecretsClient.grant, write "changing the grants";
+    rotate_data_key(RotateDataKeyRequest) -> SecretsResponse = SecretsClient.rotate, write "rotating the key";
+    recovery_key(MasterKeysRequest) -> MasterKeysFile = SecretsClient.get_recovery_key, read "reading the recovery key";
+    unlock_secrets(MasterKeysFile) -> SecretsResponse = SecretsClient.unlock, write "checking the recovery key";
 }

@@ -30,15 +30,17 @@ const MAX_PROBED_RANGES: usize = 128;
 impl Client {
     /// Reports the ranges that this client and each of `roles` may read, and then their changes. A server
     /// that cannot narrow calls to roles reports no roles. Returns `Ok` when it must be called again.
+    /// `with_keys` adds the data keys that this client was granted.
     ///
     /// # Errors
     /// Fails only if it has reported nothing.
     pub async fn follow_readable(
         &self,
         roles: &[String],
+        with_keys: bool,
         mut report: impl FnMut(WatchAccessResponse),
     ) -> Result<()> {
-        match self.watch_access(roles).await {
+        match self.watch_access(roles, with_keys).await {
             Ok((first, mut stream)) => {
                 report(first);
                 while let Ok(Some(next)) = stream.message().await {
@@ -71,7 +73,7 @@ impl Client {
 
     /// Returns the ranges that this client may read now. They may overlap.
     pub(crate) async fn readable(&self) -> Result<Vec<ReadableRange>> {
-        match self.watch_access(&[]).await {
+        match self.watch_access(&[], false).await {
             Ok((first, _)) => Ok(first.readable),
             Err(error) if error.kind == ErrorKind::Unsupported => self.readable_in_etcd().await,
             Err(error) => Err(error),
@@ -82,11 +84,13 @@ impl Client {
     async fn watch_access(
         &self,
         roles: &[String],
+        with_keys: bool,
     ) -> Result<(WatchAccessResponse, Streaming<WatchAccessResponse>)> {
         let open = |connection: Connection| {
             // A member without a leader does not learn about withdrawn permissions.
             let request = needing_leader(WatchAccessRequest {
                 roles: roles.to_vec(),
+                with_keys,
             });
             async move {
                 let mut stream = on!(AccessClient, connection).watch(request).await?.into_inner();

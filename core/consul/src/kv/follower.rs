@@ -114,7 +114,7 @@ impl Follower {
         };
         loop {
             // The agent's own log already says why it cannot reach the members.
-            if self.client.follow_readable(&[], report).await.is_err() {
+            if self.client.follow_readable(&[], false, report).await.is_err() {
                 sleep(RETRY).await;
             }
             sleep(RETRY / 10).await;

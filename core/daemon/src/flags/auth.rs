@@ -1,7 +1,9 @@
-//! The flags for tokens and passwords.
+//! The flags for tokens, passwords and the master key.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_common::duration;
 use cfgstore_server::{AuthSettings, StartError, TokenKind};
 use clap::Args;
@@ -31,6 +33,12 @@ pub(super) struct AuthFlags {
     /// Cost of new password hashes, from 4 to 16; each step doubles the time of a login [default: 10]
     #[arg(long, value_name = "COST", help_heading = "Users")]
     bcrypt_cost: Option<u32>,
+    /// File with the key that protects the secrets of environments, in a cluster without join tokens
+    ///
+    /// Give every member the same private file, from `openssl rand -base64 32` or `cfgctl env recovery-key`. It is also
+    /// the recovery key. A single host and a cluster from `cfgctl cluster create` need no such file.
+    #[arg(long, value_name = "FILE", help_heading = "Users")]
+    master_key_file: Option<PathBuf>,
 }
 
 /// etcd takes only a number here.
@@ -45,7 +53,18 @@ impl AuthFlags {
     pub fn read(&self) -> Result<AuthSettings, StartError> {
         let default = AuthSettings::default();
         let ttl_secs = self.auth_token_ttl.filter(|secs| *secs > 0);
+        let read = |file: &PathBuf| {
+            MasterKeys::read(file).map_err(|error| {
+                StartError::config("--master-key-file", format!("{}: {error}", file.display()))
+            })
+        };
         Ok(AuthSettings {
+            master_keys: self
+                .master_key_file
+                .as_ref()
+                .map(read)
+                .transpose()?
+                .unwrap_or_default(),
             tokens: TokenKind::parse(&self.auth_token)?,
             simple_token_ttl: ttl_secs.map_or(default.simple_token_ttl, Duration::from_secs),
             bcrypt_cost: self

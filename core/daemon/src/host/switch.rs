@@ -13,15 +13,17 @@ use cfgstore_client::{Error, ErrorKind, Result};
 use super::LOG;
 
 /// The rules, flags, log, mirror and services belong to the host, and stay.
-const OF_THE_STORE: [&str; 12] = [
+const OF_THE_STORE: [&str; 14] = [
     "checkpoint",
     "cluster",
     "deadlines",
     "hosts",
     "identity",
+    "last.keys",
     "last.members",
     "last.rights",
     "last.snap",
+    cfgstore_client::seal::master::FOLDER,
     "progress",
     "scrubbed",
     "snapshot",

@@ -37,6 +37,17 @@ impl Publisher {
         published.map(drop)
     }
 
+    /// Replaces the [encryption keys](crate::offered_keys) of the readers, given for each environment. If they lose one,
+    /// this [withdraws](Publisher::withdraw) their generations, so that they drop what they have decrypted.
+    pub fn offer_keys(&mut self, keys: &[(String, String)]) -> Result<(), PublishError> {
+        self.check_still_here()?;
+        let (is_loss, written) = crate::keys::replace(self.dir(), keys, &self.options);
+        if is_loss {
+            self.withdraw(&KeyRanges::all())?;
+        }
+        written
+    }
+
     /// Changes the mode of the directory. If that excludes readers, call [`Publisher::withdraw`] next.
     pub fn set_dir_mode(&mut self, mode: u32) -> Result<(), PublishError> {
         std::fs::set_permissions(self.dir(), Permissions::from_mode(mode))

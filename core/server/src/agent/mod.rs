@@ -23,6 +23,7 @@
 //! - `cfgstore.sock`, with mode 0660, and the links `mirror` and `mirror-for-*` to the mirrors' directories.
 //! - `last.snap`, the last copy. Saving it takes at most 5% of the time, so it is older on a slow disk.
 //! - `last.rights`, the permissions that the members last reported. They apply to the last copy and to a seed.
+//! - `last.keys`, the data [`keys`] of the environments that the host was granted.
 //! - `last.members`, the members that the cluster last listed.
 //! - `lock` and `autostart.lock`, which the running agent and the client that starts it lock.
 //! - `local-access`, `cfgstored.yaml` and `cfgstored.log`: the rules, and the flags and log after an autostart.
@@ -33,6 +34,7 @@ mod change_lag;
 mod config;
 mod give_up;
 mod holds;
+mod keys;
 mod load;
 mod lock_keys;
 mod members;

@@ -24,6 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cfgstore_client::{ChangeBatch, ChangeKind, Client, ClusterPin, Error, Watch};
 use cfgstore_mirror::{KeyRanges, Origin, Snapshot};
+use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_proto::mvccpb::KeyValue;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
@@ -34,6 +35,7 @@ use tokio::time::{Instant, sleep_until};
 use super::AgentConfig;
 use super::backlog::{Backlog, publish_changes, publish_copy};
 use super::change_lag::ChangeLag;
+use super::keys::Keys;
 use super::load::{Loaded, load};
 use super::lock_keys::LockKeys;
 use super::members::MemberList;
@@ -117,6 +119,7 @@ pub(super) async fn start(
     let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
     roles.extend(config.services.role.clone());
     let client = config.client(&shared.cluster)?;
+    let keys_path = config.data_dir.join("last.keys");
     let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
     // The mirror of a host that has just joined is still that of its own store.
@@ -130,6 +133,10 @@ pub(super) async fn start(
         let saved = rights::load(&rights_path);
         shared.last_rights.send_replace(saved.clone());
         let rights = saved.unwrap_or_else(rights::before_first_contact);
+        let (keys, (key_reports, reported_keys)) = (
+            Keys::load(keys_path, mirrors),
+            watch::channel(HostKeys::default()),
+        );
         mirrors.set_rights(&rights, true);
         mirrors.main.progress().send_modify(|progress| {
             if let Some(published) = mirrors.main.current() {
@@ -141,7 +148,12 @@ pub(super) async fn start(
             progress.failing = true;
         });
         let standing = shared.standing.subscribe();
-        tokio::spawn(rights::follow(client.clone(), roles, shared.standing.clone()));
+        tokio::spawn(rights::follow(
+            client.clone(),
+            roles,
+            shared.standing.clone(),
+            key_reports,
+        ));
         tokio::spawn(members.follow(client.clone(), standing.clone()));
         RemoteSource {
             phase: Phase::due(),
@@ -152,6 +164,8 @@ pub(super) async fn start(
             standing,
             rights,
             rights_path,
+            keys,
+            reported_keys,
             is_paused: true,
             earlier_connections: 0,
             follows_etcd: false,
@@ -205,6 +219,8 @@ struct RemoteSource {
     /// The rights that the mirrors reflect.
     rights: Arc<Rights>,
     rights_path: PathBuf,
+    keys: Keys,
+    reported_keys: watch::Receiver<HostKeys>,
     /// Set while the rights are unconfirmed or empty. The phase then makes no progress.
     is_paused: bool,
     /// How often the watches before the current one were opened.
@@ -269,6 +285,7 @@ impl Phase {
 
 enum Event {
     Standing(Standing),
+    Keys(HostKeys),
     /// Writes have left this member. The watch must follow, or the host would not read them.
     Silent(String),
     LoadIsSlow,
@@ -294,6 +311,7 @@ impl Source for RemoteSource {
     async fn next_event(&mut self) -> Option<Event> {
         Some(tokio::select! {
             biased;
+            Ok(()) = self.reported_keys.changed() => Event::Keys(self.reported_keys.borrow_and_update().clone()),
             Ok(()) = self.standing.changed() => Event::Standing(self.standing.borrow_and_update().clone()),
             Ok(()) = self.silent_members.changed() => Event::Silent(self.silent_members.borrow().clone()),
             event = self.phase.next_event(), if !self.is_paused => event,
@@ -316,6 +334,8 @@ impl Source for RemoteSource {
 
     fn after_heartbeat(&mut self, was_removed: bool, mirrors: &mut Mirrors) {
         self.report_upstream();
+        // The first failure was logged.
+        let _ = self.keys.save();
         self.stored.last_copy.save_if_due(mirrors.main.current());
         // A backlog was received under confirmed rights, so it is published even during a pause.
         if self.is_paused && self.backlog.is_empty() {
@@ -359,6 +379,14 @@ impl RemoteSource {
             Event::Standing(standing) => {
                 self.handle_standing(standing, mirrors);
                 Ok(())
+            }
+            Event::Keys(keys) => {
+                self.keys.set(keys, mirrors);
+                // The rights of the same report must apply first, and the next heartbeat publishes what is left.
+                if self.backlog.is_empty() || self.standing.has_changed().unwrap_or(true) {
+                    return Ok(());
+                }
+                self.publish_backlog(mirrors)
             }
             Event::Silent(member) => {
                 if let Phase::Following(watch) = &mut self.phase {
@@ -428,6 +456,7 @@ impl RemoteSource {
                     auth_enabled: true,
                     ..Rights::default()
                 };
+                self.keys.set(HostKeys::default(), mirrors);
                 self.set_rights(Arc::new(nothing), mirrors);
                 self.report_failure(reason.clone(), mirrors);
                 self.shared.sync_state.send_replace(SyncState::Refused(reason));
@@ -507,7 +536,7 @@ impl RemoteSource {
     /// Publishes the backlog, unless the writer is backing off. If publishing fails, the backlog is kept so
     /// that it need not be fetched again. An error is the reason why the store must be loaded again.
     fn publish_backlog(&mut self, mirrors: &mut Mirrors) -> Result<(), String> {
-        if !mirrors.main.may_try() {
+        if !mirrors.main.may_try() || self.keys.must_wait(&self.backlog) {
             return Ok(());
         }
         let copy = self.backlog.copy.as_ref();

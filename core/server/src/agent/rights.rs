@@ -12,7 +12,7 @@ use bytes::Bytes;
 use cfgstore_client::upstream::TLS_FAILED;
 use cfgstore_client::{Client, Error, ErrorCode, ErrorKind};
 use cfgstore_mirror::KeyRanges;
-use cfgstore_proto::cfgstore::v1::{ReadableRange, RoleAccess, WatchAccessResponse};
+use cfgstore_proto::cfgstore::v1::{HostKeys, ReadableRange, RoleAccess, WatchAccessResponse};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -37,16 +37,24 @@ pub(super) enum Standing {
     Unreachable(String, Option<ErrorCode>),
 }
 
-/// Keeps `standing` current. Never returns.
-pub(super) async fn follow(client: Client, roles: Vec<String>, standing: watch::Sender<Standing>) {
+/// Keeps `standing` and `keys` current. Never returns.
+pub(super) async fn follow(
+    client: Client,
+    roles: Vec<String>,
+    standing: watch::Sender<Standing>,
+    keys: watch::Sender<HostKeys>,
+) {
     let set = |new: Standing| {
         standing.send_if_modified(|old| std::mem::replace(old, new.clone()) != new);
     };
     let mut backoff = MIN_BACKOFF;
     loop {
         let began = Instant::now();
-        let report = |response| set(Standing::Admitted(Arc::new(from_wire(response))));
-        backoff = match client.follow_readable(&roles, report).await {
+        let report = |mut response: WatchAccessResponse| {
+            keys.send_replace(response.keys.take().unwrap_or_default());
+            set(Standing::Admitted(Arc::new(from_wire(response))));
+        };
+        backoff = match client.follow_readable(&roles, true, report).await {
             Ok(()) => MIN_BACKOFF,
             Err(Error {
                 kind: ErrorKind::Unauthenticated | ErrorKind::Denied,
@@ -99,6 +107,7 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         roles: roles.collect(),
         auth_enabled: rights.auth_enabled,
         has_releases: rights.has_releases,
+        keys: None,
     }
 }
 

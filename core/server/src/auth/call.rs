@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use cfgstore_store::{Caller, KeyRange};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::audit::{AuditLog, Event};
 use crate::errors;
@@ -51,7 +51,13 @@ impl Call {
     /// Records the result in the audit log if it is a refusal or the call is administrative.
     pub fn audit(&self, log: &AuditLog, error: Option<&Status>) {
         let object = self.object.get();
-        let event = if error.is_some_and(|error| self.refusal.is_some() || errors::is_auth_refusal(error)) {
+        // A flood of refused reveals must not displace the record of a permitted one.
+        let is_denied = |error: &Status| {
+            error.code() == Code::PermissionDenied && self.rpc.path.starts_with("/cfgstore.v1.Environments/")
+        };
+        let event = if error
+            .is_some_and(|error| self.refusal.is_some() || errors::is_auth_refusal(error) || is_denied(error))
+        {
             Event::Refusal
         } else if self.rpc.needs == Needs::Root || object.is_some() {
             Event::Admin

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use cfgstore_client::seal::master::MasterKeys;
+
 use super::jwt::Jwt;
 use super::passwords::BCRYPT_COSTS;
 use crate::start_error::StartError;
@@ -17,6 +19,8 @@ pub struct AuthSettings {
     pub simple_token_ttl: Duration,
     /// The bcrypt cost of new password hashes, from 4 to 16. Default 10.
     pub bcrypt_cost: u32,
+    /// The key for the secrets of environments. By default, the store creates one.
+    pub master_keys: MasterKeys,
 }
 
 /// The kinds of token.
@@ -36,6 +40,7 @@ impl Default for AuthSettings {
             tokens: TokenKind::Simple,
             simple_token_ttl: DEFAULT_TOKEN_TTL,
             bcrypt_cost: 10,
+            master_keys: MasterKeys::default(),
         }
     }
 }

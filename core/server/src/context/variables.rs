@@ -25,7 +25,7 @@ pub(crate) fn refusal(error: Error) -> Status {
 pub(crate) fn may_not_reveal(action: &str, environment: &Name) -> Status {
     cause!("cfgstore: {action} needs the permission to reveal the secrets of {environment}")
         .hint(format!(
-            "an administrator gives it with `cfgctl env grant {environment} --reveal USER`"
+            "an administrator gives it with `cfgctl env grant {environment} --reveal USER`; without authentication, use a member's socket"
         ))
         .into_status(Code::PermissionDenied)
 }

@@ -17,6 +17,7 @@ mod redaction;
 mod releases;
 mod schedules;
 mod schemas;
+pub(crate) mod secrets;
 pub(crate) mod sign_on;
 mod status;
 
@@ -40,6 +41,7 @@ pub(crate) struct Features {
     pub releases: Arc<releases::Releases>,
     pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
+    pub secrets: secrets::SecretsService,
     pub status: status::StatusService,
 }
 
@@ -61,5 +63,6 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         protection: protection::start(ctx),
         redaction: redaction::start(ctx),
         schemas: schemas::start(ctx),
+        secrets: secrets::start(ctx, mirror, tasks),
     })
 }

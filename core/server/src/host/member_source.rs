@@ -7,6 +7,7 @@ use std::time::SystemTime;
 
 use cfgstore_join::Node;
 use cfgstore_mirror::{Change, Entry, KeyRanges, Origin};
+use cfgstore_proto::cfgstore::v1::HostKeys;
 use cfgstore_replica::Member;
 use cfgstore_store::{Auth, Caller, Range, Record, State};
 use futures_util::FutureExt;
@@ -19,12 +20,15 @@ use super::mirror_writer::{self, MirrorWriter};
 use super::mirrors::{Layout, Mirrors, Rights};
 use super::rules::Rules;
 use crate::config::{Config, MirrorUse};
+use crate::secrets::grants::Grant;
+use crate::secrets::{Secrets, Seen};
 use crate::start_error::StartError;
 
 /// Starts the mirror thread of a member. Returns after the first publish, unless the mirror is kept on
 /// demand.
 pub(crate) async fn start(
     member: Member,
+    secrets: Arc<Secrets>,
     config: &Config,
     rules: &Rules,
 ) -> Result<MirrorThread, StartError> {
@@ -43,7 +47,7 @@ pub(crate) async fn start(
     );
     let (roles, node) = (rules.roles(), config.node.clone());
     MirrorThread::start(layout, on_demand, |mirrors| {
-        MemberSource::new(member, roles, node, mirrors)
+        MemberSource::new(member, secrets, roles, node, mirrors)
     })
     .await
 }
@@ -51,6 +55,9 @@ pub(crate) async fn start(
 struct MemberSource {
     member: Member,
     applied: watch::Receiver<i64>,
+    secrets: Arc<Secrets>,
+    key_changes: watch::Receiver<()>,
+    seen_keys: Seen,
     /// The roles that the rules name.
     roles: Vec<String>,
     node: Option<Node>,
@@ -64,6 +71,7 @@ struct MemberSource {
 enum Event {
     Applied,
     CaughtUp,
+    KeysChanged,
 }
 
 impl Source for MemberSource {
@@ -77,6 +85,7 @@ impl Source for MemberSource {
         tokio::select! {
             biased;
             Some(()) = OptionFuture::from(self.catching_up.as_mut()) => Some(Event::CaughtUp),
+            Ok(()) = self.key_changes.changed() => Some(Event::KeysChanged),
             changed = self.applied.changed() => changed.is_ok().then_some(Event::Applied),
         }
     }
@@ -90,6 +99,10 @@ impl Source for MemberSource {
             // Respect the backoff: a failed attempt costs as much as a successful one.
             Event::Applied if !mirrors.main.may_try() => self.update_rights(&self.member.state(), mirrors),
             Event::Applied => self.publish(mirrors, false),
+            Event::KeysChanged => {
+                self.auth = None;
+                self.update_rights(&self.member.state(), mirrors);
+            }
             Event::CaughtUp => {
                 self.catching_up = None;
                 self.publish(mirrors, true);
@@ -113,13 +126,22 @@ impl Source for MemberSource {
 }
 
 impl MemberSource {
-    fn new(member: Member, roles: Vec<String>, node: Option<Node>, mirrors: &mut Mirrors) -> MemberSource {
+    fn new(
+        member: Member,
+        secrets: Arc<Secrets>,
+        roles: Vec<String>,
+        node: Option<Node>,
+        mirrors: &mut Mirrors,
+    ) -> MemberSource {
         let mut source = MemberSource {
             applied: member.applied(),
             catching_up: catching_up(&member, &mirrors.main),
             roles,
             node,
             auth: None,
+            key_changes: secrets.changes.subscribe(),
+            seen_keys: Seen::default(),
+            secrets,
             member,
         };
         // Always start with a full copy. If the data directory was restored from a backup, its revision
@@ -145,7 +167,9 @@ impl MemberSource {
             group_may_read(auth, self.node.as_ref()) && (auth.is_enabled() || !self.member.is_outdated(auth));
         let is_reflected = |known: &(Arc<Auth>, bool)| Arc::ptr_eq(&known.0, auth) && known.1 == is_open;
         // The rights of a member that is catching up are older than the data in its mirrors.
-        if self.catching_up.is_some() || self.auth.as_ref().is_some_and(is_reflected) {
+        if self.catching_up.is_some()
+            || !self.seen_keys.has_changed(state) && self.auth.as_ref().is_some_and(is_reflected)
+        {
             return;
         }
         let readable = |role: &String| Some((role.clone(), keys_of_role(auth, role)?));
@@ -156,8 +180,29 @@ impl MemberSource {
             auth_enabled: auth.is_enabled(),
             has_releases: auth.has_releases(),
         };
-        mirrors.set_rights(&rights, is_open);
+        // The group must not see the owner's keys, neither when it is admitted nor when it is excluded.
+        if is_open {
+            mirrors.offer_keys(&self.keys(state, is_open));
+            mirrors.set_rights(&rights, is_open);
+        } else {
+            mirrors.set_rights(&rights, is_open);
+            mirrors.offer_keys(&self.keys(state, is_open));
+        }
         self.auth = Some((auth.clone(), is_open));
+    }
+
+    fn keys(&self, state: &State, is_open: bool) -> HostKeys {
+        let (auth, node) = (state.auth(), self.node.as_ref());
+        // A member that joins replays the time before authentication.
+        let needs_grants = auth.is_enabled() || node.is_some_and(|it| !it.is_founding);
+        // Root and the server's user can read the master key anyway.
+        let is_private = !is_open || !self.roles.is_empty();
+        let own = node
+            .and_then(|it| auth.user(&it.host_user()))
+            .map_or(&[][..], |it| &it.roles);
+        self.secrets.for_host(state, &self.roles, needs_grants, |it| {
+            Some(!needs_grants || is_private || Grant::Decrypt.is_held(auth, own, it))
+        })
     }
 }
 

@@ -87,6 +87,15 @@ impl Mirror {
         pools::traffic(&self.layout)
     }
 
+    /// Returns the roles of the host's access rules.
+    pub fn rule_roles(&self) -> Vec<String> {
+        self.layout
+            .rules
+            .iter()
+            .flat_map(|it| it.0.roles.clone())
+            .collect()
+    }
+
     /// Returns what distinguishes this host in a release.
     pub fn host(&self) -> &Host {
         &self.layout.host

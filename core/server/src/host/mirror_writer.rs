@@ -111,7 +111,9 @@ pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<()
     } else {
         options.dir_mode = PRIVATE_MODE;
     }
-    Publisher::open(options)?.withdraw(&KeyRanges::default())
+    let mut publisher = Publisher::open(options)?;
+    publisher.offer_keys(&[])?;
+    publisher.withdraw(&KeyRanges::default())
 }
 
 /// Returns whether a key belongs in the mirror. Reserved keys, such as those of locks, do not. The records of
@@ -130,6 +132,9 @@ pub(crate) struct MirrorWriter {
     reports: Reports,
     /// Set if the last publish failed.
     failure: Option<Failure>,
+    /// The data keys of each environment. Until they are known, those of the previous process stay.
+    keys: Option<Vec<(String, String)>>,
+    are_keys_written: bool,
 }
 
 /// The last publish error and its retry schedule.
@@ -156,6 +161,8 @@ impl MirrorWriter {
             publisher: None,
             reports,
             failure: None,
+            keys: None,
+            are_keys_written: false,
         };
         match writer.open_publisher() {
             Ok(publisher) => writer.publisher = Some(publisher),
@@ -238,6 +245,23 @@ impl MirrorWriter {
         }
     }
 
+    /// Replaces the readers' data keys. Nothing more is published until they are written.
+    pub fn offer_keys(&mut self, keys: Vec<(String, String)>) {
+        self.keys = Some(keys);
+        if let Err(error) = self.write_keys() {
+            tracing::warn!(%error, "the encryption keys could not be offered to this host's programs; it will be retried");
+        }
+    }
+
+    fn write_keys(&mut self) -> Result<(), PublishError> {
+        self.are_keys_written = false;
+        if let Some((publisher, keys)) = self.publisher.as_mut().zip(self.keys.as_ref()) {
+            publisher.offer_keys(keys)?;
+            self.are_keys_written = true;
+        }
+        Ok(())
+    }
+
     /// Admits or excludes the server's group.
     pub fn share_with_group(&mut self, is_shared: bool) {
         let mode = if is_shared { SHARED_MODE } else { PRIVATE_MODE };
@@ -304,6 +328,10 @@ impl MirrorWriter {
     ) -> Result<(), PublishError> {
         if self.publisher.is_none() {
             self.publisher = Some(self.open_publisher()?);
+            self.are_keys_written = false;
+        }
+        if !self.are_keys_written {
+            self.write_keys()?;
         }
         let Some(publisher) = &mut self.publisher else {
             unreachable!("it was opened above")
@@ -362,6 +390,10 @@ impl MirrorWriter {
     /// Returns `false` if the directory was removed, and keeps doing so until the caller has tried to publish
     /// a full copy.
     pub fn heartbeat(&mut self, is_current: bool) -> bool {
+        if !self.are_keys_written || self.keys.as_ref().is_some_and(|it| !it.is_empty()) {
+            // Another program may have removed the file. The next publish reports a failure.
+            let _ = self.write_keys();
+        }
         let is_failing = self.is_failing();
         let Some(publisher) = &mut self.publisher else {
             return is_failing;

@@ -24,7 +24,7 @@ use cfgstore_mirror::{
     Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
     boot_ms,
 };
-use cfgstore_proto::cfgstore::v1::{ReadableRange, ReleaseCounts};
+use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, ReleaseCounts};
 use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
 
@@ -261,6 +261,25 @@ impl Mirrors {
         self.group_may_read = Some(group_may_read);
         self.main
             .share_with_group(group_may_read && self.group.is_admitted());
+    }
+
+    /// Gives the readers of each mirror their data keys.
+    pub fn offer_keys(&mut self, keys: &HostKeys) {
+        let select = |is_offered: &dyn Fn(&EnvironmentKeys) -> bool| {
+            let offered = keys
+                .environments
+                .iter()
+                .filter(|it| !it.keyring.is_empty() && is_offered(it));
+            offered
+                .map(|it| (it.environment.clone(), it.keyring.clone()))
+                .collect()
+        };
+        for RuleMirror { rule, writer, .. } in &mut self.rules {
+            writer.offer_keys(select(&|it| {
+                rule.roles.iter().any(|role| it.roles.contains(role))
+            }));
+        }
+        self.main.offer_keys(select(&|it| it.without_rule));
     }
 
     /// Returns whether the data directory was taken from this server.

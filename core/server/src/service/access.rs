@@ -3,15 +3,18 @@
 use std::sync::Arc;
 
 use cfgstore_proto::cfgstore::v1 as pb;
-use cfgstore_store::{Auth, AuthError, Caller, KeySet};
+use cfgstore_store::{Auth, AuthError, Caller, KeySet, State};
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
+use crate::audit::Event;
 use crate::auth::{self, Call};
 use crate::context::Context;
 use crate::errors;
 use crate::grpc::{Reply, Request, Streaming};
+use crate::secrets::Secrets;
+use crate::secrets::grants::{Grant, is_local};
 
 /// Limits on the roles in a request, which stay in memory as long as the stream.
 const MAX_ROLES: usize = 1_024;
@@ -48,7 +51,7 @@ impl AccessService {
         request: Request<pb::WatchAccessRequest>,
     ) -> Reply<Streaming<pb::WatchAccessResponse>> {
         let call = request.call();
-        let mut roles = request.into_inner().roles;
+        let pb::WatchAccessRequest { mut roles, with_keys } = request.into_inner();
         if roles.len() > MAX_ROLES || roles.iter().map(String::len).sum::<usize>() > MAX_ROLES_BYTES {
             return Err(Status::invalid_argument(format!(
                 "cfgstore: one stream reports at most {MAX_ROLES} roles, whose names have at most {MAX_ROLES_BYTES} bytes together"
@@ -65,6 +68,9 @@ impl AccessService {
             call,
             roles: roles.into(),
             changes,
+            key_changes: self.0.secrets.changes.subscribe(),
+            with_keys,
+            audited: String::new(),
         };
         let responses = stream::try_unfold(reports, |mut reports| async move {
             let response = reports.next().await;
@@ -80,18 +86,59 @@ struct Reports {
     call: Arc<Call>,
     roles: Arc<[String]>,
     changes: watch::Receiver<Arc<Auth>>,
+    key_changes: watch::Receiver<()>,
+    with_keys: bool,
+    /// The environments whose keys the audit log has last recorded for this stream.
+    audited: String,
 }
 
 impl Reports {
     async fn next(&mut self) -> Result<pb::WatchAccessResponse, Status> {
         tokio::select! {
             Ok(()) = self.changes.changed() => {}
+            Ok(()) = self.key_changes.changed(), if self.with_keys => {}
             () = self.ctx.stop.stopped() => return Err(errors::stopped()),
         }
-        let auth = self.ctx.member.state().auth().clone();
+        let (state, secrets) = (
+            self.ctx.member.state(),
+            self.with_keys.then(|| self.ctx.secrets.clone()),
+        );
         let (call, roles) = (self.call.clone(), self.roles.clone());
-        let report = move || report(&auth, &call.caller, &roles).map_err(errors::of_auth);
-        self.ctx.short_work.run_when_free(report).await?
+        let report = move || {
+            let mut response = report(state.auth(), &call.caller, &roles)?;
+            let roles = Vec::from_iter(response.roles.iter().map(|it| it.role.clone()));
+            response.keys = secrets.map(|it| keys(&it, &state, &call.caller, &roles));
+            Ok(response)
+        };
+        let response = self
+            .ctx
+            .short_work
+            .run_when_free(report)
+            .await?
+            .map_err(errors::of_auth)?;
+        let sent = response.keys.iter().flat_map(|it| &it.environments);
+        let sent = Vec::from_iter(sent.map(|it| it.environment.as_str())).join(" ");
+        if sent != self.audited && !sent.is_empty() {
+            self.ctx.audit.record(
+                Event::Admin,
+                &self.call.caller,
+                self.call.rpc.path,
+                &format!("data keys of {sent}"),
+                None,
+            );
+        }
+        self.audited = sent;
+        Ok(response)
+    }
+}
+
+fn keys(secrets: &Secrets, state: &State, caller: &Caller, roles: &[String]) -> pb::HostKeys {
+    let auth = state.auth();
+    pb::HostKeys {
+        withheld: !auth.is_enabled() && !is_local(caller),
+        ..secrets.for_host(state, roles, auth.is_enabled(), |it| {
+            Grant::Decrypt.admits(auth, caller, it).then_some(true)
+        })
     }
 }
 
@@ -115,6 +162,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
         auth_enabled: auth.is_enabled(),
         auth_revision: auth.revision(),
         has_releases: auth.has_releases(),
+        keys: None,
         readable: readable(auth, caller)?,
         roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
     })

@@ -11,11 +11,12 @@ use crate::admission;
 use crate::auth::keys_text;
 use crate::context::Context;
 use crate::errors;
-use crate::features::{change_sets, sign_on};
+use crate::features::{change_sets, secrets, sign_on};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
+use crate::host::mirror::Mirror;
 
-pub(super) struct Auth(pub Arc<Context>, pub Arc<crate::features::join::Join>);
+pub(super) struct Auth(pub Arc<Context>, pub Arc<crate::features::join::Join>, pub Mirror);
 
 impl Auth {
     /// Applies `command` and returns the header of the response.
@@ -89,6 +90,7 @@ impl Auth {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Reply<pb::AuthEnableResponse> {
+        secrets::grants::keep_local_keys(&self.0, &self.2, None).await?;
         let header = self.change(&request, AuthCommand::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }

@@ -135,6 +135,23 @@ impl Maintenance {
             let code = Some(ErrorCode::BackupProblem);
             warnings.extend(problems.into_iter().map(|message| Warning { code, message }));
         }
+        if is_root {
+            let warning = |code, message| Warning {
+                code: Some(code),
+                message,
+            };
+            let secrets = &self.0.secrets;
+            warnings.extend(
+                secrets
+                    .locked_warning(&state)
+                    .map(|it| warning(ErrorCode::SecretsLocked, it)),
+            );
+            warnings.extend(
+                secrets
+                    .unsaved_warning(&state)
+                    .map(|it| warning(ErrorCode::RecoveryKeyUnsaved, it.to_owned())),
+            );
+        }
         for warning in stall.into_iter().chain(warnings) {
             warning.append_to(response.metadata_mut().as_mut());
         }

@@ -252,6 +252,8 @@ fn report_warnings(server: &str, status: &Status, report: &mut Report) {
                 "check that member's disk, and the MTU and bandwidth of its links to the others",
             ),
             Some(ErrorCode::AuthDisabled) => (Level::Problem, Check::Cluster, INIT_AUTH),
+            Some(ErrorCode::SecretsLocked) => (Level::Problem, Check::Cluster, "see docs/secrets.md"),
+            Some(ErrorCode::RecoveryKeyUnsaved) => (Level::Warning, Check::Cluster, "see docs/secrets.md"),
             Some(ErrorCode::BackupProblem) => (Level::Problem, Check::Cluster, "see docs/backup.md"),
             _ => (
                 Level::Warning,

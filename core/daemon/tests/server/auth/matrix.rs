@@ -51,7 +51,10 @@ const NOT_LOCAL: &str = "FailedPrecondition: cfgstore: services belong to a host
 const NO_TOKENS: &str = "FailedPrecondition: this store has no join tokens; `cfgctl cluster create` turns a single host \
                          into a cluster that has them";
 const NO_REVEAL: &str = "PermissionDenied: cfgstore: reading a secret needs the permission to reveal the secrets of shop; \
-                         an administrator gives it with `cfgctl env grant shop --reveal USER`";
+                         an administrator gives it with `cfgctl env grant shop --reveal USER`; without \
+                         authentication, use a member's socket";
+const WRONG_KEY: &str = "InvalidArgument: cfgstore: this is not the recovery key of this store, and nothing was changed; \
+                         use the file that `cfgctl env recovery-key` wrote for it";
 const NO_MEMBER: &str = "NotFound: etcdserver: member not found";
 
 /// The method, its request, its refusals, and its result if it is admitted. Lease 1 has the key `a/e/1`.
@@ -136,6 +139,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Enrollment/Join", "", OPEN, NO_TOKENS),
     ("Enrollment/Renew", "", OPEN, NO_TOKENS),
     ("Enrollment/AuthorityKey", "", ANY_USER, "PermissionDenied: only members get the key of the CA"),
+    ("Enrollment/MasterKeys", "", ANY_USER, "PermissionDenied: only members get the master key"),
     ("Enrollment/OwnToken", "", ANY_USER, NO_TOKENS),
     ("Nodes/Remove", "'name':'web'", ROOT, NO_TOKENS),
     ("Nodes/RotateCa", "", ROOT, NO_TOKENS),
@@ -146,6 +150,10 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Environments/List", "", ANY_USER, OK),
     ("Environments/Write", "'environment':'shop','variables':[{'name':'A','template':'1'}]", ROOT, OK),
     ("Environments/Reveal", "'environment':'shop'", [Some(NO_USER), Some(BAD_TOKEN), Some(NO_REVEAL), Some(NO_REVEAL)], OK),
+    ("Secrets/Grant", "'environment':'shop'", ROOT, OK),
+    ("Secrets/Rotate", "'environment':'shop'", ROOT, OK),
+    ("Secrets/GetRecoveryKey", "", ROOT, OK),
+    ("Secrets/Unlock", "", ROOT, WRONG_KEY),
     ("Environments/Delete", "'environment':'shop'", ROOT, OK),
     ("History/Changes", "'key':<a/k>", OWNER, OK),
     ("History/At", "'key':<a/k>,'revision':1", OWNER, OK),

@@ -177,12 +177,9 @@ impl Join {
         Ok(result)
     }
 
-    pub async fn authority_key(
-        &self,
-        request: Request<pb::AuthorityKeyRequest>,
-    ) -> Reply<pb::AuthorityKeyResponse> {
+    async fn check_member<T>(&self, request: &Request<T>, what: &str) -> Result<(), Status> {
         // Only the handshake proves a registered key. A removed member could forge a login.
-        let refused = || Status::permission_denied("only members get the key of the CA");
+        let refused = || Status::permission_denied(format!("only members get {what}"));
         let user = request.peer.common_name.as_deref().ok_or_else(refused)?;
         let (records, _) = self.records().await?;
         let is_member = |address: &Address| self.member_at(address).is_some_and(|member| member.started);
@@ -192,6 +189,23 @@ impl Join {
         {
             return Err(refused());
         }
+        Ok(())
+    }
+
+    pub async fn master_keys(&self, request: Request<pb::MasterKeysRequest>) -> Reply<pb::MasterKeysFile> {
+        self.check_member(&request, "the master key").await?;
+        let content = self.ctx.secrets.export(&self.ctx.member.state());
+        if !content.is_empty() {
+            request.describe(|_| "master key".to_owned());
+        }
+        Ok(Response::new(pb::MasterKeysFile { content }))
+    }
+
+    pub async fn authority_key(
+        &self,
+        request: Request<pb::AuthorityKeyRequest>,
+    ) -> Reply<pb::AuthorityKeyResponse> {
+        self.check_member(&request, "the key of the CA").await?;
         let key = self.keychain()?.keys.get(&request.get_ref().fingerprint).cloned();
         let key = key.ok_or_else(|| Status::not_found("this member does not have that key"))?;
         request.describe(|request| format!("CA {}", request.fingerprint));

@@ -239,6 +239,7 @@ impl Join {
                 url = member.peer_urls.join(","),
                 "a member joins"
             );
+            enrolled.master_keys = self.ctx.secrets.export(&self.ctx.member.state());
             enrolled.keychain = serde_json::to_string(&*self.keychain()?).unwrap_or_default();
         }
         Ok(enrolled)
@@ -340,6 +341,7 @@ impl Join {
                 .collect(),
             members: self.members().into_iter().map(Into::into).collect(),
             keychain: String::new(),
+            master_keys: String::new(),
             cluster_id: self.ctx.cluster_id(),
             ends: records::token(&state, &identity.token)
                 .and_then(|token| token.logins_end)

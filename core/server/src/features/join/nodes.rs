@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use cfgstore_join::{Address, Kind, Node, check_name, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT};
@@ -12,8 +13,9 @@ use super::records::{Identity, Records, Stage};
 use super::tokens::DAY_SECS;
 use super::{Join, status_of};
 use crate::errors;
-use crate::features::{sign_on, status::probe};
+use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
+use crate::secrets::grants::Grant;
 
 /// After an outage, ephemeral hosts have this long to report before they are forgotten.
 const GRACE_SECS: u64 = 600;
@@ -86,6 +88,7 @@ impl Join {
         .await?;
         self.grant(&caller, ROOT, &BTreeSet::from([ROOT.to_owned()]))
             .await?;
+        secrets::grants::keep_local_keys(&self.ctx, &self.mirror, Some(node)).await?;
         self.change_auth(AuthCommand::Enable).await
     }
 
@@ -95,7 +98,7 @@ impl Join {
         check_name(name).map_err(|_| missing())?;
         request.describe(|_| format!("host {name}"));
         self.ctx.read_as_root(&request.caller()).await?;
-        let (records, _) = self.records().await?;
+        let (records, state) = self.records().await?;
         let (key, identity) = records
             .nodes()
             .find(|(_, it)| it.name == *name)
@@ -121,7 +124,15 @@ impl Join {
             self.delete(key, identity, is_usable && identity.forget_after_secs.is_some())
                 .await?;
         }
+        let roles = state
+            .auth()
+            .user(&identity.user())
+            .map_or(&[][..], |it| &it.roles);
+        let known = state
+            .environments()
+            .filter(|it| identity.kind == Kind::Member || Grant::Decrypt.is_held(state.auth(), roles, it));
         Ok(Response::new(pb::RemoveNodeResponse {
+            environments: known.map(ToString::to_string).collect(),
             was_member: identity.kind == Kind::Member,
             usable_token: if is_usable {
                 identity.token.clone()
@@ -139,13 +150,28 @@ impl Join {
         let has_voter = others.iter().any(|it| !it.is_learner);
         others.retain(|it| !(has_voter && it.is_learner));
         let reports = join_all(others.iter().map(|it| probe::ask(&self.ctx, &self.mirror, it.id))).await;
+        let kept = Vec::from_iter(reports.iter().flatten().flat_map(|it| it.master_checks.clone()));
         let silent = others.iter().zip(reports).filter(|it| it.1.is_none());
         let silent = Vec::from_iter(silent.map(|it| &it.0.name));
         Err(Status::failed_precondition(match others.len() {
             0 => "this is the only member; let another one join first".to_owned(),
-            count if 2 * silent.len() < count => return Ok(()),
+            count if 2 * silent.len() < count => return self.check_master_key(leaving, &kept).await,
             _ => format!("the others would have no majority; first start or remove {silent:?}"),
         }))
+    }
+
+    /// Fails if a member would take the only copy of the master key with it.
+    async fn check_master_key(&self, leaving: &MemberInfo, kept: &[Bytes]) -> Result<(), Status> {
+        let check = Bytes::copy_from_slice(crate::secrets::current_check(&self.ctx.member.state()));
+        if check.is_empty() || kept.contains(&check) {
+            return Ok(());
+        }
+        match probe::ask(&self.ctx, &self.mirror, leaving.id).await {
+            Some(report) if report.master_checks.contains(&check) => Err(Status::failed_precondition(
+                "no other member has the master key of the secrets yet; see `cfgctl cluster status`",
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// The user goes first, so that the record remains for a repetition.

@@ -12,8 +12,9 @@ use tonic::{Code, Response, Status};
 
 use super::Join;
 use super::records::{Records, TokenRecord};
-use crate::features::sign_on;
+use crate::features::{secrets, sign_on};
 use crate::grpc::{Reply, Request};
+use crate::secrets::grants::Grant;
 
 pub(super) const HOUR_SECS: u64 = 3_600;
 pub(super) const DAY_SECS: u64 = 24 * HOUR_SECS;
@@ -56,7 +57,7 @@ fn check(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
         Err(
             "a member has all keys, so its token takes no role or prefix; use --local-access to limit its programs",
         )
-    } else if rights > MAX_ROLES
+    } else if rights + request.environments.len() > MAX_ROLES
         || request
             .roles
             .iter()
@@ -85,7 +86,9 @@ impl Join {
         self.node()?;
         let (asked, caller) = (request.get_ref(), request.caller());
         let kind = check(asked).map_err(Status::invalid_argument)?;
-        let auth = self.ctx.read_as_root(&caller).await?.auth().clone();
+        let state = self.ctx.read_as_root(&caller).await?;
+        let environments = asked.environments.iter().map(|it| secrets::declared(&state, it));
+        let (environments, auth) = (environments.collect::<Result<Vec<_>, _>>()?, state.auth());
         if let Some(role) = asked
             .roles
             .iter()
@@ -98,6 +101,11 @@ impl Join {
         let mut roles = BTreeSet::from_iter(asked.roles.clone());
         for prefix in &asked.prefixes {
             roles.insert(self.role_for(Some(prefix)).await?);
+        }
+        if kind == Kind::User || kind == Kind::Host && roles.is_empty() {
+            for environment in &environments {
+                roles.insert(self.role_for(Some(&environment.prefix())).await?);
+            }
         }
         if kind == Kind::User {
             // Roles belong to the user, so a token can neither have fewer nor add some for itself alone.
@@ -122,6 +130,13 @@ impl Join {
             self.grant(&caller, &asked.user, &roles).await?;
         } else if roles.is_empty() {
             roles.insert(self.role_for(None).await?);
+        }
+        if kind != Kind::User {
+            for environment in &environments {
+                roles.insert(
+                    secrets::grants::ensure_role(&self.ctx, &caller, Grant::Decrypt, environment).await?,
+                );
+            }
         }
         let or = |secs: u64, default| if secs == 0 { default } else { secs };
         let expires = now() + or(asked.ttl_secs, HOUR_SECS);

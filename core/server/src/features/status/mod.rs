@@ -75,6 +75,11 @@ impl StatusService {
             }
             status.findings.extend(judge_ca(&records, &status));
             status.findings.extend(judge_tokens(&records));
+            status.findings.extend(
+                ctx.secrets
+                    .unsaved_warning(&state)
+                    .map(|it| finding(WARNING, it, "")),
+            );
             let rank = |it: &pb::ClusterFinding| (it.level != PROBLEM, it.level != WARNING);
             status.findings.sort_by_key(rank);
             status.healthy = status.findings.iter().all(|it| it.level != PROBLEM);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use cfgstore_client::ErrorCode;
+use cfgstore_client::seal::master::{CHECKS_KEY, lines};
 use cfgstore_join::pb;
 use cfgstore_tls::Expiry;
 use prost::Message;
@@ -13,6 +14,7 @@ use super::{PROBLEM, WARNING, finding};
 use crate::context::Context;
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
+use crate::secrets;
 
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -45,12 +47,19 @@ fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
             "run `cfgctl auth init`",
         ));
     }
+    let state = ctx.member.state();
+    findings.extend(
+        ctx.secrets
+            .locked_warning(&state)
+            .map(|it| finding(PROBLEM, it, "")),
+    );
+    let held = lines(secrets::value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());
     let tls = certificates.peer.as_ref().or(certificates.client.as_ref());
     let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();
     let secs = |it: Expiry| Some(it.not_after.duration_since(UNIX_EPOCH).ok()?.as_secs());
     pb::MemberReport {
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        revision: ctx.member.state().revision(),
+        revision: state.revision(),
         stall: match ctx.member.check_progress() {
             _ if status.no_space => "its disk is full".to_owned(),
             stall => stall.map(|it| it.to_string()).unwrap_or_default(),
@@ -60,6 +69,7 @@ fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
         ca_expires: expiries.authority.and_then(secs).unwrap_or(0),
         last_backup: backups.newest.unwrap_or(0),
         findings,
+        master_checks: held.map(bytes::Bytes::copy_from_slice).collect(),
     }
 }
 
@@ -86,6 +96,10 @@ pub(crate) async fn ask(ctx: &Context, mirror: &Mirror, id: u64) -> Option<pb::M
     if id == ctx.member_id {
         return Some(own_report(ctx, mirror));
     }
+    ask_other(ctx, id).await
+}
+
+pub(crate) async fn ask_other(ctx: &Context, id: u64) -> Option<pb::MemberReport> {
     let (mut notices, mut is_reached) = (ctx.member.notices().subscribe(), false);
     let asking = async {
         loop {

@@ -1,0 +1,64 @@
+//! Arguments of the commands for encryption keys and their grants.
+
+use std::path::PathBuf;
+
+use cfgstore_client::environment::Name;
+use clap::{Args, Subcommand};
+
+#[derive(Debug, Subcommand)]
+pub enum SecretsCommand {
+    /// Let a host decrypt an environment's secrets, or a person reveal them
+    ///
+    /// Without an option, this host gets the grant. A host or a user may then also read the other variables.
+    Grant(Grants),
+    /// Take back what `env grant` or a token's --env gave
+    Revoke(Grants),
+    /// List who may decrypt or reveal an environment's secrets
+    Access {
+        /// The environment, such as shop/prod
+        environment: Name,
+    },
+    /// Encrypt an environment's future secrets with a new key
+    ///
+    /// No value changes. The earlier keys still decrypt, so rollbacks keep working.
+    Rotate {
+        /// The environment, such as shop/prod
+        environment: Name,
+        /// Go on after a restore without the recovery key. You must then set each secret again
+        #[arg(long)]
+        recovery_key_lost: bool,
+    },
+    /// Save the key without which no backup restores secrets on a new machine
+    ///
+    /// It covers all environments, also future ones, and stays valid after rotations.
+    RecoveryKey {
+        /// The file to create
+        file: PathBuf,
+    },
+    /// Supply the recovery key after a restore without it
+    Unlock {
+        /// The file from `env recovery-key`
+        file: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct Grants {
+    /// The environment, such as shop/prod
+    pub environment: Name,
+    /// A host or member whose programs decrypt the secrets; each option can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub host: Vec<String>,
+    /// Like --host in a cluster without tokens: the user with which agents log in
+    #[arg(long, value_name = "USER")]
+    pub agent: Vec<String>,
+    /// A role whose --local-access rules decrypt them, on members and on hosts with a grant
+    #[arg(long)]
+    pub role: Vec<String>,
+    /// A user who may reveal them
+    #[arg(long, value_name = "USER")]
+    pub reveal: Vec<String>,
+    /// A role whose users may reveal them, such as one from single sign-on
+    #[arg(long, value_name = "ROLE")]
+    pub reveal_role: Vec<String>,
+}

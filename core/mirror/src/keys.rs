@@ -1,0 +1,69 @@
+//! The file with the encryption keys that a mirror's readers may use. It is no part of a generation, so no seed or last
+//! copy has it. Each line has an environment, a space and its keys.
+
+use std::fs;
+use std::io::{ErrorKind, Read, Write};
+use std::path::Path;
+
+use crate::directory::{NEXT_NAME, open_or_create, remove_if_exists, set_permissions};
+use crate::trust::{self, Directory};
+use crate::{PublishError, PublisherOptions, ReadError};
+
+pub(crate) const KEYS_NAME: &str = "keys";
+
+fn find<'a>(content: &'a str, environment: &str) -> Option<&'a str> {
+    content
+        .lines()
+        .find_map(|it| it.strip_prefix(environment)?.strip_prefix(' '))
+}
+
+/// Returns the keys of an environment, if the mirror in `dir` offers them.
+pub fn offered_keys(dir: &Path, environment: &str) -> Result<Option<String>, ReadError> {
+    let directory = Directory::resolve(dir)?;
+    let (path, mut content) = (directory.path.join(KEYS_NAME), String::new());
+    let (mut file, _) = match trust::open_file(&path, Some(directory.owner)) {
+        Err(ReadError::NotFound { .. }) => return Ok(None),
+        opened => opened?,
+    };
+    file.read_to_string(&mut content)
+        .map_err(|error| ReadError::io(&path, "read", error))?;
+    Ok(find(&content, environment).map(str::to_owned))
+}
+
+/// Returns whether the readers have lost an environment, which they do even if the new file cannot be written.
+pub(crate) fn replace(
+    dir: &Path,
+    keys: &[(String, String)],
+    options: &PublisherOptions,
+) -> (bool, Result<(), PublishError>) {
+    let (path, temporary) = (dir.join(KEYS_NAME), dir.join(NEXT_NAME));
+    let old = fs::read_to_string(&path).unwrap_or_default();
+    let new = String::from_iter(
+        keys.iter()
+            .flat_map(|(name, keys)| [name.as_str(), " ", keys, "\n"]),
+    );
+    if new == old {
+        return (false, Ok(()));
+    } else if new.is_empty() {
+        return (true, remove_if_exists(&path));
+    }
+    let is_loss = old
+        .lines()
+        .filter_map(|it| it.split_once(' '))
+        .any(|old| keys.iter().all(|it| it.0 != old.0));
+    let failed = |error: std::io::Error| match error.kind() {
+        ErrorKind::NotFound => PublishError::Removed { path: dir.to_owned() },
+        _ => PublishError::io(&path, "write", error),
+    };
+    let written = remove_if_exists(&temporary).and_then(|()| {
+        let mut file = open_or_create(&temporary).map_err(failed)?;
+        file.write_all(new.as_bytes()).map_err(failed)?;
+        set_permissions(&file, &temporary, options.file_mode, options.gid)?;
+        fs::rename(&temporary, &path).map_err(failed)
+    });
+    if written.is_err() {
+        let _ = fs::remove_file(&temporary);
+        let _ = is_loss.then(|| fs::remove_file(&path));
+    }
+    (is_loss, written)
+}

@@ -1,0 +1,163 @@
+//! The keys that a cluster manages. Master keys are files on the members, and the store holds each environment's data
+//! keys in envelopes that they open.
+//!
+//! A store has one master key, and a further one for each time that it was lost. A file has a key in base64 on each
+//! line, and `#` begins a comment. The recovery key is a copy of such a file.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+use crate::{Keyring, MAX_KEYS, SealError, managed_id};
+
+/// The folder of the master keys in a data directory.
+pub const FOLDER: &str = "master-keys";
+/// The record with a [check](MasterKeys::check) of each master key on a line, the current one last.
+pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
+/// Followed by an environment. The record has the envelope of each data key on a line, the current one last.
+pub const DATA_KEYS_PREFIX: &str = "/_cfgstore/env/keys/";
+
+const MAX_FILE_BYTES: u64 = 16 << 10;
+const ID: &str = "master";
+const HEADING: &str =
+    "# With a backup of its cfgstore, this key decrypts all secrets of environments. Keep them apart.\n";
+
+/// Returns the lines of a record.
+pub fn lines(record: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
+    record.split(|it| *it == b'\n').filter(|it| !it.is_empty())
+}
+
+/// Any number of master keys. The first one encrypts.
+#[derive(Clone, Debug, Default)]
+pub struct MasterKeys(Vec<Keyring>);
+
+impl MasterKeys {
+    /// Creates one random key.
+    pub fn generate() -> io::Result<MasterKeys> {
+        let key = Keyring::generate(ID, Vec::new()).map_err(io::Error::other)?;
+        Ok(MasterKeys(vec![key]))
+    }
+
+    /// Parses the content of a file. The error quotes none of it.
+    pub fn parse(content: &[u8]) -> io::Result<MasterKeys> {
+        let text = Zeroizing::new(
+            cfgstore_common::text::decode(content)
+                .unwrap_or_default()
+                .into_owned(),
+        );
+        let lines = text
+            .lines()
+            .map(str::trim)
+            .filter(|it| !it.is_empty() && !it.starts_with('#'));
+        let keys: Option<Vec<_>> = lines
+            .take(MAX_KEYS + 1)
+            .map(|it| Keyring::of_keys([(ID, it)]))
+            .collect();
+        let keys = keys.filter(|it| (1..=MAX_KEYS).contains(&it.len()));
+        let invalid = || {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                "it is not a key of 32 bytes in base64",
+            )
+        };
+        keys.map(MasterKeys).ok_or_else(invalid)
+    }
+
+    /// Reads a file.
+    pub fn read(path: &Path) -> io::Result<MasterKeys> {
+        let mut content = Zeroizing::new(Vec::new());
+        File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut content)?;
+        MasterKeys::parse(&content)
+    }
+
+    /// Reads the keys in a data directory. A damaged file counts as missing, so that the key can be supplied again.
+    pub fn load(data_dir: &Path) -> MasterKeys {
+        let (dir, mut all) = (data_dir.join(FOLDER), MasterKeys::default());
+        let files = fs::read_dir(&dir)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path());
+        for file in files.filter(|it| it.extension().is_some_and(|it| it == "key")) {
+            all.extend(MasterKeys::read(&file).unwrap_or_default());
+        }
+        if !all.is_empty() {
+            // The process that wrote a key may have been killed before its name was durable.
+            let _ = [&dir, data_dir].map(|it| File::open(it)?.sync_all());
+        }
+        all
+    }
+
+    /// Durably adds these keys to a data directory. Each call writes a new file, so no key is ever overwritten.
+    pub fn save(&self, data_dir: &Path) -> io::Result<()> {
+        if self.is_empty() {
+            return Ok(());
+        }
+        let dir = data_dir.join(FOLDER);
+        cfgstore_os::create_dirs(&dir, 0o700)?;
+        let file = dir.join(format!("{:016x}.key", random()?));
+        cfgstore_os::replace_file(&file, self.to_text().as_bytes(), 0o600)
+    }
+
+    /// Returns the content of a file.
+    pub fn to_text(&self) -> Zeroizing<String> {
+        let mut text = Zeroizing::new(String::with_capacity(HEADING.len() + 64 * self.0.len()));
+        text.push_str(HEADING);
+        for key in &self.0 {
+            text.push_str(&key.to_line()[ID.len() + 1..]);
+            text.push('\n');
+        }
+        text
+    }
+
+    /// Returns whether there is no key.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds further keys.
+    pub fn extend(&mut self, others: MasterKeys) {
+        self.0.extend(others.0);
+    }
+
+    /// Returns an empty envelope, by which [`MasterKeys::matching`] recognises the first key.
+    pub fn check(&self) -> io::Result<Vec<u8>> {
+        self.seal(CHECKS_KEY.as_bytes(), b"")
+    }
+
+    /// Returns the keys that belong to one check, or to a record of them.
+    pub fn matching(&self, checks: &[u8]) -> MasterKeys {
+        let key_of = |check| {
+            self.0
+                .iter()
+                .find(|it| it.open(CHECKS_KEY.as_bytes(), check).is_ok())
+        };
+        MasterKeys(lines(checks).filter_map(key_of).cloned().collect())
+    }
+
+    /// Returns the envelope of a new data key for the record at `key`.
+    pub fn new_data_key(&self, key: &[u8]) -> io::Result<Vec<u8>> {
+        let new = Keyring::generate(&managed_id(random()?), Vec::new()).map_err(io::Error::other)?;
+        self.seal(key, new.to_line().as_bytes())
+    }
+
+    /// Returns those data keys of a record that these keys open.
+    pub fn data_keys(&self, key: &[u8], record: &[u8]) -> Option<Keyring> {
+        let open = |envelope| {
+            let line = Zeroizing::new(self.0.iter().find_map(|it| it.open(key, envelope).ok())?);
+            Keyring::from_line(str::from_utf8(&line).ok()?)
+        };
+        lines(record).filter_map(open).reduce(Keyring::followed_by)
+    }
+
+    fn seal(&self, key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+        let first = self.0.first().ok_or(io::ErrorKind::NotFound)?;
+        first.seal(key, plain).map_err(io::Error::other::<SealError>)
+    }
+}
+
+fn random() -> io::Result<u64> {
+    getrandom::u64().map_err(|error| io::Error::other(error.to_string()))
+}

@@ -1,0 +1,157 @@
+//! The `cfgstore.v1.Secrets` service, which manages the keys of environments and their grants.
+
+pub(crate) mod grants;
+mod keys;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cfgstore_client::cause;
+use cfgstore_client::environment::Name;
+use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_proto::etcdserverpb::ResponseHeader;
+use cfgstore_store::State;
+use tokio::time::sleep;
+use tonic::{Code, Response, Status};
+
+use crate::context::Context;
+use crate::context::variables::refusal;
+use crate::errors;
+use crate::grpc::{Reply, Request};
+use crate::host::mirror::Mirror;
+use crate::secrets::grants::is_local;
+use crate::secrets::{SAVED_KEY, Seen, current_check, value};
+use crate::tasks::Tasks;
+
+/// Keeps a busy store from waking [`announce`] for every write.
+const ANNOUNCE_PAUSE: Duration = Duration::from_millis(10);
+
+pub(crate) struct SecretsService {
+    ctx: Arc<Context>,
+    mirror: Mirror,
+}
+
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> SecretsService {
+    tasks.spawn(announce(ctx.clone()));
+    if ctx.config.node.is_some() {
+        tasks.spawn(keys::keep_complete(ctx.clone()));
+    }
+    SecretsService {
+        ctx: ctx.clone(),
+        mirror: mirror.clone(),
+    }
+}
+
+async fn announce(ctx: Arc<Context>) {
+    let (mut applied, mut seen) = (ctx.member.applied(), Seen::default());
+    applied.mark_changed();
+    while applied.changed().await.is_ok() {
+        if seen.has_changed(&ctx.member.state()) {
+            ctx.secrets.changes.send_replace(());
+        }
+        sleep(ANNOUNCE_PAUSE).await;
+    }
+}
+
+/// Parses the name of an environment that exists.
+pub(super) fn declared(state: &State, name: &str) -> Result<Name, Status> {
+    let environment = name.parse().map_err(refusal)?;
+    if state.environments().any(|it| *it == environment) {
+        return Ok(environment);
+    }
+    let message =
+        cfgstore_client::environments::undeclared(&environment, state.environments().map(Name::as_str));
+    Err(errors::refusal(Code::NotFound, message))
+}
+
+/// The gRPC methods.
+impl SecretsService {
+    pub async fn grant(&self, request: Request<pb::GrantSecretsRequest>) -> Reply<pb::GrantSecretsResponse> {
+        let (state, asked) = (self.admit(&request).await?, request.get_ref());
+        // Grants outlive their environment, like the permissions on its prefix.
+        let environment = match asked.revoke {
+            true => asked.environment.parse().map_err(refusal)?,
+            false => declared(&state, &asked.environment)?,
+        };
+        if let Some(wanted) = &asked.grants {
+            let verb = if asked.revoke { "revoke" } else { "grant" };
+            request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
+            grants::change(&self.ctx, &request.caller(), &environment, wanted, asked.revoke).await?;
+            // This only creates a revision for which the host can wait, and a full store must not prevent a revocation.
+            let _ = keys::commit(&self.ctx, &state, Vec::new()).await;
+        }
+        Ok(Response::new(pb::GrantSecretsResponse {
+            header: self.header(&request).await,
+            grants: Some(grants::list(self.ctx.member.state().auth(), &environment)),
+        }))
+    }
+
+    pub async fn rotate(&self, request: Request<pb::RotateDataKeyRequest>) -> Reply<pb::SecretsResponse> {
+        let environment = declared(&*self.admit(&request).await?, &request.get_ref().environment)?;
+        request.describe(|_| format!("environment {environment}"));
+        keys::add_data_key(&self.ctx, &environment, request.get_ref().recovery_key_lost).await?;
+        self.respond(&request).await
+    }
+
+    pub async fn get_recovery_key(
+        &self,
+        request: Request<pb::MasterKeysRequest>,
+    ) -> Reply<pb::MasterKeysFile> {
+        self.admit(&request).await?;
+        let content = self
+            .ctx
+            .secrets
+            .export(&*keys::ensure_master(&self.ctx, false).await?);
+        Ok(Response::new(pb::MasterKeysFile { content }))
+    }
+
+    pub async fn unlock(&self, request: Request<pb::MasterKeysFile>) -> Reply<pb::SecretsResponse> {
+        let (ctx, state) = (&self.ctx, self.admit(&request).await?);
+        let given = MasterKeys::parse(request.get_ref().content.as_bytes()).unwrap_or_default();
+        if given.matching(value(&state, CHECKS_KEY)).is_empty() {
+            let message = cause!("this is not the recovery key of this store, and nothing was changed")
+                .hint("use the file that `cfgctl env recovery-key` wrote for it");
+            return Err(errors::refusal(Code::InvalidArgument, message));
+        }
+        ctx.secrets
+            .add(given.matching(&ctx.secrets.missing(&state)))
+            .await?;
+        let check = current_check(&state);
+        let saved = (!given.matching(check).is_empty()).then(|| (SAVED_KEY, check.to_vec()));
+        // The new version also makes the other members fetch the key.
+        if !keys::commit(ctx, &state, Vec::from_iter(saved)).await? {
+            return Err(keys::contention());
+        }
+        self.respond(&request).await
+    }
+}
+
+impl SecretsService {
+    async fn admit<T>(&self, request: &Request<T>) -> Result<Arc<State>, Status> {
+        let state = self.ctx.read_as_root(&request.caller()).await?;
+        if state.auth().is_enabled() || is_local(&request.caller()) {
+            return Ok(state);
+        }
+        let message =
+            cause!("while authentication is disabled, only a member's unix socket serves encryption keys")
+                .hint("run the command on a member, without --endpoints");
+        Err(errors::refusal(Code::PermissionDenied, message))
+    }
+
+    /// A host has the keys when a call over its socket returns.
+    async fn header<T>(&self, request: &Request<T>) -> Option<ResponseHeader> {
+        let header = self.ctx.current_header();
+        if request.peer.is_unix {
+            self.mirror.wait_for_write(&header).await;
+        }
+        Some(header)
+    }
+
+    async fn respond<T>(&self, request: &Request<T>) -> Reply<pb::SecretsResponse> {
+        Ok(Response::new(pb::SecretsResponse {
+            header: self.header(request).await,
+            locked: self.ctx.secrets.locked(&self.ctx.member.state()),
+        }))
+    }
+}

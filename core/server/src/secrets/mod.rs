@@ -1,0 +1,230 @@
+//! A member's master keys, and the data keys that they open. [`cfgstore_client::seal::master`] describes their formats.
+
+pub(crate) mod grants;
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use cfgstore_client::environment::{Name, describe_locked};
+use cfgstore_client::seal::Keyring;
+use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys, lines};
+use cfgstore_client::{ErrorCode, cause};
+use cfgstore_common::{IgnorePoison, listed};
+use cfgstore_proto::cfgstore::v1 as pb;
+use cfgstore_store::{FeatureLevel, Record, State};
+use tokio::sync::watch;
+use tonic::{Code, Status};
+
+use crate::config::Config;
+use crate::errors;
+
+/// It is put with every change of keys or grants, so that one lookup notices them.
+pub(crate) const VERSION_KEY: &str = "/_cfgstore/env/version";
+/// Holds the check of the master key that an administrator has saved.
+pub(crate) const SAVED_KEY: &str = "/_cfgstore/env/saved";
+
+const UNLOCK: &str = "run `cfgctl env unlock FILE` with the recovery key. If that is lost, run `cfgctl env rotate ENV \
+    --recovery-key-lost`, and set the secrets again";
+
+/// Below the feature level, any client could have written a record.
+pub(crate) fn record<'a>(state: &'a State, key: &str) -> Option<&'a Record> {
+    (state.feature_level() >= FeatureLevel::Environments).then(|| state.get(key.as_bytes()))?
+}
+
+pub(crate) fn value<'a>(state: &'a State, key: &str) -> &'a [u8] {
+    record(state, key).map_or(&[], Record::value)
+}
+
+pub(crate) fn data_keys_key(environment: &Name) -> String {
+    format!("{DATA_KEYS_PREFIX}{environment}")
+}
+
+/// Returns the check of the master key that encrypts new data keys, or nothing.
+pub(crate) fn current_check(state: &State) -> &[u8] {
+    lines(value(state, CHECKS_KEY)).next_back().unwrap_or_default()
+}
+
+pub(crate) fn locked() -> Status {
+    let message = cause!("the secrets are locked, because this member lacks their master key").hint(UNLOCK);
+    ErrorCode::SecretsLocked.attach(errors::refusal(Code::FailedPrecondition, message))
+}
+
+pub(crate) struct Secrets {
+    data_dir: PathBuf,
+    held: Mutex<Arc<Held>>,
+    /// Signals that the result of [`Secrets::for_host`] may have changed.
+    pub changes: watch::Sender<()>,
+}
+
+struct Held {
+    /// All are on disk.
+    masters: MasterKeys,
+    opened: Mutex<HashMap<Name, Opened>>,
+}
+
+/// The revision of a record, and its data keys.
+type Opened = (i64, Option<Arc<Keyring>>);
+
+impl Held {
+    fn new(masters: MasterKeys) -> Arc<Held> {
+        Arc::new(Held {
+            masters,
+            opened: Mutex::default(),
+        })
+    }
+}
+
+impl Secrets {
+    pub fn new(config: &Config) -> Secrets {
+        let mut masters = MasterKeys::load(&config.data_dir);
+        masters.extend(config.auth.master_keys.clone());
+        Secrets {
+            data_dir: config.data_dir.clone(),
+            held: Held::new(masters).into(),
+            changes: watch::Sender::default(),
+        }
+    }
+
+    fn held(&self) -> Arc<Held> {
+        self.held.lock().ignore_poison().clone()
+    }
+
+    /// Returns this member's keys for some checks. It may have others, of an interrupted attempt or an earlier store.
+    pub fn masters(&self, checks: &[u8]) -> MasterKeys {
+        self.held().masters.matching(checks)
+    }
+
+    /// Returns the checks for which this member has no key.
+    pub fn missing(&self, state: &State) -> Vec<u8> {
+        Vec::from_iter(lines(value(state, CHECKS_KEY)).filter(|it| self.masters(it).is_empty())).join(&b'\n')
+    }
+
+    /// Returns the store's master keys as the content of a file, which is empty if this member has none.
+    pub fn export(&self, state: &State) -> String {
+        let masters = Some(self.masters(value(state, CHECKS_KEY))).filter(|it| !it.is_empty());
+        masters.map(|it| it.to_text().to_string()).unwrap_or_default()
+    }
+
+    /// Saves master keys, and then uses them.
+    pub async fn add(self: &Arc<Self>, mut masters: MasterKeys) -> Result<(), Status> {
+        if masters.is_empty() {
+            return Ok(());
+        }
+        let this = self.clone();
+        let add = move || {
+            masters.save(&this.data_dir).map_err(|error| {
+                errors::refusal(
+                    Code::Internal,
+                    cause!(
+                        "cannot save the master key in {}: {error}",
+                        this.data_dir.display()
+                    ),
+                )
+            })?;
+            let mut held = this.held.lock().ignore_poison();
+            masters.extend(held.masters.clone());
+            *held = Held::new(masters);
+            this.changes.send_replace(());
+            Ok(())
+        };
+        tokio::task::spawn_blocking(add)
+            .await
+            .map_err(|_| errors::stopped())?
+    }
+
+    /// Returns those data keys of an environment that this member can decrypt.
+    pub fn keyring(&self, state: &State, environment: &Name) -> Result<Arc<Keyring>, Status> {
+        let (held, key) = (self.held(), data_keys_key(environment));
+        let record = record(state, &key).ok_or_else(|| {
+            errors::refusal(
+                Code::NotFound,
+                cfgstore_client::environments::undeclared(environment, []),
+            )
+        })?;
+        let mut opened = held.opened.lock().ignore_poison();
+        let (revision, keyring) = opened.entry(environment.clone()).or_default();
+        if std::mem::replace(revision, record.mod_revision()) != record.mod_revision() {
+            *keyring = held.masters.data_keys(record.key(), record.value()).map(Arc::new);
+        }
+        keyring.clone().ok_or_else(locked)
+    }
+
+    /// Returns a host's keys. `decide` says whether it gets an environment's, and then whether also without a rule.
+    pub fn for_host(
+        &self,
+        state: &State,
+        roles: &[String],
+        needs_grants: bool,
+        decide: impl Fn(&Name) -> Option<bool>,
+    ) -> pb::HostKeys {
+        let offer = |environment: &Name| {
+            let is_offered =
+                |role: &&String| grants::is_offered(state.auth(), role, environment, needs_grants);
+            Some(pb::EnvironmentKeys {
+                without_rule: decide(environment)?,
+                environment: environment.to_string(),
+                keyring: self
+                    .keyring(state, environment)
+                    .map(|it| it.to_line().to_string())
+                    .unwrap_or_default(),
+                roles: roles.iter().filter(is_offered).cloned().collect(),
+            })
+        };
+        pb::HostKeys {
+            revision: state.revision(),
+            withheld: false,
+            environments: state.environments().filter_map(offer).collect(),
+        }
+    }
+
+    /// Names the environments and secrets that this member cannot decrypt.
+    pub fn locked(&self, state: &State) -> Vec<String> {
+        if self.missing(state).is_empty() {
+            return Vec::new();
+        }
+        let describe = |environment| {
+            let variables = state
+                .variables(environment)
+                .into_iter()
+                .map(|it| (it.key(), it.value()));
+            describe_locked(
+                environment,
+                variables,
+                self.keyring(state, environment).ok().as_deref(),
+            )
+        };
+        state.environments().filter_map(describe).collect()
+    }
+
+    /// Returns a message for the status if secrets are locked.
+    pub fn locked_warning(&self, state: &State) -> Option<String> {
+        let locked = listed(self.locked(state));
+        (!locked.is_empty())
+            .then(|| format!("without their master key, these secrets are locked: {locked:.1000}; {UNLOCK}"))
+    }
+
+    /// Returns a message for the status if only the members have the master key.
+    pub fn unsaved_warning(&self, state: &State) -> Option<&'static str> {
+        let check = current_check(state);
+        let is_needed = state.environments().next().is_some() && !self.masters(check).is_empty();
+        (is_needed && value(state, SAVED_KEY) != check).then_some(
+            "the recovery key is not saved, and no backup restores secrets without it; run `cfgctl env recovery-key FILE`",
+        )
+    }
+}
+
+/// Notices changes of the keys and environments in a store, cheaply enough for every revision.
+#[derive(Default)]
+pub(crate) struct Seen(Option<i64>, Vec<Name>);
+
+impl Seen {
+    pub fn has_changed(&mut self, state: &State) -> bool {
+        let version = record(state, VERSION_KEY).map(Record::mod_revision);
+        let has_changed = version != self.0 || !state.environments().eq(&self.1);
+        if has_changed {
+            *self = Seen(version, state.environments().cloned().collect());
+        }
+        has_changed
+    }
+}
