@@ -19,7 +19,7 @@ export GIT_OPTIONAL_LOCKS := 0
 
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-upgrade freeze-release soak fuzz
-.PHONY: bench bench-php bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
+.PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
 .PHONY: docs test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
@@ -62,6 +62,7 @@ help:
 	@echo "make fuzz               Fuzzes the parser of each file format, and the compiler of flags, for ten minutes."
 	@echo "make bench              Measures the store, the log and the mirror."
 	@echo "make bench-php          Measures get, put, watch and lock in PHP beside opcache, APCu and Redis (about 8 minutes)."
+	@echo "make bench-links        Counts the instructions that a linked environment adds to a request."
 	@echo "make bench-musl         Measures reads in a PHP with musl beside one with glibc."
 	@echo "make bench-languages    Measures reads in C and Python beside a dictionary, Redis and flagd."
 	@echo "make bench-cluster      Measures three members beside etcd and ZooKeeper (MODE: see scripts/bench/README.md)."
@@ -193,6 +194,10 @@ bench-php: setup-test build
 	@scripts/setup.sh bench-php
 	@$(BENCH) tests/reads/bench.py
 	@php-ext/bench/bench.sh
+
+bench-links: setup-test build
+	@scripts/setup.sh bench-php
+	@$(BENCH) tests/environments/bench.py
 
 bench-musl: MUSL := $(shell uname -m)-musl
 bench-musl: build

@@ -1,6 +1,7 @@
-/* The engine macros that cfgstore.env needs. src/env/sys.rs declares these functions. */
+/* The engine macros that cfgstore.env and links need. src/env/sys.rs declares these functions. */
 #include "php.h"
 #include "SAPI.h"
+#include <signal.h>
 
 /* Returns NULL if the function is missing or disabled. */
 zif_handler *cfg_function_handler(const char *name)
@@ -65,4 +66,62 @@ bool cfg_is_fastcgi_change(const zend_ini_entry *entry, int stage)
 void cfg_set_response_code(int code)
 {
 	SG(sapi_headers).http_response_code = code;
+}
+
+const char *cfg_script_path(void)
+{
+	return SG(request_info).path_translated;
+}
+
+/* Returns NULL after the last one. The first is the script, as it was typed. */
+const char *cfg_argument(int position)
+{
+	return position < SG(request_info).argc ? SG(request_info).argv[position] : NULL;
+}
+
+/* Returns NULL unless the web server or the pool sets APP_ENV. */
+const char *cfg_server_app_env(void)
+{
+	return sapi_module.getenv ? sapi_module.getenv(ZEND_STRL("APP_ENV")) : getenv("APP_ENV");
+}
+
+const zend_string *cfg_file_name(const zend_file_handle *file)
+{
+	return file->filename;
+}
+
+zend_op_array *cfg_compile_empty_array(void)
+{
+	zend_string *code = zend_string_init(ZEND_STRL("return [];"), false);
+#if PHP_VERSION_ID >= 80200
+	zend_op_array *compiled = zend_compile_string(code, "cfgstore", ZEND_COMPILE_POSITION_AFTER_OPEN_TAG);
+#else
+	zend_op_array *compiled = zend_compile_string(code, "cfgstore");
+#endif
+	zend_string_release(code);
+	return compiled;
+}
+
+/* Returns the class that declares the caller at this depth, or NULL. */
+const zend_string *cfg_calling_class(const zend_execute_data *frame, uint32_t depth)
+{
+	for (; frame && depth > 0; depth--) {
+		frame = frame->prev_execute_data;
+	}
+	return frame && frame->func && frame->func->common.scope ? frame->func->common.scope->name : NULL;
+}
+
+/* The kernel cannot tell, because the engine installs a handler of its own. */
+bool cfg_handles_sigterm(void)
+{
+	zend_function *function = zend_hash_str_find_ptr(CG(function_table), ZEND_STRL("pcntl_signal_get_handler"));
+	if (!function) {
+		return false;
+	}
+	zval number, handler;
+	ZVAL_LONG(&number, SIGTERM);
+	zend_call_known_function(function, NULL, NULL, &handler, 1, &number, NULL);
+	bool is_callable = Z_TYPE(handler) >= IS_STRING;
+	zval_ptr_dtor(&handler);
+	return is_callable;
 }

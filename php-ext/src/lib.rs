@@ -3,7 +3,7 @@
 //! - `api` has the PHP classes. One `#[php_impl]` block per class holds the signatures, and
 //!   `tests/stub.phpt` compares them with `cfgstore.stub.php`.
 //! - `read` finds and caches the values that reads return. It reads the mirror through `cfgstore-local`.
-//! - `env` makes stored documents the environment of a request.
+//! - `env` makes a linked environment or stored documents the environment of a request.
 //! - `unit` gives the jobs of a worker what a request has.
 //! - `engine` adds what ext-php-rs lacks: PHP's own argument rules, typed properties and byte strings.
 //! - `c/` converts between JSON and PHP values, for which the engine offers only macros.

@@ -20,7 +20,7 @@ use crate::{env, keyring, security};
 
 const PER_DIRECTORY: Permission = Permission::System.union(Permission::PerDir);
 
-static ENTRIES: IniEntryDefs<32> = IniEntryDefs::new([
+static ENTRIES: IniEntryDefs<33> = IniEntryDefs::new([
     entry(c"cfgstore.endpoints", c"", Permission::All),
     entry(c"cfgstore.require_endpoints", c"auto", Permission::All),
     entry(c"cfgstore.prefix", c"", Permission::All),
@@ -45,6 +45,7 @@ static ENTRIES: IniEntryDefs<32> = IniEntryDefs::new([
     env_entry(c"cfgstore.env", c""),
     env_entry(c"cfgstore.env_allow", c"*"),
     env_entry(c"cfgstore.env_children", c"0"),
+    env_entry(c"cfgstore.environment", c""),
     security_entry(c"cfgstore.user"),
     security_entry(c"cfgstore.password"),
     security_entry(c"cfgstore.password_file"),

@@ -52,6 +52,7 @@ cfgstore.stats => 1 => 1
 cfgstore.env => no value => no value
 cfgstore.env_allow => * => *
 cfgstore.env_children => 0 => 0
+cfgstore.environment => no value => no value
 cfgstore.user => no value => no value
 cfgstore.password => no value => no value
 cfgstore.password_file => no value => no value

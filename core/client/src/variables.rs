@@ -247,7 +247,8 @@ pub fn runs_code(name: &str) -> bool {
     matches(&name.to_uppercase(), RUNS_CODE.split(' '))
 }
 
-fn matches<'a>(name: &str, mut patterns: impl Iterator<Item = &'a str>) -> bool {
+/// Returns whether a name equals a pattern, or begins like one that ends in `*`.
+pub fn matches<'a>(name: &str, mut patterns: impl Iterator<Item = &'a str>) -> bool {
     patterns.any(|pattern| match pattern.strip_suffix('*') {
         Some(start) => name.starts_with(start),
         None => name == pattern,

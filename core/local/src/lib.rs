@@ -8,7 +8,9 @@
 //! shares a `Source` between threads. `docs/c-and-python.md` describes its guarantees.
 
 mod breaker;
+pub mod environment;
 mod error;
+pub mod links;
 mod min_revision;
 pub mod releases;
 pub mod services;

@@ -201,6 +201,11 @@ impl Source {
         })
     }
 
+    /// Returns the options of its clients.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
     /// Returns a client whose calls are bounded by `timeout`.
     pub fn client(&mut self, timeout: Duration) -> Result<Client, Error> {
         let found = self

@@ -1,6 +1,7 @@
 //! One generation as a reader sees it.
 
 use std::cmp::Ordering;
+use std::num::Wrapping;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -370,6 +371,32 @@ impl Snapshot {
                 _ => return Ok(kept),
             }
         }
+    }
+
+    /// Returns a number that changes with every write of a key from `start` to before `end`. It reads no value.
+    pub fn digest(&self, start: &[u8], end: &[u8]) -> Result<u64, ReadError> {
+        // Revisions repeat after a restore, so the checksum counts too. The sum is the same for a base and a delta.
+        let term = |record: Record| {
+            let word = record.mod_revision.cast_unsigned().rotate_left(32) ^ u64::from(record.value_crc);
+            let mixed = word.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+            Wrapping(mixed ^ (mixed >> 32))
+        };
+        let mut sum = Wrapping(0);
+        for number in self.base.lower_bound(start)?..self.base.lower_bound(end)? {
+            sum += term(self.base.record(number)?.0);
+        }
+        if let Some(delta) = self.delta() {
+            for number in delta.lower_bound(start)?..delta.lower_bound(end)? {
+                let (record, key) = delta.record(number)?;
+                if let Some((replaced, _)) = self.base.find_by(hash(key), |stored| stored == key)? {
+                    sum -= term(replaced);
+                }
+                if !record.is_tombstone() {
+                    sum += term(record);
+                }
+            }
+        }
+        Ok(sum.0)
     }
 
     /// Iterates over all keys in order.

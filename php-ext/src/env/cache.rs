@@ -6,7 +6,7 @@ use std::hash::BuildHasher;
 use std::rc::{Rc, Weak};
 
 use cfgstore_client::paths::Layers;
-use cfgstore_client::variables::{Variables, php};
+use cfgstore_client::variables::{Problem, Variables, php};
 use cfgstore_mirror::Entry;
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
@@ -59,10 +59,12 @@ impl Cache {
         };
         let known = self.newest_first.borrow().iter().find(is_current).cloned();
         match known {
-            Some(known) => known.to_array(),
-            None => self
-                .keep(Converted::new(&reader, keys, allowed, versions)?)
-                .to_array(),
+            Some(known) => array_of(&known.variables),
+            None => array_of(
+                &self
+                    .keep(Converted::new(&reader, keys, allowed, versions)?)
+                    .variables,
+            ),
         }
     }
 
@@ -93,24 +95,30 @@ impl Converted {
             with_document(reader, key, |entry| reader.with_plaintext(entry, add))?;
         }
         let (variables, left_out) = variables.checked_for_php(allowed)?;
-        super::left_out::log(&left_out)?;
+        super::left_out::log("cfgstore.env", &Problem::lines(&left_out))?;
         let texts: BTreeMap<_, _> = (variables.iter())
             .map(|(name, variable)| (name, String::from_utf8_lossy(&variable.value)))
             .collect();
-        let plan = (serde_json::to_vec(&texts).ok())
-            .and_then(|json| Plan::of_json(&json))
-            .ok_or_else(|| Failure::internal("the variables are not JSON"))?;
         Ok(Converted {
             store: Rc::downgrade(&reader.scope.store),
             keys: keys.to_owned(),
             allowed: allowed.to_owned(),
             versions,
-            variables: Value::of_plan(&plan),
+            variables: value_of(&texts)?,
         })
     }
+}
 
-    fn to_array(&self) -> Result<*mut ZendHashTable> {
-        // SAFETY: the value is an array.
-        protect(|| unsafe { ffi::zend_array_dup(self.variables.zval.value.arr) })
-    }
+/// Converts a map of texts.
+pub fn value_of(texts: &impl serde::Serialize) -> Result<Value> {
+    let plan = (serde_json::to_vec(texts).ok())
+        .and_then(|json| Plan::of_json(&json))
+        .ok_or_else(|| Failure::internal("the variables are not JSON"))?;
+    Ok(Value::of_plan(&plan))
+}
+
+/// Returns a new array with a result of [`value_of`].
+pub fn array_of(variables: &Value) -> Result<*mut ZendHashTable> {
+    // SAFETY: the value is an array.
+    protect(|| unsafe { ffi::zend_array_dup(variables.zval.value.arr) })
 }

@@ -12,6 +12,7 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
+use super::config_cache;
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
@@ -19,16 +20,16 @@ use crate::failure::{boundary, ignore_panic};
 use crate::module::globals;
 
 /// The function pointer of type `F` that a wrapper has replaced.
-struct Original<F>(AtomicPtr<F>);
+pub struct Original<F>(AtomicPtr<F>);
 
 impl<F: Copy> Original<F> {
-    const fn new() -> Original<F> {
+    pub const fn new() -> Original<F> {
         Original(AtomicPtr::new(ptr::null_mut()))
     }
 
     /// # Safety
     /// `place` must be null, or hold a function other than the wrapper.
-    unsafe fn wrap(&self, place: *mut F, wrapper: F) {
+    pub unsafe fn wrap(&self, place: *mut F, wrapper: F) {
         // SAFETY: `F` is a pointer. Other threads may be calling it, so the original is saved first.
         unsafe {
             if let Some(place) = place.cast::<AtomicPtr<F>>().as_ref() {
@@ -41,7 +42,7 @@ impl<F: Copy> Original<F> {
     /// # Safety
     /// Only the wrapper may call this.
     #[inline(always)]
-    unsafe fn get(&self) -> F {
+    pub unsafe fn get(&self) -> F {
         // SAFETY: `wrap` has stored an `F`.
         unsafe { std::mem::transmute_copy(&self.0.load(Ordering::SeqCst)) }
     }
@@ -74,6 +75,8 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
     super::left_out::startup();
+    super::inherited::drop_marked();
+    std::sync::LazyLock::force(&super::links::FILE);
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
     ARE_FUNCTIONS_WRAPPED.store(is_early, Ordering::Relaxed);
@@ -98,6 +101,7 @@ pub fn install() {
 fn wrap_functions() {
     // SAFETY: this happens once for an engine, and the names are C strings.
     unsafe {
+        config_cache::wrap_functions();
         GETENV.wrap(sys::cfg_function_handler(c"getenv".as_ptr()), getenv);
         PUTENV.wrap(sys::cfg_function_handler(c"putenv".as_ptr()), putenv);
         CREATE[0].wrap(sys::cfg_superglobal_callback(c"_ENV".as_ptr()), create::<false>);
@@ -121,7 +125,12 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
 
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
-    with_variables(|| unsafe { COMPILE_FILE.get()(file, kind) })
+    with_variables(|| unsafe {
+        match config_cache::is_compiled(file) {
+            true => sys::cfg_compile_empty_array(),
+            false => COMPILE_FILE.get()(file, kind),
+        }
+    })
 }
 
 unsafe extern "C" fn compile_string(code: *mut ZendStr, name: *const c_char, position: c_int) -> *mut c_void {

@@ -5,8 +5,6 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use cfgstore_client::variables::Problem;
-
 use super::sys;
 use crate::engine::protect;
 use crate::failure::Result;
@@ -21,16 +19,20 @@ pub fn startup() {
     LazyLock::force(&LOGGED);
 }
 
-pub fn log(problems: &[Problem]) -> Result {
-    let lines = Problem::lines(problems);
-    if lines.is_empty() || !is_due(&lines) {
+pub fn log(source: &str, lines: &[String]) -> Result {
+    if lines.is_empty() || !is_due(lines) {
         return Ok(());
     }
-    lines.iter().try_for_each(|line| {
-        let message = CString::new(format!("cfgstore.env leaves out a variable: {line}")).unwrap_or_default();
-        // SAFETY: the message is a C string.
-        protect(|| unsafe { sys::php_log_err_with_severity(message.as_ptr(), libc::LOG_WARNING) })
-    })
+    lines
+        .iter()
+        .try_for_each(|line| write(format!("{source} leaves out a variable: {line}")))
+}
+
+/// Writes a line to PHP's error log.
+pub fn write(message: String) -> Result {
+    let message = CString::new(message).unwrap_or_default();
+    // SAFETY: the message is a C string.
+    protect(|| unsafe { sys::php_log_err_with_severity(message.as_ptr(), libc::LOG_WARNING) })
 }
 
 fn is_due(lines: &[String]) -> bool {

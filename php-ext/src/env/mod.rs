@@ -1,4 +1,4 @@
-//! `cfgstore.env`: stored documents as the environment of a request.
+//! The environment of a request: the documents of `cfgstore.env`, or else the declared environment of its link.
 //!
 //! The variables live in one array of the request, which `hooks` lays over `getenv()`, `$_ENV` and `$_SERVER`. They
 //! stay out of the process's environment, which threads and later requests share.
@@ -8,14 +8,22 @@
 
 mod cache;
 mod children;
+mod config_cache;
+mod declared;
 mod hooks;
+mod inherited;
 mod left_out;
+mod linked;
+mod links;
 mod sys;
+mod worker;
 
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
+use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+use cfgstore_local::links::Link;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::types::{ZendHashTable, ZendStr, Zval};
 
@@ -28,6 +36,7 @@ use crate::module::globals;
 use crate::settings::{is_by_application, name_and_value, parse_switch};
 
 pub use hooks::startup;
+use linked::Role;
 
 /// The settings and variables of one thread.
 #[derive(Default)]
@@ -39,10 +48,17 @@ pub struct Environment {
     has_fastcgi_setting: Cell<bool>,
     /// Whether the request's own files or parameters have tried to choose the store.
     has_own_store: Cell<bool>,
+    /// Whether some request has done so with FastCGI parameters, which php-fpm keeps for other sites' requests.
+    has_kept_store: Cell<bool>,
     /// Whether the request must still read its variables.
     is_pending: Cell<bool>,
     /// The request's variables, or null. Nothing else refers to this array.
     table: Cell<*mut ZendHashTable>,
+    /// `None` unless a link concerns the request.
+    role: RefCell<Option<Rc<Role>>>,
+    links: RefCell<links::Links>,
+    declared: declared::Cache,
+    worker: worker::Worker,
     cache: cache::Cache,
     children: children::Children,
 }
@@ -50,8 +66,14 @@ pub struct Environment {
 impl Environment {
     #[inline]
     pub fn begin_request(&self) {
+        let has_documents = !self.keys.borrow().is_empty() || self.has_fastcgi_setting.get();
         // All pools would inherit what a preload script reads.
-        if (!self.keys.borrow().is_empty() || self.has_fastcgi_setting.get()) && !cfg_is_preload_request() {
+        if !(has_documents || self.links.borrow_mut().exist()) || cfg_is_preload_request() {
+            return;
+        }
+        let role = (!has_documents).then(|| Role::of_request(&mut self.links.borrow_mut()));
+        self.role.replace(role.flatten().map(Rc::new));
+        if has_documents || self.role.borrow().is_some() {
             self.is_pending.set(true);
             hooks::install();
         }
@@ -79,7 +101,12 @@ impl Environment {
         let is_undone = matches!(stage, INI_STAGE_DEACTIVATE | INI_STAGE_SHUTDOWN);
         self.has_own_store
             .set(is_by_request || (self.has_own_store.get() && !is_undone));
-        is_by_request && !self.keys.borrow().is_empty()
+        let is_refused =
+            is_by_request && (!self.keys.borrow().is_empty() || self.links.borrow().setting.is_some());
+        if !is_refused && sys::cfg_is_fastcgi_change(entry, stage) {
+            self.has_kept_store.set(true);
+        }
+        is_refused
     }
 
     /// Ends the request on failure, because an application's defaults could select another database.
@@ -93,7 +120,14 @@ impl Environment {
         };
         // With display_errors, PHP would answer with 200.
         sys::cfg_set_response_code(500);
-        engine::warn(ffi::E_ERROR, format!("cfgstore.env: {}", error.message))
+        let source = match self.role.borrow().as_deref() {
+            None => "cfgstore.env".into(),
+            Some(Role::Web(link) | Role::Command(link, _)) => {
+                format!("cfgstore: link to {}", link.environment())
+            }
+            Some(_) => "cfgstore".into(),
+        };
+        engine::warn(ffi::E_ERROR, format!("{source}: {}", error.message))
     }
 
     fn load(&self) -> Result {
@@ -103,7 +137,7 @@ impl Environment {
                  the setting for other sites; use php_admin_value in a pool for this site",
             ));
         }
-        if self.has_own_store.get() {
+        if self.has_own_store.get() || self.has_kept_store.get() {
             return Err(invalid(
                 ".user.ini, .htaccess and FastCGI parameters cannot choose its store, keyring or login; \
                  move these settings to php.ini or php_admin_value",
@@ -125,7 +159,11 @@ impl Environment {
         }
         if self.table.get().is_null() {
             let (keys, allowed) = (self.keys.borrow().clone(), self.allowed.borrow().clone());
-            self.table.set(self.cache.read(&keys, &allowed)?);
+            let role = self.role.borrow().clone();
+            self.table.set(match role {
+                Some(role) => self.read_linked(&role, &allowed)?,
+                None => self.cache.read(&keys, &allowed)?,
+            });
         }
         // SAFETY: each pointer is null or a variable of the request.
         protect(|| unsafe {
@@ -185,6 +223,13 @@ pub unsafe extern "C" fn on_modify(
     }
     ignore_panic(|| match name {
         b"cfgstore.env" => *env.keys.borrow_mut() = String::from_utf8_lossy(value).into(),
+        b"cfgstore.environment" => {
+            let link = Link {
+                directory: "/".into(),
+                target: String::from_utf8_lossy(value).into(),
+            };
+            env.links.borrow_mut().setting = (!value.is_empty()).then(|| Rc::new(link));
+        }
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),
         _ => env.is_inherited.set(parse_switch(value).ok()),
     });

@@ -21,6 +21,13 @@ unsafe extern "C" {
     pub fn cfg_replace_with_string(value: *mut Zval, bytes: *const u8, length: usize);
     pub safe fn cfg_is_fastcgi_change(entry: &zend_ini_entry, stage: c_int) -> bool;
     pub safe fn cfg_set_response_code(code: c_int);
+    pub safe fn cfg_script_path() -> *const c_char;
+    pub fn cfg_argument(position: c_int) -> *const c_char;
+    pub fn cfg_server_app_env() -> *const c_char;
+    pub fn cfg_file_name(file: *mut c_void) -> *const ZendStr;
+    pub fn cfg_compile_empty_array() -> *mut c_void;
+    pub fn cfg_calling_class(frame: *mut ExecuteData, depth: u32) -> *const ZendStr;
+    pub safe fn cfg_handles_sigterm() -> bool;
 
     pub static mut environ: *mut *const c_char;
     pub static mut zend_compile_file: CompileFile;

@@ -2,8 +2,10 @@
 
 use std::rc::Rc;
 
+use cfgstore_client::environment::without_variables;
 use cfgstore_client::paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended, is_promotion_name};
 use cfgstore_client::paths::tree::Tree;
+use cfgstore_local::environment::is_variable;
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::Entry;
 use ext_php_rs::types::{ZendHashTable, Zval};
@@ -117,8 +119,13 @@ impl Reader {
     }
 
     fn is_unchanged_since(&self, view: u64, prefix: &[u8]) -> bool {
+        self.has_no_change_since(view, |key| {
+            self.scope.names_of(key).any(|name| name.starts_with(prefix))
+        })
+    }
+
+    pub(super) fn has_no_change_since(&self, view: u64, matters: impl Fn(&[u8]) -> bool) -> bool {
         let changes = self.scope.store.cache.changes.borrow();
-        let matters = |key: &[u8]| self.scope.names_of(key).any(|name| name.starts_with(prefix));
         view == self.view
             || (self.view == changes.view() && changes.unchanged_since(view, usize::MAX, matters) == view)
     }
@@ -137,13 +144,16 @@ impl Reader {
             if !snapshot.covers_prefix(start) {
                 return Err(denied(layer, "all keys that start with", prefix));
             }
-            let candidates = match choice {
+            let mut candidates = match choice {
                 Some(choice) => choice.candidates(snapshot, start)?,
                 None => Vec::new(),
             };
+            candidates.retain(|it| !is_variable(snapshot, it.key));
+            let mut is_listed = without_variables();
             for entry in snapshot.iter_prefix(start) {
                 let entry = entry.map_err(|error| from_mirror(&error))?;
                 match &entry.key[layer[0].len()..] {
+                    _ if !is_listed(entry.key, entry.value) => {}
                     key if layers.len() > 1 => layered_keys.push(key),
                     _ if (candidates.binary_search_by_key(&entry.key, |found| found.key)).is_ok() => {}
                     key => values.push(value_of(key, entry)?),

@@ -9,6 +9,7 @@
 mod cache;
 mod changes;
 mod clock;
+mod environment;
 mod flag;
 mod frozen;
 mod list;

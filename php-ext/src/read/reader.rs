@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arrayvec::ArrayVec;
 use cfgstore_client::paths::{MAX_LAYERS, Unreadable, path, sealed, search};
-use cfgstore_client::seal::is_envelope;
+use cfgstore_client::seal::{is_envelope, is_managed};
 use cfgstore_client::{Error, ErrorKind, Message};
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::{Entry, Snapshot};
@@ -191,7 +191,11 @@ impl Reader {
             Some((Some(b"$sealed"), text))
                 if zval::as_string(text).is_some_and(|text| sealed::has_version(zval::bytes(text))) =>
             {
-                Err(Error::needs_keyring(key).into())
+                let text = zval::as_string(text).map(zval::bytes).unwrap_or_default();
+                Err(match is_managed(&[br#"{"$sealed":""#, text, br#""}"#].concat()) {
+                    true => Error::managed_secret(key).into(),
+                    false => Error::needs_keyring(key).into(),
+                })
             }
             _ => Ok(()),
         }

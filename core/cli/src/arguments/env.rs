@@ -2,12 +2,14 @@
 
 mod files;
 mod keys;
+mod links;
 mod variables;
 
 use clap::Subcommand;
 
 pub use files::{ExportVariables, FilesCommand, ImportVariables, Reader};
 pub use keys::{Grants, SecretsCommand};
+pub use links::{LinksCommand, NewLink};
 pub use variables::{SetVariables, VariablesCommand, Writing};
 
 #[derive(Debug, Subcommand)]
@@ -18,4 +20,6 @@ pub enum EnvCommand {
     Variables(VariablesCommand),
     #[command(flatten)]
     Secrets(SecretsCommand),
+    #[command(flatten)]
+    Links(LinksCommand),
 }

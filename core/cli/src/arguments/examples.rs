@@ -34,6 +34,12 @@ cfgctl env set shop/prod DB_PASSWORD
 cfgctl env set shop/prod DB_HOST=db2 'CACHE_URL=redis://${DB_HOST}'
 # Show production beside staging
 cfgctl env list shop
+# Give the variables to an application's requests, commands and workers, as root
+cfgctl env link shop/prod /var/www/shop
+# Show the linked directories
+cfgctl env links
+# Return to the .env file
+cfgctl env unlink /var/www/shop
 # Print one variable
 cfgctl env get shop/prod DB_HOST
 # Delete a variable

@@ -11,6 +11,7 @@ mod files;
 mod finding;
 mod fpm;
 mod host_server;
+mod links;
 mod php;
 mod pools;
 mod probe;
@@ -35,6 +36,7 @@ use crate::progress::Progress;
 use crate::time::seconds;
 use external::{Runner, thread_with_result};
 use finding::{Check, Report, Store};
+pub use links::examine_new as examine_link;
 use program::Program;
 
 /// A probe makes at most this many calls one after another, each within --timeout.
@@ -93,6 +95,7 @@ fn examine(connection: &Connection, options: Option<Result<Options, String>>) ->
     let answer = answer.unwrap_or_else(|_| Err("did not finish in time".to_owned()));
     report.extend(answer.unwrap_or_else(|why| failed_probe("cfgctl", &why)));
     others.into_iter().for_each(|other| report.extend(other));
+    links::examine_all(&programs, timeout, &mut report);
     compare_stores(&mut report);
     versions::compare(&mut report);
     report

@@ -3,6 +3,7 @@
 mod export;
 mod import;
 mod keys;
+mod links;
 mod list;
 mod variables;
 mod write;
@@ -18,6 +19,7 @@ use crate::output::Output;
 pub async fn run(
     connection: &Connection,
     command: EnvCommand,
+    examine_link: links::Examine,
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let done = match command {
@@ -28,6 +30,7 @@ pub async fn run(
             export::run(&connect(connection)?, &arguments, output).await
         }
         EnvCommand::Secrets(command) => keys::run(&connect(connection)?, command, output).await,
+        EnvCommand::Links(command) => links::run(connection, command, examine_link, output).await,
         EnvCommand::Variables(command) => variables::run(&connect(connection)?, command, output).await,
     };
     done.map(|()| ExitCode::SUCCESS)

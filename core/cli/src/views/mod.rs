@@ -9,6 +9,7 @@ pub mod difference;
 pub mod hints;
 pub mod hosts;
 pub mod leased;
+pub mod links;
 pub mod local;
 pub mod restore;
 pub mod rules;

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use cfgstore_client::environment::{MAX_VARIABLES, without_variables};
 use cfgstore_client::paths::{Unreadable, json, path, sealed, search, tree};
+use cfgstore_client::seal::is_managed;
 use cfgstore_client::{Error, ErrorKind, KeyValue, Range, RangeResult, Result};
 use cfgstore_mirror::{Entry, KeyPrefix};
 
@@ -48,7 +50,10 @@ impl Store {
                     let value = match name.get(key.len() + 1..) {
                         Some(path) => match json::find(&kv.value, path) {
                             found if sealed::hides(&kv.value, found) => {
-                                return Err(Error::needs_keyring(key));
+                                return Err(match is_managed(&kv.value) {
+                                    true => Error::managed_secret(key),
+                                    false => Error::needs_keyring(key),
+                                });
                             }
                             found => found.map(Bytes::copy_from_slice),
                         },
@@ -69,7 +74,7 @@ impl Store {
     /// Returns the keys of all layers that begin with `prefix`, in ascending order and at one revision.
     ///
     /// A `limit` of 0 means no limit. Unless the result comes from one request, `count` is the number of keys
-    /// returned.
+    /// returned. The variables of environments are left out, unless `prefix` reaches into their names.
     pub fn range(&self, guard: &ReadGuard, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         let mut lookup = Lookup::new(self, guard);
         self.combined_range(limit, |layer| lookup.range_in(layer, prefix, limit))
@@ -78,8 +83,10 @@ impl Store {
     /// Like [`Store::range`], but asks the server for the keys at a revision.
     pub fn range_at(&self, revision: i64, prefix: &[u8], limit: u32) -> Result<RangeResult> {
         self.combined_range(limit, |layer| {
-            let range = |start: &[u8]| Range::prefix(start).limit(limit).revision(revision);
-            self.shared.server_range(layer, prefix, range)
+            settings_from_server(limit, |limit| {
+                let range = |start: &[u8]| Range::prefix(start).limit(limit).revision(revision);
+                self.shared.server_range(layer, prefix, range)
+            })
         })
     }
 
@@ -133,6 +140,28 @@ pub(super) fn replaced_pin() -> Error {
 
 fn at_most(limit: u32) -> usize {
     if limit == 0 { usize::MAX } else { limit as usize }
+}
+
+/// Requests a range without the variables of environments, which must not use up the `limit`.
+fn settings_from_server(
+    limit: u32,
+    mut request: impl FnMut(u32) -> Result<RangeResult>,
+) -> Result<RangeResult> {
+    let mut asked = limit;
+    loop {
+        let (mut found, mut is_setting) = (request(asked)?, without_variables());
+        let skipped = found
+            .kvs
+            .extract_if(.., |kv| !is_setting(&kv.key, &kv.value))
+            .count();
+        if skipped == 0 || !found.more || found.kvs.len() > at_most(limit) || asked == 0 {
+            found.count -= skipped as i64;
+            found.more |= found.kvs.len() > at_most(limit);
+            found.kvs.truncate(at_most(limit));
+            return Ok(found);
+        }
+        asked = asked.max(MAX_VARIABLES as u32).checked_mul(2).unwrap_or(0);
+    }
 }
 
 /// One read, whose steps all see the revision of the first.
@@ -216,21 +245,28 @@ impl<'a> Lookup<'a> {
     }
 
     fn range_in(&mut self, layer: &KeyPrefix, prefix: &[u8], limit: u32) -> Result<RangeResult> {
-        let range = |start: &[u8]| Range::prefix(start).limit(limit);
+        let ask_server = |lookup: &mut Self| {
+            settings_from_server(limit, |limit| {
+                lookup.ask_server(layer, prefix, |start| Range::prefix(start).limit(limit))
+            })
+        };
         let start = [layer.bytes(), prefix].concat();
         let Some(snapshot) = self.guard.covering(&start).filter(|_| self.uses_mirror()) else {
-            return self.ask_server(layer, prefix, range);
+            return ask_server(self);
         };
         let Ok(released) = self.store.released_range(self.guard, &start) else {
-            return self.ask_server(layer, prefix, range);
+            return ask_server(self);
         };
         let stored = released.is_none().then(|| snapshot.iter_prefix(&start));
-        let mut entries = (stored.into_iter().flatten()).chain(released.into_iter().flatten().map(Ok));
+        let mut is_setting = without_variables();
+        let mut entries = (stored.into_iter().flatten())
+            .chain(released.into_iter().flatten().map(Ok))
+            .filter(|entry| entry.as_ref().map_or(true, |it| is_setting(it.key, it.value)));
         let mut kvs = Vec::new();
         for entry in entries.by_ref().take(at_most(limit)) {
             match entry {
                 Ok(entry) => kvs.push(self.copy(layer, &entry)?),
-                Err(_damaged) => return self.ask_server(layer, prefix, range),
+                Err(_damaged) => return ask_server(self),
             }
         }
         Ok(RangeResult {

@@ -12,6 +12,7 @@ use cfgstore_mirror::{Entry, KeyPrefix, ReadError};
 
 use super::state::State;
 use super::{ReadGuard, Store};
+use crate::environment::is_variable;
 use crate::releases::{Counter, Group, Lots, Proposed, ReleaseMode, Steps, check_subject};
 use crate::sys::coarse_now_ms;
 
@@ -160,7 +161,8 @@ impl Store {
         let (Some(steps), Some(snapshot)) = (&guard.0.steps, &guard.0.snapshot) else {
             return Ok(None);
         };
-        let candidates = steps.candidates(snapshot, start)?;
+        let mut candidates = steps.candidates(snapshot, start)?;
+        candidates.retain(|it| !is_variable(snapshot, it.key));
         if candidates.is_empty() {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! The names of the variables that PHP gets through `cfgstore.env`.
+//! The names of the variables that PHP gets through `cfgstore.env` or `cfgstore.environment`.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::program::Program;
 /// `options` is `None` if the store has not answered.
 pub async fn examine(program: &Program, options: Option<Options>, report: &mut Report) {
     let (name, Some(keys)) = (&program.name, program.setting("env")) else {
-        return;
+        return examine_declared(program, options, report);
     };
     let unknown = format!("{name} gets its variables from {keys}, which doctor cannot read");
     let Some(mut options) = options else {
@@ -64,6 +64,22 @@ pub async fn examine(program: &Program, options: Option<Options>, report: &mut R
                 error.message.replace("\n  ", "; ")
             ),
             &format!("correct that, or {}", program.settings["env"].source),
+        ),
+    }
+}
+
+fn examine_declared(program: &Program, options: Option<Options>, report: &mut Report) {
+    let name = program.setting("environment").and_then(|it| it.split(' ').next());
+    match name
+        .zip(options)
+        .map(|(name, options)| super::links::describe(program, options, name, false))
+    {
+        None => {}
+        Some(Ok(text)) => report.ok(Check::Php, text),
+        Some(Err(error)) => report.problem(
+            Check::Php,
+            format!("{} cannot get its variables: {}", program.name, error.message),
+            &format!("correct that, or {}", program.settings["environment"].source),
         ),
     }
 }

@@ -7,8 +7,10 @@ use cfgstore_common::printable;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::links::Server;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::views::links::Verdict;
 
 /// The topics, in the order of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -59,6 +61,10 @@ pub struct Report {
     pub stores: Vec<Store>,
     /// The version of each part.
     pub versions: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub servers: Vec<Server>,
+    /// The answer of a probe that has tried a link.
+    pub verdict: Option<Verdict>,
 }
 
 impl Report {

@@ -11,6 +11,7 @@ use cfgstore_os::{effective_user_id, group_id};
 
 use super::external::{self, Runner, check_safe, client_variables};
 use super::finding::{Check, Report};
+use super::links::Server;
 use super::php::{self, AS_ROOT, ENABLE, Extension};
 use super::pools::{self, Directives};
 use super::program::{Program, Setting};
@@ -85,6 +86,11 @@ impl Master {
             );
             return Vec::new();
         }
+        let server = report.servers.len();
+        report.servers.push(Server {
+            process: self.process.clone(),
+            pools: Vec::new(),
+        });
         let restart = service::restart(&self.process);
         let is_loaded = php::has_loaded(&self.process, name, &restart, report);
         if is_loaded.is_none() {
@@ -109,6 +115,7 @@ impl Master {
             report.unexamined(Check::Php, format!("the pools of {name}: {why}"), remedy);
             BTreeMap::new()
         });
+        report.servers[server].pools = pools.keys().cloned().collect();
         let has_extension = is_loaded.unwrap_or(extension.is_some());
         let loads_itself = |pool: &Directives| {
             pool.get("php_admin_value[extension]")
@@ -276,6 +283,7 @@ impl Master {
             account: Some(account),
             has_root_master: self.account.uid == 0,
             private_dirs: service::private_dirs(&self.process),
+            trial: None,
         })
     }
 

@@ -6,12 +6,14 @@ use std::path::Path;
 
 use super::external::{self, Runner, check_search_path, find_program};
 use super::finding::{Check, Report};
+use super::links::Server;
 use super::program::{Program, Setting};
 use crate::commands::doctor::service::status_number;
 use crate::server_process::Process;
 
 pub const ENABLE: &str =
     "install the extension, and run `phpenmod cfgstore` or add `extension=cfgstore.so` to php.ini";
+pub const COMMAND_LINE: &str = "the extension of php";
 pub const AS_ROOT: &str = "run `sudo cfgctl doctor`";
 
 /// The extension as a PHP program loads it from php.ini.
@@ -85,7 +87,7 @@ pub fn command_line(runner: &Runner, report: &mut Report) -> Option<Program> {
     match Extension::of(&php, runner) {
         Ok(Some(Extension { version, settings })) => {
             report.ok(Check::Php, format!("{} loads the extension", php.display()));
-            report.version("the extension of php", &version);
+            report.version(COMMAND_LINE, &version);
             return Some(Program {
                 settings,
                 ..Program::in_this_shell("php")
@@ -108,12 +110,21 @@ pub fn processes(is_wanted: impl Fn(&str) -> bool) -> Vec<Process> {
     all.filter(|process| is_wanted(&process.name)).collect()
 }
 
-/// Returns whether a running server has loaded the extension, if this user may see that. It reports a replaced file.
-pub fn has_loaded(process: &Process, name: &str, restart: &str, report: &mut Report) -> Option<bool> {
+/// Returns the file of the extension in a running server, if this user may see that.
+pub fn loaded_file(process: &Process) -> Option<Option<String>> {
     let maps = fs::read(format!("/proc/{}/maps", process.id)).ok()?;
     let maps = String::from_utf8_lossy(&maps);
     let mut files = maps.lines().filter_map(|line| Some(&line[line.find('/')?..]));
-    let Some(file) = files.find(|file| file.contains("/cfgstore.so")) else {
+    Some(
+        files
+            .find(|file| file.contains("/cfgstore.so"))
+            .map(str::to_owned),
+    )
+}
+
+/// Returns whether a running server has loaded the extension, if this user may see that. It reports a replaced file.
+pub fn has_loaded(process: &Process, name: &str, restart: &str, report: &mut Report) -> Option<bool> {
+    let Some(file) = loaded_file(process)? else {
         return Some(false);
     };
     if let Some(file) = file.strip_suffix(" (deleted)") {
@@ -131,6 +142,12 @@ pub fn examine_apache(report: &mut Report) {
         servers.iter().any(|other| Some(other.id) == parent)
     };
     for server in servers.iter().filter(|process| !is_worker(process)) {
+        if fs::read_to_string(format!("/proc/{}/maps", server.id)).is_ok_and(|it| it.contains("/libphp")) {
+            report.servers.push(Server {
+                process: server.clone(),
+                pools: Vec::new(),
+            });
+        }
         let name = format!("Apache (process {})", server.id);
         match has_loaded(server, &name, &super::service::restart(server), report) {
             Some(false) => {}

@@ -37,6 +37,13 @@ pub async fn run(connection: &Connection) -> Result<Report, Failure> {
         return Ok(report);
     }
     let options = program.options(read_by_master.unwrap_or_else(Selection::of_host));
+    if let Some(trial) = &program.trial {
+        let (call_timeout, mut report) = (seconds(connection.timeout), Report::default());
+        if is_its_user {
+            report.verdict = trial.run(&program, options.map(|it| Options { call_timeout, ..it }));
+        }
+        return Ok(report);
+    }
     Ok(examine(
         program,
         connection,

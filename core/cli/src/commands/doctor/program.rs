@@ -8,11 +8,12 @@ use cfgstore_client::{Address, Options, RequireEndpoints, Secret, SecuritySettin
 use serde::{Deserialize, Serialize};
 
 use super::external::own_variables;
+use super::links::Trial;
 use crate::arguments::Connection;
 use crate::sys::host::Account;
 
 /// A program that uses a store.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Program {
     pub name: String,
     /// PHP's settings, without the prefix `cfgstore.`.
@@ -27,6 +28,7 @@ pub struct Program {
     pub has_root_master: bool,
     /// The directories in which it sees other files than the rest of the host.
     pub private_dirs: Vec<PathBuf>,
+    pub trial: Option<Trial>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

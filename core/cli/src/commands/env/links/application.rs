@@ -1,0 +1,205 @@
+//! An application's directory: its releases, and the files that matter to a link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cfgstore_check::is_secret_variable;
+use cfgstore_client::environment::{Text, check_name};
+use cfgstore_common::listed;
+use cfgstore_local::environment::Resolved;
+use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link};
+
+use crate::views::links::{Verdict, fixed_part};
+
+const SAMPLES: [&str; 6] = ["dist", "example", "sample", "template", "test", "testing"];
+const STORE_SETTINGS: [&str; 3] = ["cfgstore.endpoints", "cfgstore.data_dir", "cfgstore.mirror_dir"];
+
+/// Returns the directory for a link that survives deployments, and whether readers must resolve it.
+pub fn place(named: &Path) -> io::Result<(PathBuf, bool)> {
+    let (real, named) = (
+        named.canonicalize()?,
+        PathBuf::from_iter(&std::path::absolute(named)?),
+    );
+    let is_plain =
+        |it: &str| it != "/" && it.trim() == it && !it.contains(|it: char| it == '*' || it.is_control());
+    if !real.is_dir() {
+        return Err(io::ErrorKind::NotADirectory.into());
+    }
+    if ![&real, &named].iter().all(|it| it.to_str().is_some_and(is_plain)) {
+        return Err(io::Error::other(
+            "it is the root, or its name has a character that a link cannot hold",
+        ));
+    }
+    // Deployer, Envoyer and Capistrano run commands in releases/N before `current` points there.
+    let all_releases = real.ancestors().find_map(|release| {
+        let releases = release.parent()?;
+        let current = releases.with_file_name("current");
+        let is_meant = releases.ends_with("releases") || named.starts_with(&current);
+        (is_meant && current.canonicalize().ok()?.starts_with(releases) && current.is_symlink()).then(|| {
+            releases
+                .join("*")
+                .iter()
+                .chain(real.iter().skip(release.iter().count()))
+                .collect()
+        })
+    });
+    let current = real.join("current");
+    Ok(match all_releases {
+        Some(pattern) => (pattern, false),
+        None if current.canonicalize().is_ok_and(|it| !it.starts_with(&real)) => (current, true),
+        None if named != real && named.iter().all(|it| it != "..") => (named, true),
+        None => (real, false),
+    })
+}
+
+pub fn is_same(one: &Path, other: &Path) -> bool {
+    one == other
+        || one
+            .canonicalize()
+            .is_ok_and(|one| other.canonicalize().is_ok_and(|it| it == one))
+}
+
+fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    directory
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path())
+}
+
+/// Returns the directories that may hold a copy of the application.
+fn copies(directory: &Path) -> BTreeSet<PathBuf> {
+    let fixed = fixed_part(directory);
+    let rest = PathBuf::from_iter(directory.iter().skip(fixed.iter().count() + 1));
+    let all = match fixed == directory {
+        true => Vec::from_iter(children(&fixed.join("releases")).chain([fixed.join("current"), fixed])),
+        false => Vec::from_iter(children(&fixed).map(|it| it.join(&rest))),
+    };
+    all.iter().flat_map(|it| it.canonicalize()).collect()
+}
+
+fn text_of(file: &Path) -> String {
+    file.is_file()
+        .then(|| links::read(file).ok())
+        .flatten()
+        .unwrap_or_default()
+}
+
+/// Returns the first line of each value in a dotenv file or `.env.local.php`, even if the file is malformed.
+fn assignments(file: &Path) -> BTreeMap<String, String> {
+    let assignment = |line: &str| {
+        let (name, value) = line.trim().trim_start_matches("export ").split_once('=')?;
+        let name = check_name(name.trim_matches([' ', '\'']).as_bytes()).ok()?;
+        Some((
+            name.into(),
+            value
+                .split(" #")
+                .next()?
+                .trim_matches([' ', '>', ',', '"', '\''])
+                .into(),
+        ))
+    };
+    text_of(file).lines().filter_map(assignment).collect()
+}
+
+pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
+    let (mut dotenv_files, mut caches) = (BTreeSet::new(), Vec::new());
+    for copy in copies(&link.directory) {
+        let is_dotenv =
+            |name: &str| name.starts_with(".env") && !name.split('.').any(|it| SAMPLES.contains(&it));
+        let files =
+            children(&copy).filter(|it| it.file_name().and_then(|it| it.to_str()).is_some_and(is_dotenv));
+        dotenv_files.extend(files.flat_map(|it| it.canonicalize()));
+        let cache = copy.join("bootstrap/cache/config.php");
+        caches.extend(cache.is_file().then(|| cache.display().to_string()));
+        examine_entry_points(&copy, verdict);
+        examine_laravel(&copy, variables, verdict);
+    }
+    for file in dotenv_files {
+        let is_credential = |(name, value): &(String, String)| {
+            let text = Text::parse(value).unwrap_or_else(|_| Text::literal(value));
+            !["", "null"].contains(&value.as_str())
+                && !text.uses().any(|it| variables.secrets.contains(it))
+                && (variables.secrets.contains(name) || is_secret_variable(name, &text))
+        };
+        let names = assignments(&file)
+            .into_iter()
+            .filter(is_credential)
+            .map(|it| it.0);
+        let (stored, others): (Vec<_>, _) = names.partition(|it| variables.values.contains_key(it));
+        for (names, advice) in [
+            (stored, "you can delete those lines"),
+            (others, "the environment lacks those"),
+        ] {
+            if !names.is_empty() {
+                verdict.warnings.push(format!(
+                    "{} still holds {}; {advice}",
+                    file.display(),
+                    names.join(", ")
+                ));
+            }
+        }
+    }
+    if !caches.is_empty() {
+        let advice = match link.has(KEEP_CONFIG_CACHE) {
+            true => "run `php artisan config:cache` now and after each change",
+            false => "it is no longer used, so run `php artisan config:clear`",
+        };
+        verdict.warnings.push(format!(
+            "Laravel's cache still holds credentials, in {}; {advice}",
+            listed(caches)
+        ));
+    }
+}
+
+fn examine_entry_points(copy: &Path, verdict: &mut Verdict) {
+    if copy.ends_with("public")
+        && ["artisan", "bin/console"]
+            .iter()
+            .any(|it| copy.with_file_name(it).is_file())
+    {
+        let copy = copy.display();
+        verdict.failing.push(format!(
+            "{copy} lacks the application's commands; link the directory above it"
+        ));
+    }
+    let chooses_store = |line: &str| {
+        !line.trim().starts_with([';', '#']) && STORE_SETTINGS.iter().any(|it| line.contains(it))
+    };
+    for file in [".user.ini", ".htaccess", "public/.user.ini", "public/.htaccess"].map(|it| copy.join(it)) {
+        if text_of(&file).lines().any(chooses_store) {
+            let file = file.display();
+            verdict.failing.push(format!(
+                "{file} chooses a store; move that setting to php.ini or the pool"
+            ));
+        }
+    }
+}
+
+/// Once `APP_ENV` comes from outside, Laravel loads `.env.production` in place of `.env`.
+fn examine_laravel(copy: &Path, variables: &Resolved, verdict: &mut Verdict) {
+    let file = variables
+        .values
+        .get("APP_ENV")
+        .map(|it| copy.join(format!(".env.{it}")));
+    let Some(file) =
+        file.filter(|it| it.is_file() && copy.join("artisan").is_file() && copy.join(".env").is_file())
+    else {
+        return;
+    };
+    let (before, after) = (assignments(&copy.join(".env")), assignments(&file));
+    // Vite reads a file of the same name.
+    let changes = |it: &&String| {
+        !variables.values.contains_key(*it) && before.get(*it) != after.get(*it) && !it.starts_with("VITE_")
+    };
+    let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(changes).cloned());
+    if !changed.is_empty() {
+        verdict.failing.push(format!(
+            "Laravel would load {} instead of .env, which changes {}; rename the file that the application does not use",
+            file.display(),
+            listed(changed)
+        ));
+    }
+}

@@ -1,0 +1,138 @@
+//! Reads a declared environment for each request, and decrypts and resolves it once per change.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::sync::atomic::Ordering;
+
+use cfgstore_client::Error;
+use cfgstore_client::environment::Name;
+use cfgstore_local::environment::{Resolved, digest};
+use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link};
+
+use super::{cache, config_cache, inherited, left_out};
+use crate::failure::Result;
+use crate::module::globals;
+use crate::read::{Reader, Store, Value};
+
+/// A worker alternates between applications, and between canary and baseline.
+const MAX_ENVIRONMENTS: usize = 256;
+const MAX_VARIANTS: usize = 8;
+
+#[derive(Default)]
+pub struct Cache(RefCell<VecDeque<Rc<Known>>>);
+
+struct Known {
+    /// A virtual host with another login has another store, and must not get these values.
+    store: Weak<Store>,
+    target: String,
+    allowed: String,
+    name: Name,
+    folder: String,
+    variants: RefCell<VecDeque<Rc<Variant>>>,
+}
+
+/// The variables for the requests that read the same candidates.
+pub struct Variant {
+    canaries: Vec<i64>,
+    /// The last view in which it was current.
+    view: Cell<u64>,
+    version: [u64; 3],
+    pub variables: Value,
+}
+
+/// Identifies the variables where the mirror does not list its changes, as after the release of a lock. The withdrawal
+/// of a permission or an encryption key changes the result too.
+fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
+    let snapshot = store.snapshot()?;
+    let withdrawal = snapshot.withdrawn_before().load(Ordering::Acquire);
+    Ok([
+        snapshot.mirror_id(),
+        withdrawal,
+        digest(&snapshot, folder, is_canary)?,
+    ])
+}
+
+impl Cache {
+    pub fn read(&self, link: &Link, allowed: &str) -> Result<Rc<Variant>> {
+        let reader = Reader::of(globals().registry.default_scope()?)?;
+        let store = &reader.scope.store;
+        let known = self.known(store, link, allowed)?;
+        let canaries = reader.canaries(&known.folder)?.unwrap_or_else(|| {
+            known.variants.borrow_mut().retain(|it| it.canaries.is_empty());
+            Vec::new()
+        });
+        let last = known
+            .variants
+            .borrow()
+            .iter()
+            .find(|it| it.canaries == canaries)
+            .cloned();
+        let version = || version(store, &known.folder, !canaries.is_empty());
+        let variant = match last {
+            Some(last)
+                if reader.is_folder_unchanged(last.view.get(), &known.folder)
+                    || last.version == version()? =>
+            {
+                last
+            }
+            _ => {
+                let version = version()?;
+                let resolved = reader.with_folder(&known.folder, |it| {
+                    Ok(store.source().resolve(&known.name, it, inherited::of_shell)?)
+                })?;
+                let variables = convert(resolved, link, allowed)?;
+                let mut variants = known.variants.borrow_mut();
+                variants.retain(|it| it.canaries != canaries);
+                variants.truncate(MAX_VARIANTS - 1);
+                variants.push_front(Rc::new(Variant {
+                    canaries,
+                    view: Cell::default(),
+                    version,
+                    variables,
+                }));
+                variants[0].clone()
+            }
+        };
+        variant.view.set(store.view());
+        store.stats.count_read(true);
+        Ok(variant)
+    }
+
+    fn known(&self, store: &Rc<Store>, link: &Link, allowed: &str) -> Result<Rc<Known>> {
+        let mut all = self.0.borrow_mut();
+        let is_wanted = |it: &&Rc<Known>| {
+            it.store.as_ptr() == Rc::as_ptr(store) && it.target == link.target && it.allowed == allowed
+        };
+        if let Some(known) = all.iter().find(is_wanted) {
+            return Ok(known.clone());
+        }
+        let name: Name = link.environment().parse().map_err(Error::from)?;
+        all.truncate(MAX_ENVIRONMENTS - 1);
+        all.push_front(Rc::new(Known {
+            store: Rc::downgrade(store),
+            target: link.target.clone(),
+            allowed: allowed.into(),
+            folder: name.folder(),
+            name,
+            variants: RefCell::default(),
+        }));
+        Ok(all[0].clone())
+    }
+}
+
+#[cold]
+fn convert(resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> {
+    resolved.check_allowed(allowed)?;
+    let Resolved {
+        mut values, left_out, ..
+    } = resolved;
+    let line = |name| format!("{name} is reserved; run `cfgctl env allow` or `cfgctl env unset`");
+    left_out::log(link.environment(), &Vec::from_iter(left_out.iter().map(line)))?;
+    values.retain(|name, _| inherited::of_shell(name).is_none());
+    if !link.has(KEEP_CONFIG_CACHE) {
+        values.insert(config_cache::VARIABLE.into(), config_cache::PATH.into());
+    }
+    inherited::mark(&mut values);
+    cache::value_of(&values)
+}

@@ -1,0 +1,172 @@
+//! Decides what a request or a command gets from its link.
+//!
+//! A test must get nothing: PHPUnit's `<env>` yields to existing variables, so it would empty the real database.
+
+use std::collections::BTreeMap;
+use std::ffi::CStr;
+use std::path::Path;
+use std::rc::Rc;
+use std::{env, fs, iter};
+
+use cfgstore_local::links::{Command, Link, is_test_environment};
+use ext_php_rs::types::ZendHashTable;
+
+use super::links::{Links, script};
+use super::{Environment, cache, config_cache, inherited, left_out, sys};
+use crate::engine::{sapi_name, zval};
+use crate::failure::Result;
+
+/// `off` keeps the link from a command and its children. `on` gives it to a tool.
+const SWITCH: &str = "CFGSTORE_LINK";
+const MAX_ANCESTORS: usize = 32;
+
+/// What a request in a linked directory is.
+pub enum Role {
+    Web(Rc<Link>),
+    Command(Rc<Link>, Command),
+    /// A test or a tool. It must not find the real values in Laravel's configuration cache either.
+    Excluded,
+    Unknown(cfgstore_client::Error),
+}
+
+impl Role {
+    #[inline(never)]
+    pub fn of_request(links: &mut Links) -> Option<Role> {
+        if let (None, Some(error)) = (&links.setting, &links.error) {
+            return Some(Role::Unknown(error.clone()));
+        }
+        match sapi_name() {
+            "cli" | "phpdbg" => Role::of_command(links),
+            "cli-server" if is_in_test_run() => links.of_web_request().map(|_| Role::Excluded),
+            _ => links.of_web_request().map(Role::Web),
+        }
+    }
+
+    fn of_command(links: &Links) -> Option<Role> {
+        // SAFETY: each argument is a C string, and null follows the last.
+        let arguments =
+            (0..).map_while(|at| unsafe { Some(CStr::from_ptr(sys::cfg_argument(at).as_ref()?)) });
+        let mut arguments = arguments.map(|it| it.to_string_lossy().into_owned());
+        // PHP has resolved the script's symbolic links, such as that of a shared `vendor`.
+        let typed = arguments
+            .next()
+            .and_then(|it| std::path::absolute(it).ok())
+            .filter(|it| it.is_file());
+        let script = typed.or_else(|| script().map(Into::into)).unwrap_or_default();
+        let command = Command {
+            script,
+            arguments: arguments.collect(),
+        };
+        let found = links.find(&command.script);
+        let is_test = command.is_test()
+            || is_switched("off")
+            || found.as_ref().is_some_and(|(_, path)| {
+                Command::is_among_tests(path)
+                    || requested(&command).iter().any(|it| is_test_environment(it))
+                    || is_in_test_run()
+            });
+        if is_test {
+            exclude_children();
+        }
+        match found {
+            // Laravel's scripts in Composer delete the real configuration cache.
+            _ if command.is_composer() => None,
+            Some((_, path)) if is_test || (command.is_tool(&path) && !is_switched("on")) => {
+                Some(Role::Excluded)
+            }
+            Some((link, _)) => Some(Role::Command(link, command)),
+            // The runner may be installed elsewhere.
+            None => {
+                let mut paths = command
+                    .arguments
+                    .iter()
+                    .filter_map(|it| it.rsplit('=').next())
+                    .chain(["."]);
+                (is_test && paths.any(|it| links.find(Path::new(it)).is_some())).then_some(Role::Excluded)
+            }
+        }
+    }
+}
+
+fn is_switched(position: &str) -> bool {
+    env::var_os(SWITCH).is_some_and(|it| it == position)
+}
+
+/// A test may start a program with an empty environment, so the switch does not suffice.
+fn is_in_test_run() -> bool {
+    let parent = |id: &u32| {
+        let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+        stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
+    };
+    let ancestors = iter::successors(Some(std::os::unix::process::parent_id()), parent);
+    is_switched("off")
+        || ancestors
+            .take(MAX_ANCESTORS)
+            .filter_map(Command::of_process)
+            .any(|it| it.is_test())
+}
+
+fn exclude_children() {
+    // SAFETY: only a command gets here, before its script could start a thread.
+    unsafe { env::set_var(SWITCH, "off") };
+}
+
+/// Returns the values of `APP_ENV` that a command asks for.
+fn requested(command: &Command) -> Vec<String> {
+    let all = command
+        .environments()
+        .map(str::to_owned)
+        .chain(env::var("APP_ENV").ok());
+    all.filter(|it| !it.is_empty()).collect()
+}
+
+impl Environment {
+    /// Returns a new array of the variables for a role.
+    pub(super) fn read_linked(&self, role: &Role, allowed: &str) -> Result<*mut ZendHashTable> {
+        let link = match role {
+            Role::Web(link) | Role::Command(link, _) => link,
+            Role::Excluded => return without_link(),
+            Role::Unknown(error) => return Err(error.clone().into()),
+        };
+        let variant = self.declared.read(link, allowed)?;
+        let differs = |name: &str| {
+            let stored = zval::find(zval::as_array(&variant.variables.zval)?, b"APP_ENV")?;
+            Some(zval::bytes(zval::as_string(stored)?) != name.as_bytes())
+        };
+        if let Role::Command(_, command) = role {
+            if let Some(other) = requested(command).iter().find(|it| differs(it) == Some(true)) {
+                let name = link.environment();
+                left_out::write(format!(
+                    "cfgstore: this command gets no variables from {name}, whose APP_ENV is not {other:?}"
+                ))?;
+                exclude_children();
+                return without_link();
+            }
+            self.worker.watch(link, command)?;
+        // SAFETY: the result is null, or a C string that lasts until the script runs.
+        } else if let Some(name) = unsafe { sys::cfg_server_app_env().as_ref().map(|it| CStr::from_ptr(it)) }
+        {
+            // A forgotten line in a web server's configuration must not send a site back to its defaults.
+            let name = name.to_string_lossy();
+            if differs(&name).map_or_else(
+                || is_test_environment(&name),
+                |differs| differs && (inherited::has_shell() || is_test_environment(&name)),
+            ) {
+                return without_link();
+            }
+        }
+        cache::array_of(&variant.variables)
+    }
+}
+
+#[cold]
+fn without_link() -> Result<*mut ZendHashTable> {
+    let mut variables = BTreeMap::new();
+    if env::var_os(config_cache::VARIABLE).is_none() {
+        variables.insert(config_cache::VARIABLE.into(), config_cache::PATH.into());
+    }
+    inherited::mark(&mut variables);
+    // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
+    variables.extend(env::var(SWITCH).map(|it| (SWITCH.into(), it)));
+    cache::array_of(&cache::value_of(&variables)?)
+}

@@ -1,0 +1,170 @@
+//! Ends a queue worker between two jobs once its variables have changed, so that its supervisor starts it again.
+//!
+//! The agent may not signal another user's process, and a signal from outside would cut a job's `sleep()` short. So
+//! the process checks the mirror itself, in the functions that the frameworks' loops call, and raises SIGTERM there.
+
+use std::cell::Cell;
+use std::ffi::CStr;
+use std::hash::{BuildHasher, RandomState};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Once;
+use std::time::Duration;
+
+use cfgstore_client::blocking::Mode;
+use cfgstore_client::environment::Name;
+use cfgstore_client::{Error, Options};
+use cfgstore_local::Source;
+use cfgstore_local::environment::{digest, entries};
+use cfgstore_local::links::{CHECK_EVERY_MS, Command, Link, NO_RESTART};
+use ext_php_rs::types::Zval;
+use ext_php_rs::zend::ExecuteData;
+
+use super::hooks::Original;
+use super::left_out;
+use super::sys::{self, Handler};
+use crate::engine::sys::cfg_has_exception;
+use crate::engine::{protect, zval};
+use crate::failure::{Result, boundary};
+use crate::module::globals;
+use crate::read::now_ms;
+
+/// Each worker waits for a random part of this time, so that they do not all boot at once.
+const STAGGER_MS: u64 = 3_000;
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The classes that call [`FUNCTIONS`] only outside of a job, and stop in good order on SIGTERM.
+const LOOPS: [&[u8]; 4] = [
+    br"Illuminate\Queue\Worker",
+    br"Laravel\Horizon\MasterSupervisor",
+    br"Symfony\Component\Messenger\Worker",
+    br"Symfony\Component\Messenger\EventListener\DispatchPcntlSignalListener",
+];
+/// An idle loop calls one of the first two, and a busy one the others.
+const FUNCTIONS: [(&CStr, Handler); 4] = [
+    (c"sleep", check_after::<0>),
+    (c"usleep", check_after::<1>),
+    (c"pcntl_alarm", check_after::<2>),
+    (c"pcntl_signal_dispatch", check_after::<3>),
+];
+static ORIGINALS: [Original<Handler>; FUNCTIONS.len()] = [const { Original::new() }; FUNCTIONS.len()];
+
+/// It is empty outside of commands, and once the change was handled.
+#[derive(Default)]
+pub struct Worker(Cell<Option<Box<Watch>>>);
+
+struct Watch {
+    link: Rc<Link>,
+    script: PathBuf,
+    /// The script's own store may be pinned, and must not move.
+    source: Source,
+    /// That of the published variables, so a canary restarts nobody.
+    digest: u64,
+    next_check_ms: u64,
+    has_waited: bool,
+    /// Whether calls outside of [`LOOPS`] are ignored.
+    is_recognised: bool,
+}
+
+impl Worker {
+    /// Must follow the read of the command's variables.
+    pub fn watch(&self, link: &Rc<Link>, command: &Command) -> Result {
+        let store = &globals().registry.default_scope()?.store;
+        let name: Name = link.environment().parse().map_err(Error::from)?;
+        let options = Options {
+            call_timeout: TIMEOUT,
+            ..store.source().options().clone()
+        };
+        self.0.set(Some(Box::new(Watch {
+            link: link.clone(),
+            script: command.script.clone(),
+            source: Source::with_options(options, Mode::NoThread)?,
+            digest: digest(&*store.snapshot()?, &name.folder(), false)?,
+            next_check_ms: now_ms() + CHECK_EVERY_MS,
+            has_waited: false,
+            is_recognised: command.follows_changes(),
+        })));
+        static WRAP: Once = Once::new();
+        WRAP.call_once(|| {
+            for (original, (name, wrapper)) in ORIGINALS.iter().zip(FUNCTIONS) {
+                // SAFETY: this happens once, and the name is a C string.
+                unsafe { original.wrap(sys::cfg_function_handler(name.as_ptr()), wrapper) };
+            }
+        });
+        Ok(())
+    }
+
+    fn check(&self, is_in_loop: bool) -> Result {
+        let Some(mut watch) = self.0.take() else {
+            return Ok(());
+        };
+        watch.is_recognised |= is_in_loop;
+        if watch.is_recognised != is_in_loop || !watch.is_due() {
+            self.0.set(Some(watch));
+            return Ok(());
+        }
+        let stops = is_in_loop && !watch.link.has(NO_RESTART) && protect(|| sys::cfg_handles_sigterm())?;
+        let outcome = match stops {
+            true => "stops, so that its supervisor starts it with the new ones",
+            false => "keeps the old ones until you restart it",
+        };
+        let (name, id) = (watch.link.environment(), std::process::id());
+        left_out::write(format!(
+            "cfgstore: the variables of {name} have changed; process {id} {outcome}"
+        ))?;
+        if stops {
+            // SAFETY: pcntl's handler only queues the signal.
+            unsafe { libc::raise(libc::SIGTERM) };
+        }
+        Ok(())
+    }
+}
+
+impl Watch {
+    fn is_due(&mut self) -> bool {
+        if now_ms() < self.next_check_ms {
+            return false;
+        }
+        // A worker with old values is better than a successor that cannot start.
+        let is_outdated = self.is_outdated().unwrap_or(false);
+        let stagger_ms = is_outdated.then(|| RandomState::new().hash_one(std::process::id()) % STAGGER_MS);
+        self.next_check_ms = now_ms() + stagger_ms.unwrap_or(CHECK_EVERY_MS);
+        std::mem::replace(&mut self.has_waited, is_outdated) && is_outdated
+    }
+
+    fn is_outdated(&mut self) -> cfgstore_client::Result<bool> {
+        let env = &globals().env;
+        let exist = env.links.borrow_mut().exist();
+        let Some((link, _)) = env.links.borrow().find(&self.script).filter(|_| exist) else {
+            return Ok(true);
+        };
+        self.link = link;
+        let name: Name = self.link.environment().parse()?;
+        let (snapshot, folder) = (self.source.newest()?, name.folder());
+        if digest(&snapshot, &folder, false)? == self.digest {
+            return Ok(false);
+        }
+        self.source
+            .resolve(&name, &entries(&snapshot, &folder)?, |_| None)?
+            .check_allowed(&env.allowed.borrow())
+            .map(|()| true)
+    }
+}
+
+unsafe extern "C" fn check_after<const INDEX: usize>(frame: *mut ExecuteData, result: *mut Zval) {
+    // SAFETY: the arguments are the engine's, and the name of a running class is null or a string.
+    unsafe {
+        ORIGINALS[INDEX].get()(frame, result);
+        let mut callers =
+            (1..).map_while(|depth| sys::cfg_calling_class(frame, depth).as_ref().map(zval::bytes));
+        let caller = callers.find(|it| !it.starts_with(br"Symfony\Component\Clock\"));
+        if !cfg_has_exception() {
+            boundary(|| {
+                globals()
+                    .env
+                    .worker
+                    .check(caller.is_some_and(|it| LOOPS.contains(&it)))
+            });
+        }
+    }
+}

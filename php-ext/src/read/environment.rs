@@ -1,0 +1,45 @@
+//! The part of a [`Reader`] that finds the entries of a declared environment, whatever the scope's prefix.
+
+use std::collections::BTreeMap;
+
+use cfgstore_local::releases::Group;
+use cfgstore_local::{environment, from_mirror};
+use cfgstore_mirror::Entry;
+
+use super::Reader;
+use super::reader::Content;
+use crate::failure::Result;
+
+impl Reader {
+    /// Returns the releases below `folder` whose candidates the request reads, or `None` if no release runs there.
+    /// It draws their lots.
+    pub fn canaries(&self, folder: &str) -> Result<Option<Vec<i64>>> {
+        let Some(choice) = self.choice() else {
+            return Ok(None);
+        };
+        let steps = choice.steps.below(&*self.snapshot()?, [folder.as_bytes()]);
+        let steps = steps.map_err(|error| from_mirror(&error))?;
+        let chosen = steps.iter().filter(|step| choice.group(step) == Group::Canary);
+        Ok((!steps.is_empty()).then(|| chosen.map(|step| step.id).collect()))
+    }
+
+    /// Returns whether nothing below `folder` has changed since a view. This does not touch the mirror.
+    pub fn is_folder_unchanged(&self, view: u64, folder: &str) -> bool {
+        self.has_no_change_since(view, |key| key.starts_with(folder.as_bytes()))
+    }
+
+    /// Passes the entries that the request reads to `body`, in key order.
+    pub fn with_folder<T>(&self, folder: &str, body: impl FnOnce(&[Entry]) -> Result<T>) -> Result<T> {
+        let Content { snapshot, choice } = self.content()?;
+        let stored = environment::entries(&snapshot, folder)?;
+        let Some(choice) = choice else {
+            return body(&stored);
+        };
+        let mut entries = BTreeMap::from_iter(stored.into_iter().map(|it| (it.key, it)));
+        for candidate in choice.candidates(&snapshot, folder.as_bytes())? {
+            let chosen = choice.choose(&candidate, entries.remove(candidate.key));
+            entries.extend(chosen.map(|it| (it.key, it)));
+        }
+        body(&Vec::from_iter(entries.into_values()))
+    }
+}

@@ -1,0 +1,288 @@
+"""Which scripts get a linked environment, and what `cfgctl env link` checks. test_journey.py has whole applications."""
+
+import json
+import shlex
+import shutil
+import sys
+from pathlib import Path
+
+import harness
+import pytest
+from environments.frameworks import FETCH, LARAVEL, LIBRARIES
+from harness import eventually
+
+ENV, PASSWORD = "shop/prod", "correct-horse-4711"
+URL = f"db1/{PASSWORD}"
+SHOW = """<?php foreach (explode(',', $_GET['names'] ?? 'URL') as $name) {
+    echo ($_SERVER[$name] ?? false) === getenv($name) ? $_SERVER[$name] ?? '-' : 'forms differ';
+}"""
+
+
+class Site:
+    """A store with an environment, and a directory that is not linked yet."""
+
+    def __init__(self, world):
+        self.world, self.dir, self.links = world, world.dir / "shop", world.dir / "links"
+        self.write("../ini/cfgstore.ini", f"extension={harness.BUILD}/cfgstore.so\ncfgstore.timeout=60\n")
+        variables = {"CFGSTORE_LINKS": str(self.links), "PHP_INI_SCAN_DIR": f":{world.dir}/ini"}
+        self.host = world.host("store", variables=variables).start()
+        self.host.ctl("env", "create", ENV)
+        self.set("APP_ENV=prod", "HOST=db1", f"DB_PASSWORD={PASSWORD}", "URL=${HOST}/${DB_PASSWORD}")
+        self.page = self.write("public/index.php")
+
+    def write(self, name, text=SHOW):
+        file = (self.dir / name).resolve()
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
+
+    def set(self, *words):
+        return self.host.ctl("env", "set", ENV, *words)
+
+    def linked(self, options=""):
+        self.links.write_text(f"{self.dir} = {ENV} {options}\n")
+        return self
+
+    def refusal(self, *options, environment=ENV):
+        done = self.host.try_ctl("env", "link", environment, self.dir, *options)
+        assert done.returncode and not self.links.exists(), done.stdout
+        return done.stderr
+
+    def sh(self, line, **options):
+        return harness.run("sh", "-c", line, env=self.host.env(), cwd=self.dir, **options).stdout
+
+    def pool(self, *settings, config="", **options):
+        config = f"php_admin_value[cfgstore.data_dir] = {self.host.dir}\n{config}"
+        settings = "zend_extension=opcache", "cfgstore.timeout=60", "html_errors=0", *settings
+        env = harness.environment(CFGSTORE_LINKS=str(self.links))
+        return harness.Fpm(self.world, *settings, workers=1, config=config, env=env, **options)
+
+    def release(self, change):
+        target = {"id": str(json.loads(self.host.ctl("--json", "env", *change, "--propose", "--comment=Try"))["change_set"]["id"])}
+        self.host.call("releases/start", target | {"plan": {"steps": ["50%"], "manual": True, "slow_ms": 600_000}})
+        return target
+
+
+@pytest.fixture
+def site(world):
+    return Site(world)
+
+
+@pytest.fixture(scope="module")
+def shop(shared_world):
+    shop = Site(shared_world).linked()
+    shop.write("artisan")
+    return shop
+
+
+def test_a_running_pool_follows_a_link_through_deployments(site):
+    first, outside = site.write("releases/1/index.php"), site.write("../shop2/index.php")
+    (current := site.dir / "current").symlink_to("releases/1")
+    site.write("releases/1/.env", f"HOST=db1\nDB_PASSWORD={PASSWORD}\nMAIL_PASSWORD=null\n")
+    site.write("releases/1/bootstrap/cache/config.php")
+    pool = site.pool(f"open_basedir={site.dir}:{outside.parent}")
+    assert pool.respond(first)[1] == "-"
+    warnings = site.host.try_ctl("env", "link", ENV, current).stderr
+    assert ".env still holds DB_PASSWORD;" in warnings and "cache/config.php" in warnings and PASSWORD not in warnings
+    assert [pool.respond(it)[1] for it in (first, outside, current / "index.php")] == [URL, "-", URL]
+    assert site.sh(f"php {site.write('releases/2/index.php')}") == URL
+    current.unlink()
+    current.symlink_to("releases/2")
+    site.set("DB_PASSWORD=second")
+    assert pool.respond(current / "index.php")[1] == "db1/second"
+    assert [pool.respond(first, APP_ENV=it)[1] for it in ("test", "dev")] == ["-", "db1/second"]
+    assert ENV in site.host.ctl("env", "links")
+    site.host.ctl("env", "unlink", current)
+    assert pool.respond(first)[1] == "-"
+
+
+def test_the_innermost_link_decides_and_a_broken_one_fails_only_its_scripts(site):
+    site.host.ctl("env", "create", "shop/empty")
+    targets = {"a": "= shop/empty", "b": "= shop/missing", "c": ""}
+    (alias := site.world.dir / "alias").symlink_to(site.dir)
+    lines = [f"{site.dir}/{name} {target}" for name, target in targets.items()]
+    site.links.write_text("\r\n".join(["# a = b", f"{alias} = {ENV} symlink", *lines]))
+    pool = site.pool()
+    for name, cause in zip(targets, ["has no variables", "does not exist", "not a valid name"], strict=True):
+        head, body = pool.respond(site.write(f"{name}/index.php"))
+        assert "500" in head and cause in body
+    assert pool.respond(site.page)[1] == URL
+
+
+def test_an_unlinked_script_starts_no_store(shop):
+    script, store = shop.write("../other.php"), shop.world.dir / "unused"
+    assert shop.sh(f"CFGSTORE_DATA_DIR={store} php {script}") == "-" and not store.exists()
+
+
+def test_settings_outrank_and_limit_a_link(shop):
+    shop.host.ctl("put", "/document", '{"URL": "document"}')
+    assert shop.sh("php -d cfgstore.env=/document artisan") == "document"
+    assert shop.pool(f"cfgstore.environment={ENV}").respond(shop.write("../other.php"))[1] == URL
+    assert "HOST is not allowed" in shop.sh("php -d 'cfgstore.env_allow=APP_*,DB_*,URL' artisan 2>&1", check=False)
+    shop.host.ctl("--keyring", ring := shop.world.dir / "ring", "keys", "new", "--pattern", "/shop/*")
+    ring.write_text(json.dumps(json.loads(ring.read_text()) | {"require_sealed": True}))
+    assert shop.sh(f"php -d cfgstore.keyring={ring} -d cfgstore.prefix=/blog/ artisan") == URL
+
+
+def test_another_site_cannot_choose_the_store(shop):
+    pool = shop.pool()
+    pool.respond(shop.write("../other.php"), PHP_ADMIN_VALUE=f"cfgstore.data_dir={shop.world.dir}/other")
+    assert "cannot choose its store" in pool.respond(shop.page)[1]
+
+
+COMMANDS = {
+    URL: """php artisan migrate; php artisan optimize -e views; php bin/console mailer:test -e prod; php test.php;
+        APP_ENV=prod php artisan; CFGSTORE_LINK=on php vendor/bin/phinx; php vendor/laravel/octane/bin/swoole-server""",
+    "-": """php vendor/bin/unknown; php bin/phpunit; php tools/pest; php a.phar; php tests/run.php; php artisan -v test;
+        php artisan dusk:fails; php artisan --env=testing; php artisan --env staging; php bin/console -e test;
+        php bin/console -edev; APP_ENV=test php bin/console; APP_ENV=dev php artisan; CFGSTORE_LINK=off php artisan;
+        CFGSTORE_LINK=on php vendor/bin/paratest; php composer.phar install""",
+    f"mine/{PASSWORD}": "HOST=mine php artisan",
+    "mine": "URL=mine php artisan",
+}
+
+
+@pytest.mark.parametrize(("line", "seen"), [(it.strip(), k) for k, v in COMMANDS.items() for it in v.split(";")])
+def test_commands_get_the_variables_and_tests_do_not(shop, line, seen):
+    shop.write(line.partition("php ")[2].split()[0])
+    assert shop.sh(line) == seen
+
+
+def test_composer_gives_them_to_deployment_scripts_only(shop):
+    scripts = {"post-autoload-dump": "@php artisan package:discover", "test:unit": "@php artisan migrate:fresh"}
+    shop.write("composer.json", json.dumps({"scripts": scripts}))
+    composer = f"COMPOSER_ALLOW_SUPERUSER=1 COMPOSER_DISABLE_NETWORK=1 COMPOSER_HOME={shop.world.dir} composer -n"
+    assert URL in shop.sh(f"{composer} dump-autoload")
+    assert shop.sh(f"{composer} run test:unit") == "-"
+
+
+def test_children_refresh_or_drop_what_they_inherit(site):
+    def child(parent, line, variables="$_ENV + getenv()"):
+        site.write(parent, f"<?php proc_close(proc_open(getenv('LINE'), [], $pipes, null, {variables}));")
+        return site.sh(f"LINE={shlex.quote(line)} php {parent}")
+
+    for name in "artisan", "vendor/bin/phpunit", "../other.php":
+        site.linked().write(name)
+    assert child("parent.php", "printenv URL") == f"{URL}\n"
+    assert child("parent.php", "php vendor/bin/phpunit; php ../other.php; php artisan --env=testing") == "---"
+    assert child("parent.php", "php artisan", "['URL' => 'chosen'] + getenv()") == "chosen"
+    assert child("tests/run.php", "php artisan", "null") == "-"
+    assert child("../phpunit", "php artisan", "array_diff_key(getenv(), ['CFGSTORE_LINK' => 0])") == "-"
+    ctl = f"{harness.BUILD}/cfgctl >/dev/null env"
+    assert child("parent.php", f"{ctl} set {ENV} HOST=db2; php artisan") == f"db2/{PASSWORD}"
+    assert child("parent.php", f"{ctl} unset {ENV} URL; php artisan") == "-"
+
+
+def test_canaries_change_add_and_delete_variables(site):
+    site.linked().set("OLD=old")
+    pool, seen = site.pool(), set()
+    releases = site.release(["set", ENV, "DB_PASSWORD=next", "NEW=new"]), site.release(["unset", ENV, "OLD"])
+
+    def responses():
+        return {pool.respond(site.page, "names=URL,NEW,OLD")[1] for _ in range(30)}
+
+    eventually(lambda: seen.update(responses()) or len(seen) >= 4)
+    assert seen == {first + second for first in (f"{URL}-", "db1/nextnew") for second in ("old", "-")}
+    assert site.sh(f"php {site.page}") == URL
+    assert site.host.php("echo count((new Cfgstore\\Client())->all('/shop/'));", "cfgstore.release=canary") == "0"
+    for release in releases:
+        site.host.call("releases/withdraw", release)
+    assert responses() == {f"{URL}-old"}
+
+
+@pytest.mark.parametrize("other_bytes", [1, 100_000])
+def test_a_change_is_found_among_other_writes(site, other_bytes):
+    site.linked().host.ctl("put", "/large", "x" * other_bytes)
+    pool = site.pool()
+    for verb, word, seen in ("set", "A=1", "1"), ("set", "A=2", "2"), ("set", "B=1", "2"), ("unset", "A", "-"):
+        site.host.ctl("env", verb, ENV, word)
+        site.host.php("$c = new Cfgstore\\Client(); $c->put('/other', 1); $c->delete('/other');")
+        assert pool.respond(site.page, "names=A")[1] == seen
+    site.host.stop()
+    assert site.pool().respond(site.page)[1] == URL
+
+
+def test_listings_leave_variables_out(shop):
+    shop.host.ctl("put", "/shop/prod/size", "1")
+    for scope in "prefix: '/shop/prod/'", "layers: ['/shop/eu/', '/shop/prod/']":
+        code = f"$c = new Cfgstore\\Client({scope}); echo json_encode([$c->all(), $c->tree(), $c->all('env/')]);"
+        assert json.loads(shop.host.php(code)) == [{"size": 1}, {"size": 1}, []]
+    assert shop.host.php("echo key(cfgstore_get('/shop/prod/env/DB_PASSWORD'));") == "$sealed"
+    for option in "", "linearizable=True":
+        code = f"import cfgstore; c = cfgstore.open(prefix='/shop/prod/', {option}); print(*c.all(), *c.tree())"
+        assert harness.run(sys.executable, "-c", code, env=shop.host.env()).stdout == "size size\n"
+
+
+@pytest.mark.fetches(*FETCH)
+def test_laravel_writes_no_configuration_cache_unless_the_link_keeps_it(site):
+    shutil.rmtree(site.dir)
+    LARAVEL.install(site.dir)
+    site.write(".env", "DB_PASSWORD=earlier\n")
+    cache = site.dir / LARAVEL.cache
+    boot = "(require 'bootstrap/app.php')->make(Illuminate\\Contracts\\Console\\Kernel::class)->bootstrap();"
+    for name in "show.php", "../phpunit":
+        site.write(name, f"<?php require 'vendor/autoload.php'; {boot} echo config('database.connections.mysql.password');")
+    site.linked("keep-config-cache").sh("php artisan config:cache")
+    assert PASSWORD in cache.read_text() and site.sh("php ../phpunit") == "earlier"
+    site.linked().set(f"DB_PASSWORD={PASSWORD}2")
+    assert site.sh("php show.php") == f"{PASSWORD}2"
+    assert "FAIL" not in site.sh("php artisan optimize") and not cache.exists()
+    assert site.sh(f"grep -rl {PASSWORD} .", check=False) == ""
+
+
+WORKER = """<?php require '%s/autoload.php'; require 'Symfony/Component/Messenger/autoload.php';
+use Symfony\\Component\\Messenger\\{MessageBus, Worker};
+$worker = new Worker([], new MessageBus());
+pcntl_async_signals(true);
+$argv[1] === 'unprepared' || pcntl_signal(SIGTERM, fn () => $worker->stop());
+echo 'ready';
+while ($argv[1] === 'daemon') { usleep(20_000); }
+$worker->run(['sleep' => 20_000]);"""
+
+
+@pytest.mark.fetches(*FETCH)
+def test_only_a_known_worker_that_handles_the_signal_is_stopped(site):
+    script = site.linked().write("bin/console", WORKER % LIBRARIES)
+    lines = [[script, it] for it in ("messenger:consume", "daemon", "unprepared")]
+    lines.append([f"-dcfgstore.environment={ENV} no-restart", *lines[0]])
+    worker, *others = (site.world.spawn("php", *it, env=site.host.env()) for it in lines)
+    eventually(lambda: all("ready" in it.log() for it in (worker, *others)))
+    listing = site.host.ctl("env", "links")
+    assert f"daemon (process {others[0].pid})" in listing and "messenger" not in listing
+    site.set("HOST=db2")
+    assert worker.wait(harness.PATIENCE_SECS) == 0
+    eventually(lambda: all("keeps the old ones" in it.log() for it in others))
+    assert [it.poll() for it in others] == [None] * 3
+
+
+def test_link_refuses_what_would_break_the_application(site):
+    site.host.ctl("env", "create", "shop/empty")
+    assert "does not exist" in site.refusal(environment="shop/missing")
+    assert "has no variables" in site.refusal(environment="shop/empty")
+    for name, text in {"artisan": "", ".env": "", ".env.prod": "DEBUG=1", ".user.ini": "cfgstore.data_dir=/a"}.items():
+        site.write(name, text)
+    site.write("../ini/allow.ini", "cfgstore.env_allow=URL")
+    message = site.refusal()
+    assert all(it in message for it in ("changes DEBUG", ".user.ini", "APP_ENV is not allowed"))
+
+
+@pytest.mark.isolated
+def test_link_and_doctor_examine_running_pools(site):
+    site.world.dir.chmod(0o755)
+    site.pool(pool="stranger", config="user = nobody")
+    site.pool(pool="documents", config="php_admin_value[cfgstore.env] = /document")
+    extension = Path(shutil.copy(harness.BUILD / "cfgstore.so", site.world.dir))
+    extension.write_bytes(extension.read_bytes().replace(b"cfgstore.environment\0", b"cfgstore.unsupported\0"))
+    site.pool(pool="old", build=site.world.dir)
+    assert "(user nobody) cannot get" in site.refusal("--pool=stranger")
+    assert "too old" in site.refusal("--pool=old")
+    extension.unlink()
+    assert "was replaced" in site.refusal("--pool=old")
+    assert "pool named typo" in site.refusal("--pool=typo")
+    ctl = f"setpriv --reuid=nobody {shutil.copy(harness.BUILD / 'cfgctl', site.world.dir)}"
+    assert "sudo" in site.sh(f"{ctl} env link {ENV} . --force 2>&1", check=False)
+    done = site.host.try_ctl("env", "link", ENV, site.dir, "--pool=documents")
+    assert done.returncode == 0 and "php_admin_value[cfgstore.env]" in done.stderr
+    site.links.write_text(f"{site.links.read_text()}{site.dir}/public = shop/missing\n")
+    findings = json.loads(site.host.try_ctl("--json", "doctor").stdout)["findings"]
+    assert [it["level"] for it in findings if it["message"].startswith("link of")] == ["ok", "problem"]
