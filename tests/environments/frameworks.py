@@ -36,6 +36,7 @@ class Framework:
     key_name: str
     # The copy of the variables that `deploy` leaves on disk.
     cache: str
+    refresh_cache: str
     deploy: list[str]
     worker: str
     cron: str
@@ -68,6 +69,7 @@ LARAVEL = Framework(
     variables="APP_ENV=production\nAPP_DEBUG=false\nDB_CONNECTION=mysql\n",
     key_name="APP_KEY",
     cache="bootstrap/cache/config.php",
+    refresh_cache="config:clear",
     deploy=["migrate --force", "config:cache", "optimize"],
     worker="queue:work --sleep=0.2 --timeout=0",
     cron="php {root}/artisan schedule:run >/dev/null && cat {root}/storage/scheduled",
@@ -86,6 +88,7 @@ SYMFONY = Framework(
     variables='APP_ENV=prod\nDATABASE_URL="mysql://${DB_USERNAME}:${DB_PASSWORD}@${DB_HOST}/${DB_DATABASE}"\n',
     key_name="APP_SECRET",
     cache=".env.local.php",
+    refresh_cache="dotenv:dump prod",
     deploy=["dotenv:dump prod", "cache:clear", "messenger:setup-transports"],
     worker="messenger:consume jobs --sleep=0.2",
     cron="php {root}/bin/console shop:report",
