@@ -11,6 +11,7 @@ run=${CFGSTORE_DEMO_DIR:-$root/demo}
 export PATH="$PATH:/usr/sbin"
 export CFGSTORE_DATA_DIR="$run/store"                           # cfgctl and cfgstored find the store by this
 export PHP_INI_SCAN_DIR=":$run/php.d"                           # the system's PHP settings, and ours
+export CFGSTORE_LINKS="$run/links"                              # instead of /etc/cfgstore/links, which needs root
 export ETCDCTL_API=3
 endpoints=${ENDPOINTS:-}
 [ -z "$endpoints" ] || export CFGSTORE_ENDPOINTS=$endpoints           # makes cfgctl connect to the members
@@ -33,6 +34,7 @@ stop() {
 }
 
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
+step() { say "$((++steps)). $*"; }
 show() { # show COMMAND…: prints the command, then its output
     local word line='  $'
     for word; do case $word in *[\ \"]*) line+=" '$word'" ;; *) line+=" ${word/#"$root/"/}" ;; esac; done
@@ -67,7 +69,7 @@ link_metrics() { # points nginx to the socket of the embedded store or the agent
     done
     return 1
 }
-fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$shop|g" -e "s|@PORT@|$port|g" -e "s|@USER@|$2|g" "$1"; }
+fill() { sed -e "s|@RUN@|$run|g" -e "s|@SHOP@|$run/shop|g" -e "s|@PORT@|$port|g" -e "s|@USER@|$2|g" "$1"; }
 
 # Starts `cfgctl ui` anew, and prints its address. That gives all rights, so it passes only through a pipe.
 console() {
@@ -84,6 +86,19 @@ console() {
         rm "$run/console.pid"
         echo "  No console:  $(<"$run/console.log")"
     fi
+}
+
+move_the_dotenv_file() {
+    # An earlier demo has changed the stored values.
+    show "$build/cfgctl" env import shop/prod "$run/shop" --overwrite
+    show "$build/cfgctl" env link shop/prod "$run/shop"
+    show "$build/cfgctl" env recovery-key "$run/recovery.key"
+    show sed -i /PASSWORD/d "$run/shop/.env"
+    expect password '19 characters'
+    show "$build/cfgctl" env set shop/prod DB_HOST=db2.shop.internal DB_PASSWORD <<<a-much-longer-demo-password
+    expect database shop_web@db2.shop.internal
+    expect password '27 characters'
+    show "$build/cfgctl" env list shop
 }
 
 # The page passes the limit to number_format(), which throws for a text.
@@ -113,9 +128,12 @@ start() {
     stop
     php=$("$root/scripts/find-program.sh" php)
     fpm=$("$root/scripts/find-program.sh" php-fpm)
-    mkdir -p "$run"/{php.d,nginx-tmp}
+    mkdir -p "$run"/{php.d,nginx-tmp,shop}
+    rm -f "$CFGSTORE_LINKS" "$run/recovery.key"
+    cp -r "$shop/public" "$run/shop"
+    cp "$shop/.env.example" "$run/shop/.env"
     port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
-    local fpm_user="" nginx_user="" fpm_root=()
+    local steps=0 fpm_user="" nginx_user="" fpm_root=()
     if [ "$(id -u)" -eq 0 ]; then                               # root's checkout may be readable only by root
         fpm_user="user = root\ngroup = root" nginx_user="user root;" fpm_root=(--allow-to-run-as-root)
     fi
@@ -130,18 +148,24 @@ INI
     fill "$shop/nginx.conf.in" "$nginx_user" >"$run/nginx.conf"
 
     if [ -z "$endpoints" ]; then
-        say "1. Load the shop's configuration files as one revision. This starts the store; no server setup is needed."
+        step "Load the shop's configuration files as one revision. This starts the store; no server setup is needed."
     else
-        say "1. Load the shop's configuration files into $endpoints as one revision."
+        step "Load the shop's configuration files into $endpoints as one revision."
     fi
     show "$build/cfgctl" apply -f "$shop/config" --prefix /shop/
 
-    say "2. php-fpm behind nginx serves a page that reads it.${endpoints:+ The first request starts the agent of this host.}"
+    step "php-fpm behind nginx serves a page that reads it.${endpoints:+ The first request starts the agent of this host.}"
     "$fpm" "${fpm_root[@]}" --fpm-config "$run/php-fpm.conf"
     nginx -c "$run/nginx.conf" -e "$run/nginx.log"
     page | sed -e '/<title>/d' -e 's/<[^>]*>/ /g' -e '/^ *$/d' -e '/^ *\(body\|h1\|td\)/d' -e 's/^/  /'
 
-    say "3. Change values with cfgctl and etcdctl. A watching script and the next page request see each change."
+    # etcd has no environments, and a cluster gives a host their secrets only after a grant.
+    if [ -z "$endpoints" ]; then
+        step "Move the shop's .env into the store, with its password. Then change it without a restart."
+        move_the_dotenv_file
+    fi
+
+    step "Change values with cfgctl and etcdctl. A watching script and the next page request see each change."
     $php "$shop/watch.php" >"$run/watch.log" 2>&1 & echo $! >"$run/watch.pid"
     await "$run/watch.log" "watching from revision"
     show "$build/cfgctl" put /shop/theme '{"banner": "Winter sale", "colour": "#0b5394"}'
@@ -153,7 +177,7 @@ INI
     await "$run/watch.log" "gift_cards"
     echo "  the watcher printed:"; sed 's/^/    /' "$run/watch.log"
 
-    say "4. Two workers want one lock: one waits for the other."
+    step "Two workers want one lock: one waits for the other."
     mkfifo "$run/first.in" "$run/second.in" 2>/dev/null || true
     : >"$run/lock.log"
     $php "$shop/nightly.php" first <"$run/first.in" >>"$run/lock.log" 2>&1 & first=$!
@@ -167,18 +191,18 @@ INI
     local order="first: waits first: holds second: waits first: releases second: holds second: releases"
     [ "$(cut -d' ' -f1,2 "$run/lock.log" | xargs)" = "$order" ] || { echo "demo: the workers did not take turns" >&2; exit 1; }
 
-    say "5. The host reports requests, errors and the revision in use. The shop has no code for that."
+    step "The host reports requests, errors and the revision in use. The shop has no code for that."
     until_true link_metrics || { echo "demo: the metrics page does not show the shop's requests" >&2; exit 1; }
     page metrics | grep -E '^cfgstore_(php_(requests_total|request_errors_total|revision).*"shop"|locks_acquired)' | sed 's/^/  /'
 
-    say "6. Give a feature flag to a share of the visitors. Those who have it keep it as the share grows."
+    step "Give a feature flag to a share of the visitors. Those who have it keep it as the share grows."
     show "$build/cfgctl" flag set /shop/flags/free_shipping --percentage 25%
     expect free_shipping '5, 6, 9, 12, 14, 17, 20'
     show "$build/cfgctl" flag set /shop/flags/free_shipping --percentage 50%
     expect free_shipping '4, 5, 6, 9, 10, 12, 14, 17, 20'
 
     if [ -z "$endpoints" ]; then
-        say "7. Release a change that breaks the shop to 10 % of the requests. It takes itself back."
+        step "Release a change that breaks the shop to 10 % of the requests. It takes itself back."
         break_the_shop
     fi
 
@@ -189,10 +213,11 @@ INI
   or:          ETCDCTL_API=3 etcdctl --endpoints=${endpoints:-unix://$run/store/cfgstore.sock} get --prefix /shop/
   Try a flag:  CFGSTORE_DATA_DIR=$run/store CFGSTORE_ENDPOINTS=$endpoints $build/cfgctl flag set /shop/flags/free_shipping --percentage 80%
   Watch it:    tail -f $run/watch.log
-  In PHP:      PHP_INI_SCAN_DIR=:$run/php.d $php -r 'print_r((new Cfgstore\Client())->get("database"));'
+  In PHP:      PHP_INI_SCAN_DIR=:$run/php.d $php -r 'print_r((new Cfgstore\Client())->get("theme"));'
   Stop it:     make demo-stop        (the data stays in $run/store; make demo runs it again)
   Metrics:     http://127.0.0.1:$port/metrics
 END
+    [ -n "$endpoints" ] || echo "  A variable:  CFGSTORE_DATA_DIR=$run/store $build/cfgctl env set shop/prod DB_HOST=db3"
     console
 }
 

@@ -55,6 +55,9 @@ def test_it_runs_twice_and_its_console_changes_the_shop(world, demo):
     before = visitors_with_the_flag(shop)
     harness.run("env", *command.split())
     assert before < visitors_with_the_flag(shop)
+    harness.run("env", *re.search(r"A variable: +(.+)", printed)[1].split())
+    assert "shop_web@db3" in curl(shop)
+    assert harness.run("grep", "-rlsF", "demo-password", world.dir / "demo", check=False).stdout == ""
     change_banner(world, shop, printed, "Set in the console")
     change_banner(world, shop, demo("console"), "Set at a new address")
 

@@ -1,9 +1,10 @@
 <?php
 // The shop's front page. It reads configuration like an array, and the whole request sees one revision.
 
+// As in Laravel and Symfony, real variables outrank the file. `cfgctl env link` supplies them.
+$env = getenv() + parse_ini_file(__DIR__ . '/../.env');
 $config = new Cfgstore\Client();
 $theme = $config->get('theme');
-$database = $config['database'];
 $features = $config['features'];
 $limits = $config['payment/limits'];
 // A real shop passes the id of its one visitor. This page shows twenty of them.
@@ -22,7 +23,9 @@ $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $v
 <table>
     <tr><th>Configuration revision<td id="revision"><?= $config->revision() ?>
 
-    <tr><th>Database<td id="database"><?= $h("{$database['user']}@{$database['host']}:{$database['port']}/{$database['name']}") ?>
+    <tr><th>Database<td id="database"><?= $h("{$env['DB_USERNAME']}@{$env['DB_HOST']}") ?>
+
+    <tr><th>Its password<td id="password"><?= strlen($env['DB_PASSWORD']) ?> characters
 
     <tr><th>Express checkout<td id="express_checkout"><?= $features['express_checkout'] ? 'on' : 'off' ?>
 
