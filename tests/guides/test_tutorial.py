@@ -42,11 +42,12 @@ def follow(shell, local=lambda text: text):
 def test_with_the_build(world):
     host, port = world.store(), free_port()
     (world.dir / "cfgstore.ini").write_text(f'extension="{BUILD}/cfgstore.so"')
-    env = host.env(PATH=f"{BUILD}:{os.environ['PATH']}", PHP_INI_SCAN_DIR=world.dir)
+    env = host.env(PATH=f"{BUILD}:{os.environ['PATH']}", PHP_INI_SCAN_DIR=world.dir, CFGSTORE_LINKS=world.dir / "links")
     shell = Shell(world, world.dir, env=env)
     # A failed command ends the shell, which would leave the page's background jobs running.
     shell.run(f"trap 'kill 0' EXIT; . {shlex.quote(str(ROOT))}/tests/guides/administrator.sh")
     here = {":8000": f":{port}", "/var/lib/cfgstore": str(host.dir), "uid=0": f"uid={os.geteuid()}"}
+    here["/root"] = str(world.dir)
     follow(shell, lambda text: re.sub("|".join(here), lambda found: here[found[0]], text))
 
 

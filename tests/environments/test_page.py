@@ -1,0 +1,34 @@
+"""Follows docs/environments.md on one host, and compares each output with the page."""
+
+import os
+import re
+
+from guides.pages import blocks, matches
+from harness import BUILD, run
+
+DOTENV = "APP_NAME=Shop\nDB_HOST=db1\nDB_USERNAME=shop1\nDB_PASSWORD=hunter2\n"
+
+
+def test_the_examples(world):
+    (world.dir / "cfgstore.ini").write_text(f'extension="{BUILD}/cfgstore.so"')
+    path = f"{BUILD}:{os.environ['PATH']}"
+    env = world.store().env(PATH=path, PHP_INI_SCAN_DIR=world.dir, CFGSTORE_LINKS=world.dir / "links")
+    for folder in "shop", "staging":
+        (world.dir / folder).mkdir()
+    (world.dir / "shop/.env").write_text(DOTENV)
+
+    def enter(line, check):
+        line = line.removeprefix("sudo ").replace("/var/www", str(world.dir))
+        done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
+        return done.stdout
+
+    for heading, language, text in blocks("docs/environments.md"):
+        if language == "console":
+            for line, output in re.findall(r"^\$ (.*)\n((?:[^$].*\n)*)", text, re.MULTILINE):
+                printed = enter(line, check=not output.startswith("cfgctl:"))
+                assert matches(re.sub(r"\S+T[\d:]+Z|uid=0", "…", output), printed), f"{line}\n{printed}"
+        # test_journey.py has a cluster for that section.
+        elif heading != "Add a host":
+            for line in text.splitlines():
+                enter(line, check=True)
+    assert "typed-password" in (world.dir / "exported.env").read_text()
