@@ -77,7 +77,7 @@ const QUERIES = {
   "docs/history": ["audit log", "revert", "how do I undo a change"],
   "docs/importing": ["dotenv"],
   "docs/install": ["uninstall", "install ubuntu"],
-  "docs/laravel": ["config:cache"],
+  "docs/laravel": ["config:cache", "laravel queue"],
   "docs/laravel-package": ["laravel pennant"],
   "docs/links": ["link"],
   "docs/platforms": ["macOS"],
@@ -91,7 +91,7 @@ const QUERIES = {
   "docs/troubleshooting": ['Class "Cfgstore\\Client" not found'],
   "docs/tutorial": ["quick start"],
   "docs/users": ["RBAC"],
-  "docs/workers": ["octane", "laravel queue"],
+  "docs/workers": ["octane"],
   "php-ext/README": ["php.ini", "transaction"],
   "php-ext/cfgstore.stub.php": ["getInt", "Client::put"],
 };
