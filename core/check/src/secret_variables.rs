@@ -18,7 +18,7 @@ const PROPERTIES: &str = "algo algorithm attribute broker cipher claim class con
     path policy port prefix provider queue region scope size storage store table timeout ttl type uri url user username \
     validity version";
 /// The values of these look random, and are no secrets.
-const IDENTIFIERS: &str = "arn bucket commit dir domain host hostname id prefix release revision sha version";
+const IDENTIFIERS: &str = "arn bucket commit dir domain host hostname prefix release revision sha version";
 /// In other URLs, a user without a password is rather a token.
 const SCHEMES_WITH_USERS: &str = "ssh sftp ftp git mysql mariadb pgsql postgres postgresql";
 
@@ -38,7 +38,7 @@ pub fn is_secret_variable(name: &str, text: &Text) -> bool {
     has_secret_name(name, "text")
         || has_suspect_name(&words, &own)
         || contains_secret(&own)
-        || has_login(&own)
+        || has_login(&own, words.last().is_some_and(|it| is_in("dsn url", it)))
         || !is_identifier
             && own
                 .split(|it: char| !it.is_ascii_alphanumeric() && !"+-_".contains(it))
@@ -80,14 +80,20 @@ fn without_referenced_logins(text: &str) -> String {
     Vec::from_iter(parts).join("://")
 }
 
-/// Finds `sendgrid://KEY@default`, and `user:password@host` without a scheme.
-fn has_login(text: &str) -> bool {
+/// Finds `sendgrid://KEY@default`, `user:password@host` without a scheme, and Redis's `host:port:database:password`.
+fn has_login(text: &str, is_address: bool) -> bool {
     let Some((start, _)) = text.split_once('@') else {
-        return false;
+        let fields = Vec::from_iter(text.split(',').next().unwrap_or_default().split(':'));
+        return matches!(fields[..], [_, port, _, last] if port.parse::<u16>().is_ok() && !is_in(" ${}", last));
     };
     match start.split_once("://") {
         Some((scheme, login)) => !login.contains(['/', '?']) && !is_in(SCHEMES_WITH_USERS, scheme),
-        None => start.contains(':') && !start.contains(' ') && !start.starts_with("mailto:"),
+        None => {
+            (is_address || start.contains(':'))
+                && start != "git"
+                && !start.contains(' ')
+                && !start.starts_with("mailto:")
+        }
     }
 }
 

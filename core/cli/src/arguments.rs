@@ -39,7 +39,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 pub use backup::{BackupCommand, BackupRestore, Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
-pub use change::{ChangeCommand, Edit, EditFormat, Exec, SourceAndTarget};
+pub use change::{ChangeCommand, Edit, EditFormat, Exec, Running, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand, Step};
 pub use cluster::{ClusterCommand, ClusterCreate, ClusterInit};
 pub use doctor::DoctorCommand;

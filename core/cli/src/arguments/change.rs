@@ -114,6 +114,12 @@ pub struct Exec {
     /// `PHP_INI_SCAN_DIR`, `PYTHONPATH` and `CFGSTORE_*`.
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     pub allow: Vec<String>,
+    #[command(flatten)]
+    pub running: Running,
+}
+
+#[derive(Debug, Args)]
+pub struct Running {
     /// Fail if the store is unreachable, instead of using this host's copy of the keys
     #[arg(long)]
     pub fresh: bool,

@@ -46,6 +46,8 @@ cfgctl env get shop/prod DB_HOST
 cfgctl env unset shop/prod OLD_API_URL
 # Start staging from production, without its secrets
 cfgctl env copy shop/prod shop/staging
+# Run a program in another language, and restart it after each change
+cfgctl env run shop/prod --watch -- node worker.js
 # Write a .env file for a laptop
 cfgctl env export shop/dev --without-secrets -o .env
 # Edit a JSON value as YAML

@@ -5,9 +5,7 @@ mod draft;
 mod edit;
 mod editor;
 mod exec;
-mod host_copy;
 mod merge;
-mod restart;
 mod text;
 
 use std::process::ExitCode;
@@ -27,6 +25,6 @@ pub async fn run(
         ChangeCommand::Edit(arguments) => edit::run(connection, &arguments, output).await,
         ChangeCommand::Cp(arguments) => copy::run(&client()?, arguments, false, output).await,
         ChangeCommand::Mv(arguments) => copy::run(&client()?, arguments, true, output).await,
-        ChangeCommand::Exec(arguments) => exec::run(&client()?, &arguments, output).await,
+        ChangeCommand::Exec(arguments) => exec::run(connection, &arguments, output).await,
     }
 }

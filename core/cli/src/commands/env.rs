@@ -5,6 +5,7 @@ mod import;
 mod keys;
 mod links;
 mod list;
+mod run;
 mod variables;
 mod write;
 
@@ -23,6 +24,9 @@ pub async fn run(
     output: &mut Output,
 ) -> Result<ExitCode, Failure> {
     let done = match command {
+        EnvCommand::Files(FilesCommand::Run { environment, running }) => {
+            return run::run(&connect(connection)?, &environment, &running, output).await;
+        }
         EnvCommand::Files(FilesCommand::Import(arguments)) => {
             import::run(connection, &arguments, output).await
         }

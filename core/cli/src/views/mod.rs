@@ -7,16 +7,19 @@ pub mod secrets;
 pub mod author;
 pub mod difference;
 pub mod hints;
+pub mod host_copy;
 pub mod hosts;
 pub mod leased;
 pub mod links;
 pub mod local;
+pub mod restart;
 pub mod restore;
 pub mod rules;
 pub mod show;
 
 pub mod change_set;
 pub mod paths;
+pub mod program;
 pub mod wait;
 
 pub mod proposal;

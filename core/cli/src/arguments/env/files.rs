@@ -7,6 +7,7 @@ use cfgstore_documents::Dialect;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::variables::Writing;
+use crate::arguments::Running;
 
 #[derive(Debug, Subcommand)]
 pub enum FilesCommand {
@@ -19,6 +20,16 @@ pub enum FilesCommand {
     ///
     /// For secrets, this needs the permission to reveal them, and is audited.
     Export(ExportVariables),
+    /// Run a program with the variables, which replace those of the shell
+    ///
+    /// A host that was granted the environment decrypts the secrets itself, also during an outage. Elsewhere, this needs
+    /// the permission to reveal them, and is audited.
+    Run {
+        /// The environment, such as shop/prod
+        environment: Name,
+        #[command(flatten)]
+        running: Running,
+    },
 }
 
 #[derive(Debug, Args)]

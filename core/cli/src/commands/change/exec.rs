@@ -1,39 +1,28 @@
 //! `cfgctl exec`.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::ffi::OsStr;
-use std::future::poll_fn;
+use std::ffi::OsString;
 use std::io;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
-use std::task::Poll;
-use std::time::Duration;
+use std::process::ExitCode;
 
+use cfgstore_client::environment::{Name, without_variables};
 use cfgstore_client::paths::Layers;
-use cfgstore_client::variables::{DOTENV_KEY, Variable, Variables, php, runs_code};
-use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, Watch, WatchOptions, cause};
+use cfgstore_client::variables::{DOTENV_KEY, EXEC_KEYRING, Variable, Variables, php, runs_code};
+use cfgstore_client::{Client, Error, ErrorKind, KeyValue, Range, WatchOptions, cause, seal};
 use cfgstore_common::printable;
 use serde_json::json;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
 
-use super::host_copy::HostCopy;
-use super::restart::{Environment, supervise};
-use crate::arguments::Exec;
+use crate::arguments::{Connection, Exec};
+use crate::clients::{connect_with_keyring, keyring_source};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::prefixes::{closed, is_promotion_list};
 use crate::value::to_line;
 use crate::views::hints;
+use crate::views::host_copy::HostCopy;
+use crate::views::program::Program;
+use crate::views::restart::Environment;
 use crate::views::sealed::check_opened;
-use crate::{stderr, sys};
-
-/// Writes within this time after a change share its restart.
-const GATHER_TIME: Duration = Duration::from_millis(250);
-/// The pause after a problem. Some end without a write, such as an outage or an outdated keyring.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// Where the variables come from: `--prefix` or `--env`.
 enum Source {
@@ -51,78 +40,100 @@ impl Source {
     }
 }
 
-pub async fn run(client: &Client, arguments: &Exec, output: &mut Output) -> Result<ExitCode, Failure> {
+pub async fn run(
+    connection: &Connection,
+    arguments: &Exec,
+    output: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let (client, running) = (&connect_with_keyring(connection)?, &arguments.running);
     let prefixes: Vec<String> = arguments.prefix.iter().map(|prefix| closed(prefix)).collect();
     let layers = prefixes.iter().map(|prefix| prefix.clone().into_bytes());
     let source = match &arguments.env[..] {
         [] => Source::Prefixes(Layers::new(layers.collect(), arguments.merge).map_err(Error::from)?),
         keys => Source::Documents(keys.iter().map(|key| key.trim_ascii().into()).collect()),
     };
-    let (revision, keys) = match read(client, &source).await {
-        Err(error)
-            if !arguments.fresh && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) =>
-        {
+    let (revision, keys, skipped) = match read(client, &source).await {
+        Err(error) if !running.fresh && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {
             read_host_copy(client, &source, error, output)?
         }
         read => read?,
     };
+    for name in skipped {
+        output.warn(&format!(
+            "skipped the variables of {name}, which `cfgctl env run {name}` passes on"
+        ));
+    }
+    let is_layer = |key: &[u8]| {
+        prefixes
+            .iter()
+            .any(|it| key.strip_suffix(DOTENV_KEY) == Some(it.as_bytes()))
+    };
+    for (_, found) in keys.iter().filter(|it| {
+        it.0.ends_with(b"/env") && it.1[0].1.value.starts_with(b"{") && !is_layer(&it.1[0].1.key)
+    }) {
+        output.warn(&format!(
+            "warning: the variables in {} arrive with its path before their names; list it after --env, or move to `cfgctl env`",
+            to_line(&found[0].1.key)
+        ));
+    }
     // This is more likely a wrong prefix than a program without settings.
     if keys.is_empty() {
         return Ok(hints::report_empty(client, &prefixes[0], output).await);
     }
     let variables = variables(&source, &keys, arguments, "nothing is run")?;
-    match arguments.command.split_first() {
-        Some((program, rest)) if !arguments.dry_run => {
-            let command = |environment: &Environment| {
-                let mut command = Command::new(program);
-                // With an empty token, a nested cfgctl fails instead of using another store.
-                let token = crate::login::TOKEN_VARIABLE;
-                command.envs(std::env::var_os(token).map(|_| (token, "")));
-                command.envs(
-                    environment
-                        .iter()
-                        .map(|(name, value)| (name, OsStr::from_bytes(value))),
-                );
-                command.args(rest);
-                command
-            };
-            let error = if arguments.watch {
-                let (sender, wanted) = watch::channel(environment(&variables));
-                tokio::select! {
-                    never = follow(client, &source, arguments, &sender) => match never {},
-                    ended = supervise(command, wanted, Duration::from_millis(arguments.stop_timeout_ms)) => match ended {
-                        Ok(status) => return Ok(sys::exit_code(status)),
-                        Err(error) => error,
-                    },
-                }
-            } else {
-                command(&environment(&variables)).exec()
-            };
-            if error.kind() == io::ErrorKind::ArgumentListTooLong {
-                return Err(too_large(&variables));
-            }
-            Failure::invalid(cause!("cannot run {}: {error}", to_line(program.as_bytes())))
-                .report(output.is_json());
-            Ok(ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
-                127
-            } else {
-                126
-            }))
+    if running.dry_run {
+        if output.is_json() {
+            let entry =
+                |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
+            let variables: Vec<_> = variables.iter().map(entry).collect();
+            output.json(&json!({ "revision": revision, "variables": variables }))?;
+        } else {
+            variables
+                .keys()
+                .try_for_each(|name| output.line(&printable(name)))?;
         }
-        _ => {
-            if output.is_json() {
-                let entry =
-                    |(name, variable): (&String, &Variable)| json!({ "name": name, "from": variable.origin });
-                let variables: Vec<_> = variables.iter().map(entry).collect();
-                output.json(&json!({ "revision": revision, "variables": variables }))?;
-            } else {
-                variables
-                    .keys()
-                    .try_for_each(|name| output.line(&printable(name)))?;
-            }
-            Ok(ExitCode::SUCCESS)
-        }
+        return Ok(ExitCode::SUCCESS);
     }
+    let watched = match &source {
+        Source::Prefixes(layers) => vec![WatchOptions::prefix("").in_layers(layers)],
+        Source::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
+    };
+    let program = Program {
+        client,
+        running,
+        settings: keyring_settings(connection)?,
+        watched,
+    };
+    let newest = async || {
+        let (_, keys, _) = read(client, &source).await?;
+        if keys.is_empty() {
+            return Err(Failure::invalid("no key is left below the prefix".to_owned()));
+        }
+        Ok(environment(&self::variables(
+            &source,
+            &keys,
+            arguments,
+            "the change is refused",
+        )?))
+    };
+    match program.run(environment(&variables), newest).await {
+        Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(&variables)),
+        ended => Ok(ended.unwrap_or_else(|error| program.report(&error, output))),
+    }
+}
+
+/// Names the keyring to a nested cfgctl and to PHP, which may run in another directory.
+fn keyring_settings(connection: &Connection) -> Result<Vec<(&'static str, OsString)>, Failure> {
+    let location = match keyring_source(connection)? {
+        None => return Ok(Vec::new()),
+        Some(seal::Source::File(path)) if path.is_file() => std::path::absolute(path)?.into(),
+        // A pipe can be read only once.
+        Some(seal::Source::File(_)) => return Ok(Vec::new()),
+        Some(_) => connection.keyring.clone().unwrap_or_default(),
+    };
+    Ok(["CFGSTORE_KEYRING", EXEC_KEYRING]
+        .map(|it| (it, location.clone()))
+        .into())
 }
 
 fn variables(
@@ -166,75 +177,11 @@ fn environment(variables: &BTreeMap<String, Variable>) -> Environment {
         .collect()
 }
 
-/// Sends each new valid environment, and reports each problem once.
-async fn follow(
-    client: &Client,
-    source: &Source,
-    arguments: &Exec,
-    sender: &watch::Sender<Environment>,
-) -> Infallible {
-    let mut reported = String::new();
-    loop {
-        let ended: Result<(), Failure> = async {
-            // The read follows the opening, so no change is lost between them.
-            let wanted = match source {
-                Source::Prefixes(layers) => vec![WatchOptions::prefix("").in_layers(layers)],
-                Source::Documents(keys) => keys.iter().map(WatchOptions::key).collect(),
-            };
-            let mut watches = Vec::new();
-            for options in wanted {
-                let mut watch = client.watch(options)?;
-                watch.opened().await?;
-                watches.push(watch);
-            }
-            loop {
-                let (_, keys) = read(client, source).await?;
-                if keys.is_empty() {
-                    return Err(Failure::invalid("no key is left below the prefix".to_owned()));
-                }
-                let newest = environment(&variables(source, &keys, arguments, "the change is refused")?);
-                if *sender.borrow() != newest {
-                    sender.send_replace(newest);
-                }
-                reported.clear();
-                match next_change(&mut watches).await {
-                    // After a restore or a compaction, the next round reads the current state.
-                    Err(error) if error.kind == ErrorKind::Compacted => return Ok(()),
-                    changed => changed?,
-                }
-                let deadline = Instant::now() + GATHER_TIME;
-                while Instant::now() < deadline
-                    && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
-                {
-                }
-            }
-        }
-        .await;
-        if let Err(problem) = ended
-            && reported != problem.message()
-        {
-            problem.message().clone_into(&mut reported);
-            stderr::say(&format!(
-                "warning: the program keeps its variables for now: {reported}"
-            ));
-        }
-        sleep(RETRY_PAUSE).await;
-    }
-}
-
-async fn next_change(watches: &mut [Watch]) -> Result<(), Error> {
-    poll_fn(|context| {
-        let mut polls = watches.iter_mut().map(|it| it.poll_next(context).map_ok(drop));
-        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
-    })
-    .await
-}
-
 /// For each name below the prefixes, the keys that count, with the positions of their layers.
 type Keys = BTreeMap<Vec<u8>, Vec<(usize, KeyValue)>>;
 
-/// Reads all layers at one revision.
-async fn read(client: &Client, source: &Source) -> Result<(i64, Keys), Error> {
+/// Reads all layers at one revision. Also returns the environments whose variables are skipped.
+async fn read(client: &Client, source: &Source) -> Result<(i64, Keys, Vec<Name>), Error> {
     let (mut revision, mut found) = (0, Vec::new());
     let (names, is_exact) = source.names();
     for name in names {
@@ -245,7 +192,7 @@ async fn read(client: &Client, source: &Source) -> Result<(i64, Keys), Error> {
         }
         found.push(read.kvs);
     }
-    Ok((revision, by_name(source, found)?))
+    by_name(source, found).map(|(keys, skipped)| (revision, keys, skipped))
 }
 
 /// Fails with `outage` if the host has no copy of the keys.
@@ -254,32 +201,34 @@ fn read_host_copy(
     source: &Source,
     outage: Error,
     output: &mut Output,
-) -> Result<(i64, Keys), Error> {
+) -> Result<(i64, Keys, Vec<Name>), Error> {
     let Some(copy) = HostCopy::open(client.options().clone()) else {
         return Err(outage);
     };
     let (names, is_exact) = source.names();
     let found = names.iter().map(|name| copy.read(name, is_exact));
-    let keys = by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
+    let (keys, skipped) = by_name(source, found.collect::<Result<_, _>>()?).unwrap_or_default();
     if keys.is_empty() {
         return Err(outage);
     }
-    let (revision, age) = (copy.revision(), copy.describe_age());
-    output.warn(&format!(
-        "warning: using this host's copy (revision {revision}, {age}): {outage}"
-    ));
-    Ok((revision, keys))
+    copy.warn(&outage, output);
+    Ok((copy.revision(), keys, skipped))
 }
 
-fn by_name(source: &Source, of_layers: Vec<Vec<KeyValue>>) -> Result<Keys, Error> {
+fn by_name(source: &Source, of_layers: Vec<Vec<KeyValue>>) -> Result<(Keys, Vec<Name>), Error> {
     let (names, is_exact) = source.names();
     let merges = matches!(source, Source::Prefixes(layers) if layers.merges());
-    let mut keys = Keys::new();
+    let (mut keys, mut skipped) = (Keys::new(), Vec::new());
     for (layer, (prefix, kvs)) in names.iter().zip(of_layers).enumerate() {
         if is_exact && kvs.is_empty() {
             return Err(php::missing(&to_line(prefix)));
         }
+        let mut is_ordinary = without_variables();
         for kv in kvs {
+            if !is_ordinary(&kv.key, &kv.value) {
+                skipped.extend(Name::of_key(&kv.key).filter(|it| it.1.is_empty()).map(|it| it.0));
+                continue;
+            }
             let name = if is_exact {
                 DOTENV_KEY
             } else {
@@ -295,7 +244,7 @@ fn by_name(source: &Source, of_layers: Vec<Vec<KeyValue>>) -> Result<Keys, Error
             }
         }
     }
-    Ok(keys)
+    Ok((keys, skipped))
 }
 
 fn too_large(variables: &BTreeMap<String, Variable>) -> Failure {

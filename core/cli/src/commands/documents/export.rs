@@ -57,6 +57,19 @@ pub async fn run(client: &Client, arguments: &Export, output: &mut Output) -> Re
     if let Some(key) = &dotenv_key {
         // An application could do nothing with the encrypted form.
         check_opened(found.kvs.first().ok_or_else(|| Failure::not_found(key))?)?;
+        let below = client
+            .range(&Range::prefix(closed(&arguments.prefix)).keys_only())
+            .await;
+        for other in below
+            .iter()
+            .flat_map(|it| &it.kvs)
+            .filter(|it| it.key.ends_with(b"/env") && it.key != *key)
+        {
+            output.warn(&format!(
+                "warning: the file lacks the variables in {}; export that key too, or move both to `cfgctl env`",
+                to_line(&other.key)
+            ));
+        }
     }
     let is_list = |kv: &mut KeyValue| is_promotion_list(&kv.key, &kv.value);
     for list in found.kvs.extract_if(.., is_list) {

@@ -49,10 +49,8 @@ pub async fn read(
         let is_secret = is_envelope(&document.value);
         if is_secret {
             document = get(&connect_with_keyring(connection)?).await?;
-            check_opened(&document).map_err(|it| {
-                Failure::from(it)
-                    .with_hint("convert it with its --keyring, or import only files with --no-documents")
-            })?;
+            check_opened(&document)
+                .map_err(|it| Failure::from(it).with_hint("--no-documents imports only the files"))?;
         }
         let mut variables = Variables::default();
         variables.add_for_php(0, key, &document.value)?;

@@ -77,10 +77,11 @@ impl Reading<'_> {
             return self.load_as_laravel(dir);
         }
         let dump = has(dir, DUMP).then(|| dumped(&dir.join(DUMP))).transpose()?;
+        let chosen = self.given.get(APP_ENV).map(Seen::value).or(self.stored_app_env());
         let fits = |dump: &Values| {
             dump.get(APP_ENV)
-                .zip(self.given.get(APP_ENV))
-                .is_none_or(|(a, b)| a.value() == b.value())
+                .zip(chosen)
+                .is_none_or(|(own, chosen)| own.value() == chosen)
         };
         let Some(mut dump) = dump.filter(fits) else {
             return self.load_as_symfony(dir);

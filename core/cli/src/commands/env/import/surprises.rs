@@ -33,15 +33,22 @@ pub fn check(
             .split(['/', '-', '_', '.'])
             .any(|it| names.contains(&it))
     };
-    let is_settled =
-        reading.given.contains_key(APP_ENV) || reading.stored_app_env().as_ref() == Some(&app_env);
+    let is_settled = reading
+        .given
+        .get(APP_ENV)
+        .is_some_and(|it| it.line.source != DUMP)
+        || reading.stored_app_env().as_ref() == Some(&app_env);
     if !is_settled && DEVELOPMENT.contains(&&*app_env) && !is_named(&DEVELOPMENT) {
         let cause =
             cause!("the files give {environment} APP_ENV={app_env}, but the web server may set another one")
                 .hint("name the one that the application runs with, as in --app-env prod");
         // Symfony's committed .env says dev on every server.
         let is_default = is_symfony && values[APP_ENV].line.precedence <= precedence(".env");
-        if is_named(&PRODUCTION) && (is_default || dir.is_some_and(|it| has(it, ".env.production"))) {
+        if is_named(&PRODUCTION)
+            && (is_default
+                || reading.stored.contains_key(APP_ENV)
+                || dir.is_some_and(|it| has(it, ".env.production")))
+        {
             return Err(Failure::invalid(cause));
         }
         warnings.push(cause.to_string());

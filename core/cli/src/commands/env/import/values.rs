@@ -144,6 +144,14 @@ impl Reading<'_> {
             let result = match piece {
                 Piece::Text(text) => (text.clone(), false),
                 Piece::Command => (UNKNOWN.to_owned(), false),
+                // In `$$NAME`, Symfony's next pass takes the value for a name.
+                Piece::Reference(name, _)
+                    if self.reader == Some(Reader::Symfony)
+                        && seen.results.last().is_some_and(|it| it.0.ends_with('$'))
+                        && (name.is_empty() || values.contains_key(name)) =>
+                {
+                    (UNKNOWN.to_owned(), false)
+                }
                 Piece::Reference(name, if_empty) => {
                     let found = self.target(line, name, if_empty, values);
                     seen.lacks_target |= found.is_none();

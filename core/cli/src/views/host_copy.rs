@@ -11,6 +11,7 @@ use cfgstore_local::{MinRevision, Source, from_mirror};
 use cfgstore_mirror::Snapshot;
 
 use crate::clients::has_never_run;
+use crate::output::Output;
 use crate::value::to_line;
 
 /// The paths of `cfgstore-agent.service`, which cannot be asked for its mirror while it is down.
@@ -25,7 +26,15 @@ pub struct HostCopy {
 
 impl HostCopy {
     /// Returns `None` if the host has no copy that these options may read.
-    pub fn open(mut options: Options) -> Option<HostCopy> {
+    pub fn open(options: Options) -> Option<HostCopy> {
+        HostCopy::open_and(options, |_| ()).map(|it| it.0)
+    }
+
+    /// Like [`HostCopy::open`], and also returns what `read` takes from the mirror.
+    pub fn open_and<T: Send + 'static>(
+        mut options: Options,
+        read: impl FnOnce(&mut Source) -> T + Send + 'static,
+    ) -> Option<(HostCopy, T)> {
         if let Address::Members(members) = options.address {
             options.address = Address::Agent(members);
         }
@@ -43,11 +52,12 @@ impl HostCopy {
             let (timeout, keyring) = (options.call_timeout, options.keyring.clone());
             let mut source = Source::with_options(options, Mode::NoThread).ok()?;
             let stale_ms = source.advance(0, MinRevision::default(), timeout).ok()?.stale_ms;
-            Some(HostCopy {
+            let copy = HostCopy {
                 snapshot: source.snapshot()?.clone(),
                 stale_ms,
                 keyring,
-            })
+            };
+            Some((copy, read(&mut source)))
         });
         opening.join().ok()?
     }
@@ -56,11 +66,15 @@ impl HostCopy {
         self.snapshot.revision()
     }
 
-    pub fn describe_age(&self) -> String {
-        match self.stale_ms {
+    pub fn warn(&self, outage: &Error, output: &mut Output) {
+        let age = match self.stale_ms {
             u64::MAX => "of unknown age".to_owned(),
             ms => format!("confirmed {} s ago", ms / 1000),
-        }
+        };
+        output.warn(&format!(
+            "warning: using this host's copy (revision {}, {age}): {outage}",
+            self.revision()
+        ));
     }
 
     /// Returns all keys below a prefix, or with `is_exact` only the key of that name, decrypted.

@@ -1,0 +1,136 @@
+//! Runs a program with variables from the store, for `cfgctl exec` and `cfgctl env run`.
+
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::future::poll_fn;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+use std::task::Poll;
+use std::time::Duration;
+
+use cfgstore_client::{Client, Error, ErrorKind, Watch, WatchOptions, cause};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::restart::{Environment, supervise};
+use crate::arguments::Running;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::value::to_line;
+use crate::{stderr, sys};
+
+/// Writes within this time after a change share its restart.
+const GATHER_TIME: Duration = Duration::from_millis(250);
+/// The pause after a problem. Some end without a write, such as an outage or an outdated keyring.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+pub struct Program<'a> {
+    pub client: &'a Client,
+    /// Its command is not empty.
+    pub running: &'a Running,
+    /// Variables for cfgstore's own clients in the program.
+    pub settings: Vec<(&'static str, OsString)>,
+    pub watched: Vec<WatchOptions>,
+}
+
+impl Program<'_> {
+    /// Replaces this process, or with --watch calls `read` after each change. An error means that nothing was started.
+    pub async fn run(
+        &self,
+        first: Environment,
+        read: impl AsyncFn() -> Result<Environment, Failure>,
+    ) -> io::Result<ExitCode> {
+        let command = |environment: &Environment| {
+            let mut command = Command::new(&self.running.command[0]);
+            command.envs(self.settings.iter().cloned());
+            // With an empty token, a nested cfgctl fails instead of using another store.
+            let token = crate::login::TOKEN_VARIABLE;
+            command.envs(std::env::var_os(token).map(|_| (token, "")));
+            command.envs(
+                environment
+                    .iter()
+                    .map(|(name, value)| (name, OsStr::from_bytes(value))),
+            );
+            command.args(&self.running.command[1..]);
+            command
+        };
+
+        if !self.running.watch {
+            return Err(command(&first).exec());
+        }
+        let (sender, wanted) = watch::channel(first);
+        let stop_timeout = Duration::from_millis(self.running.stop_timeout_ms);
+        tokio::select! {
+            never = follow(self, read, &sender) => match never {},
+            ended = supervise(command, wanted, stop_timeout) => ended.map(sys::exit_code),
+        }
+    }
+
+    /// Reports a failed start, and returns a shell's exit code for it.
+    pub fn report(&self, error: &io::Error, output: &Output) -> ExitCode {
+        let program = to_line(self.running.command[0].as_bytes());
+        Failure::invalid(cause!("cannot run {program}: {error}")).report(output.is_json());
+        ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
+            127
+        } else {
+            126
+        })
+    }
+}
+
+/// Sends each new valid environment, and reports each problem once.
+async fn follow(
+    program: &Program<'_>,
+    read: impl AsyncFn() -> Result<Environment, Failure>,
+    sender: &watch::Sender<Environment>,
+) -> Infallible {
+    let mut reported = String::new();
+    loop {
+        let ended: Result<(), Failure> = async {
+            // The read follows the opening, so no change is lost between them.
+            let mut watches = Vec::new();
+            for options in &program.watched {
+                let mut watch = program.client.watch(options.clone())?;
+                watch.opened().await?;
+                watches.push(watch);
+            }
+            loop {
+                let newest = read().await?;
+                if *sender.borrow() != newest {
+                    sender.send_replace(newest);
+                }
+                reported.clear();
+                match next_change(&mut watches).await {
+                    // After a restore or a compaction, the next round reads the current state.
+                    Err(error) if error.kind == ErrorKind::Compacted => return Ok(()),
+                    changed => changed?,
+                }
+                let deadline = Instant::now() + GATHER_TIME;
+                while Instant::now() < deadline
+                    && let Ok(Ok(())) = timeout_at(deadline, next_change(&mut watches)).await
+                {
+                }
+            }
+        }
+        .await;
+        if let Err(problem) = ended
+            && reported != problem.message()
+        {
+            problem.message().clone_into(&mut reported);
+            stderr::say(&format!(
+                "warning: the program keeps its variables for now: {reported}"
+            ));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn next_change(watches: &mut [Watch]) -> Result<(), Error> {
+    poll_fn(|context| {
+        let mut polls = watches.iter_mut().map(|it| it.poll_next(context).map_ok(drop));
+        polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+    })
+    .await
+}
