@@ -105,7 +105,7 @@ def test_commands_for_ordinary_keys_skip_variables(world, host):
     host.ctl("put", "/shop/prod/z", "1")
     host.ctl("export", "--output", files, "--prefix", "/shop/prod/")
     assert sorted(it.stem for it in files.rglob("*")) == ["a", "z"]
-    assert "env/" not in host.ctl("apply", files, "--prefix", "/shop/prod/", "--prune")
+    assert "env/" not in host.ctl("apply", "--folder", files, "--prefix", "/shop/prod/", "--prune")
     host.ctl(*keyring, "keys", "new", "--pattern", "/shop/*")
     host.ctl(*keyring, "keys", "reseal")
     assert host.ctl(*keyring, "get", "--prefix", FOLDER) == before

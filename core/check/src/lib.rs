@@ -30,7 +30,7 @@ pub use change::Write;
 pub use facts::{Facts, Store, documents};
 pub use likely_secrets::without_likely_secrets;
 pub use secret_variables::is_secret_variable;
-pub use timeline::over_time;
+pub use timeline::{over_time, utc};
 pub use undone::Edit;
 pub use warning::{Kind, Warning};
 

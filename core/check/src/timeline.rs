@@ -76,10 +76,12 @@ pub(crate) fn lines(
     lines
 }
 
-pub(crate) fn utc(unix_ms: i64) -> String {
-    DateTime::from_timestamp_millis(unix_ms)
-        .unwrap_or_default()
-        .to_rfc3339_opts(SecondsFormat::Secs, true)
+/// Formats a time as RFC 3339, in UTC.
+pub fn utc(unix_ms: i64) -> String {
+    match DateTime::from_timestamp_millis(unix_ms) {
+        Some(time) => time.to_rfc3339_opts(SecondsFormat::Secs, true),
+        None => unix_ms.to_string(),
+    }
 }
 
 fn label(step: &TimelineStep) -> String {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+pub use cfgstore_check::utc;
+use chrono::{DateTime, Utc};
 
 /// Milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,16 +120,6 @@ fn rfc3339(text: &str) -> Option<i64> {
     let time = DateTime::parse_from_rfc3339(text)
         .or_else(|_| DateTime::parse_from_rfc3339(&format!("{text}T00:00:00Z")));
     Some(time.ok()?.timestamp_millis())
-}
-
-/// Formats milliseconds since 1970 as RFC 3339 in UTC, truncated to seconds.
-///
-/// A time outside the calendar's range (about 262,000 years) is printed as a number.
-pub fn utc(unix_ms: i64) -> String {
-    match DateTime::from_timestamp_millis(unix_ms) {
-        Some(time) => time.to_rfc3339_opts(SecondsFormat::Secs, true),
-        None => unix_ms.to_string(),
-    }
 }
 
 /// The argument parser has already rejected negative and non-finite values.

@@ -60,13 +60,17 @@ pub async fn write(
         return proposal::propose(check, &txn, &options.comment, output).await;
     }
     let write = async {
-        let check = Check {
-            asks_about: super::questions(yes, output),
-            ..prepare.await?.0
-        };
-        check
-            .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
-            .await
+        let (mut check, txn) = prepare.await?;
+        check.asks_about = super::questions(yes, output);
+        // After a conflict, `write_path` would write a document that was not checked.
+        match strict {
+            true => Ok(check.write(client.txn(txn)).await?.revision),
+            false => {
+                check
+                    .write(client.write_path(b"", path.as_bytes(), json.as_deref(), &options))
+                    .await
+            }
+        }
     };
     match write.await {
         Err(error) if error.kind == ErrorKind::NotFound => {
