@@ -5,6 +5,7 @@ import tarfile
 import time
 from pathlib import Path
 
+from compat import environments
 from compat.discovery import Discovery
 from compat.stored import (
     FIXTURES,
@@ -256,6 +257,13 @@ def create(workspace, target):
             print(f"{name}: after reopening, {fault}")
         (target / f"{name}.json").write_text(json.dumps({**about, "content": content}, indent=1) + "\n")
         print(f"{archive.name}: {archive.stat().st_size} bytes", flush=True)
+
+    if workspace.knows("\n  env ", "cfgctl"):
+        root = workspace.directory / "environments"
+        root.mkdir(mode=0o700)
+        original = environments.create(workspace, root)
+        for name, files in environments.FILES.items():
+            pack(f"environments-{name}", root, files, {"kind": "environments"}, original)
 
     levels = [0] + [1] * workspace.knows("\n  user ", "cfgctl") + [2] * workspace.knows("zookeeper", "cfgstored")
     levels += [3] * workspace.knows("draft-04", "cfgctl", "schema", "bind")

@@ -8,6 +8,7 @@ import hashlib
 import json
 import re
 
+from compat import environments
 from compat.discovery import Discovery
 from compat.workspace import HERE, b64, new_url
 from compat.zookeeper import ZooKeeper
@@ -185,6 +186,8 @@ def open_fixture(workspace, root, about):
         content = {"mirror": read_mirror(agent, keyring)}
         agent.kill()
         return content
+    if kind == "environments":
+        return environments.read(workspace, root)
     if kind == "flags":
         return read_flags(workspace.start(root / "store"))
     if kind == "services":

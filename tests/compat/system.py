@@ -36,6 +36,11 @@ class Member:
             "--notify-give-up-after=1s",
             *host_name(build, self.name),
         ]
+        if build.knows("--master-key-file", "cfgstored"):
+            key = build.directory / "master.key"
+            key.touch(0o600)
+            key.write_text("A" * 43 + "=")
+            flags.append(f"--master-key-file={key}")
         if zookeeper:
             flags += [f"--listen-zookeeper-urls={self.zookeeper_url}", "--zookeeper-prefix=/data/zk/"]
         self.server = build.start(build.directory / self.name, *flags, wait=False)

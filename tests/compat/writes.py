@@ -25,7 +25,7 @@ class Writes:
         *("keys", "leases", "locks", "recipes", "compaction", "alarms", "schemas", "retention", "notifications"),
         *("membership", "rollback", "expiring", "services"),
         *("users", "logins", "queues", "zookeeper", "drafts", "change_sets", "releases", "sticky"),
-        *("set_times", "periods", "amendments"),
+        *("set_times", "periods", "amendments", "environments", "redaction"),
     )
 
     def __init__(self, member, clients, members, expected):
@@ -257,6 +257,16 @@ class Writes:
         amendment = self.v3("changesets/amend", id=number, end_unix_ms=start_ms)["change_set"]
         self.v3("changesets/revert", id=amendment["id"])
         self.expected[key] = None
+
+    def environments(self):
+        variables = [{"name": "DB_PASSWORD", "template": "example"}]
+        self.v3("environments/write", environment=self.name, create=True, variables=variables)
+        self.every_member_refuses(f"/{self.name}/env/DB_PASSWORD", '"plain"', b"is a secret")
+
+    def redaction(self):
+        for value in "12":
+            self.put("leaked", value)
+        self.v3("history/redact", key=b64(self.prefix + "leaked"))
 
 
 def wait_for_instances(members, service, count):

@@ -13,7 +13,8 @@ ENV, FOLDER, PASSWORD = "shop/prod", "/shop/prod/env/", "correct-horse-4711"
 
 def declare(host, environment=ENV):
     host.ctl("env", "create", environment)
-    host.ctl("env", "set", environment, "HOST=db1", "NAME=Shop", f"DB_PASSWORD={PASSWORD}", "URL=${HOST}/${DB_PASSWORD}")
+    variables = "HOST=db1", "NAME=Shop", f"DB_PASSWORD={PASSWORD}", "URL=${HOST}/${DB_PASSWORD}"
+    host.ctl("env", "set", environment, *variables)
     return host
 
 
@@ -188,9 +189,10 @@ def test_the_environment_resolves_after_any_writes(world):
             | chance.choice([{"delete": True}, {"template": "x"}, {"template": f"${{{chance.choice('ABCD')}}}"}])
             for name in chance.sample("ABCD", chance.randint(1, 2))
         ]
+        past = chance.randint(1, revision(host))
         route, body = chance.choice([
             ("environments/write", {"environment": ENV, "variables": writes}),
-            ("history/rollback", {"key": b64(FOLDER + writes[0]["name"]), "revision": chance.randint(1, revision(host))}),
+            ("history/rollback", {"key": b64(FOLDER + writes[0]["name"]), "revision": past}),
         ])
         outcomes.add((route, host.request("POST", f"/v3/{route}", body).status))
         if chance.random() < 0.1:
