@@ -36,6 +36,8 @@ def create(workspace, root):
     agent.stop()
     server.ctl("snapshot", "save", root / "backup.db")
     server.kill()
+    # It names this machine.
+    (server.dir / "hosts").unlink(missing_ok=True)
     return {"variables": variables}
 
 
