@@ -10,6 +10,7 @@ import harness
 import pytest
 from environments.frameworks import FETCH, LARAVEL, LIBRARIES
 from harness import eventually
+from join.joining import add_host, create
 
 ENV, PASSWORD = "shop/prod", "correct-horse-4711"
 URL = f"db1/{PASSWORD}"
@@ -58,7 +59,7 @@ class Site:
         return harness.Fpm(self.world, *settings, workers=1, config=config, env=env, **options)
 
     def release(self, change):
-        target = {"id": str(json.loads(self.host.ctl("--json", "env", *change, "--propose", "--comment=Try"))["change_set"]["id"])}
+        target = {"id": str(json.loads(self.host.ctl("--json", "env", *change, "--propose", "--comment=Try"))["change_set"])}
         self.host.call("releases/start", target | {"plan": {"steps": ["50%"], "manual": True, "slow_ms": 600_000}})
         return target
 
@@ -148,6 +149,12 @@ def test_commands_get_the_variables_and_tests_do_not(shop, line, seen):
     assert shop.sh(line) == seen
 
 
+def test_an_unknown_script_cannot_start_phpunit(shop):
+    shop.write("check.php", f"<?php require '{shutil.which('phpunit')}';")
+    assert "tests must not get" in shop.sh("php check.php --version 2>&1", check=False)
+    assert shop.sh("CFGSTORE_LINK=off php check.php --version").startswith("PHPUnit")
+
+
 def test_composer_gives_them_to_deployment_scripts_only(shop):
     scripts = {"post-autoload-dump": "@php artisan package:discover", "test:unit": "@php artisan migrate:fresh"}
     shop.write("composer.json", json.dumps({"scripts": scripts}))
@@ -213,6 +220,20 @@ def test_listings_leave_variables_out(shop):
         assert harness.run(sys.executable, "-c", code, env=shop.host.env()).stdout == "size size\n"
 
 
+LIMITED = """from ctypes import *; import sys
+c, store, result = CDLL(sys.argv[1]), c_void_p(), c_void_p()
+assert c.cfgstore_open(None, byref(store), None) == 0
+assert c.cfgstore_range(store, b'/shop/', c_size_t(6), 2, c_int64(int(sys.argv[2])), byref(result), None) == 0
+print(c.cfgstore_result_count(result), c.cfgstore_result_more(result) & 1)"""
+
+
+def test_variables_do_not_use_up_the_limit_of_a_range(site):
+    for name, seen in ("x", "1 0\n"), ("y", "2 0\n"), ("z", "2 1\n"):
+        for revision in 0, json.loads(site.host.ctl("--json", "put", f"/shop/{name}", "1"))["revision"]:
+            command = sys.executable, "-c", LIMITED, harness.BUILD / "libcfgstore.so", revision
+            assert harness.run(*command, env=site.host.env()).stdout == seen
+
+
 @pytest.mark.fetches(*FETCH)
 def test_laravel_writes_no_configuration_cache_unless_the_link_keeps_it(site):
     shutil.rmtree(site.dir)
@@ -264,6 +285,20 @@ def test_link_refuses_what_would_break_the_application(site):
     site.write("../ini/allow.ini", "cfgstore.env_allow=URL")
     message = site.refusal()
     assert all(it in message for it in ("changes DEBUG", ".user.ini", "APP_ENV is not allowed"))
+
+
+def test_a_link_survives_a_new_cluster_and_needs_a_grant_there(site):
+    pool = site.linked().pool()
+    assert pool.respond(site.page)[1] == URL
+    member = create(site.host)
+    site.set("HOST=db2")
+    eventually(lambda: pool.respond(site.page)[1] == f"db2/{PASSWORD}")
+    member.ctl("env", "revoke", ENV)
+    eventually(lambda: "cfgctl env grant" in pool.respond(site.page)[1])
+    assert "granted" in member.try_ctl("env", "link", ENV, site.dir).stderr
+    assert pool.respond(site.page)[1] == f"db2/{PASSWORD}"
+    web = add_host(member, site.world.host("web", variables=member.variables).start())
+    assert f"env grant {ENV} --host {web.name}" in web.try_ctl("env", "link", ENV, site.dir).stderr
 
 
 @pytest.mark.isolated

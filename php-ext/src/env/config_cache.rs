@@ -4,8 +4,6 @@
 //! requires that file, and these wrappers pretend the last two steps. Unlike a temporary file, this also holds for
 //! `Artisan::call()` in a request, and for a command that is killed.
 
-use std::ffi::c_void;
-
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
@@ -33,16 +31,9 @@ pub unsafe fn wrap_functions() {
     }
 }
 
-fn is_cache(path: &ZendStr) -> bool {
-    zval::bytes(path).ends_with(PATH.as_bytes())
-}
-
-/// # Safety
-/// `file` must be the argument of `zend_compile_file`.
 #[inline]
-pub unsafe fn is_compiled(file: *mut c_void) -> bool {
-    // SAFETY: the name is null or a string.
-    unsafe { sys::cfg_file_name(file).as_ref() }.is_some_and(is_cache)
+pub fn is_cache(path: &ZendStr) -> bool {
+    zval::bytes(path).ends_with(PATH.as_bytes())
 }
 
 unsafe extern "C" fn write(frame: *mut ExecuteData, result: *mut Zval) {

@@ -12,8 +12,8 @@ use ext_php_rs::ffi;
 use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
-use super::config_cache;
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
+use super::{config_cache, linked};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{boundary, ignore_panic};
@@ -126,9 +126,15 @@ fn with_variables(compile: impl FnOnce() -> *mut c_void) -> *mut c_void {
 unsafe extern "C" fn compile_file(file: *mut c_void, kind: c_int) -> *mut c_void {
     // SAFETY: the arguments are the engine's.
     with_variables(|| unsafe {
-        match config_cache::is_compiled(file) {
-            true => sys::cfg_compile_empty_array(),
-            false => COMPILE_FILE.get()(file, kind),
+        match sys::cfg_file_name(file).as_ref() {
+            Some(name) if config_cache::is_cache(name) => sys::cfg_compile_empty_array(),
+            Some(name)
+                if linked::starts_phpunit(zval::bytes(name))
+                    && boundary(|| globals().env.refuse_tests()).is_none() =>
+            {
+                ptr::null_mut()
+            }
+            _ => COMPILE_FILE.get()(file, kind),
         }
     })
 }

@@ -9,11 +9,12 @@ use std::rc::Rc;
 use std::{env, fs, iter};
 
 use cfgstore_local::links::{Command, Link, is_test_environment};
+use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 
 use super::links::{Links, script};
 use super::{Environment, cache, config_cache, inherited, left_out, sys};
-use crate::engine::{sapi_name, zval};
+use crate::engine::{self, sapi_name, zval};
 use crate::failure::Result;
 
 /// `off` keeps the link from a command and its children. `on` gives it to a tool.
@@ -120,12 +121,32 @@ fn requested(command: &Command) -> Vec<String> {
     all.filter(|it| !it.is_empty()).collect()
 }
 
+/// Returns whether a file is the main class of PHPUnit 9, or of a later one.
+#[inline]
+pub fn starts_phpunit(file: &[u8]) -> bool {
+    file.ends_with(b"/TextUI/Command.php") || file.ends_with(b"/TextUI/Application.php")
+}
+
 impl Environment {
+    /// Ends a script that has the variables, and turns out to run tests. It may have copied them already.
+    #[cold]
+    pub(super) fn refuse_tests(&self) -> Result {
+        if !matches!(
+            self.role.borrow().as_deref(),
+            Some(Role::Web(_) | Role::Command(..))
+        ) {
+            return Ok(());
+        }
+        let message =
+            format!("cfgstore: tests must not get the linked variables; run this script with {SWITCH}=off");
+        engine::warn(ffi::E_ERROR, message)
+    }
+
     /// Returns a new array of the variables for a role.
     pub(super) fn read_linked(&self, role: &Role, allowed: &str) -> Result<*mut ZendHashTable> {
         let link = match role {
             Role::Web(link) | Role::Command(link, _) => link,
-            Role::Excluded => return without_link(),
+            Role::Excluded => return self.without_link(),
             Role::Unknown(error) => return Err(error.clone().into()),
         };
         let variant = self.declared.read(link, allowed)?;
@@ -140,7 +161,7 @@ impl Environment {
                     "cfgstore: this command gets no variables from {name}, whose APP_ENV is not {other:?}"
                 ))?;
                 exclude_children();
-                return without_link();
+                return self.without_link();
             }
             self.worker.watch(link, command)?;
         // SAFETY: the result is null, or a C string that lasts until the script runs.
@@ -152,21 +173,19 @@ impl Environment {
                 || is_test_environment(&name),
                 |differs| differs && (inherited::has_shell() || is_test_environment(&name)),
             ) {
-                return without_link();
+                return self.without_link();
             }
         }
         cache::array_of(&variant.variables)
     }
-}
 
-#[cold]
-fn without_link() -> Result<*mut ZendHashTable> {
-    let mut variables = BTreeMap::new();
-    if env::var_os(config_cache::VARIABLE).is_none() {
-        variables.insert(config_cache::VARIABLE.into(), config_cache::PATH.into());
+    #[cold]
+    fn without_link(&self) -> Result<*mut ZendHashTable> {
+        self.role.replace(Some(Rc::new(Role::Excluded)));
+        let mut variables = BTreeMap::from([(config_cache::VARIABLE.into(), config_cache::PATH.into())]);
+        inherited::mark(&mut variables);
+        // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
+        variables.extend(env::var(SWITCH).map(|it| (SWITCH.into(), it)));
+        cache::array_of(&cache::value_of(&variables)?)
     }
-    inherited::mark(&mut variables);
-    // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
-    variables.extend(env::var(SWITCH).map(|it| (SWITCH.into(), it)));
-    cache::array_of(&cache::value_of(&variables)?)
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_client::{Address, Options, Result};
+use cfgstore_client::{Address, ErrorKind, Options, Result};
 use cfgstore_common::listed;
 use cfgstore_local::links::{self, DEFAULT_FILE, Link};
 use cfgstore_os::{User, effective_user_id};
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::external::Runner;
 use super::finding::{Check, Level, Report};
+use super::probe::HIDDEN_PASSWORD;
 use super::program::Program;
 use super::{START_TIME, fpm, php, run_probe, service};
 use crate::server_process::Process;
@@ -176,6 +177,8 @@ fn try_link(
                 verdict.failing.extend(own.failing);
                 verdict.warnings.extend(own.warnings);
             }
+            // Doctor has already reported that it cannot examine the program.
+            None if !is_new => {}
             None => verdict
                 .failing
                 .push(format!("{} could not be checked; {}", program.name, php::AS_ROOT)),
@@ -241,9 +244,24 @@ impl Trial {
                 "{name} cannot read {}; open it and its directory to all users",
                 self.file
             ));
+        } else if program.setting("password") == Some(HIDDEN_PASSWORD) {
+            verdict.warnings.push(format!(
+                "{name} could not be checked, because php.ini hides its password"
+            ));
         } else {
             match options.and_then(|it| describe(program, it, link.environment(), self.is_new)) {
                 Ok(text) => verdict.working.push(text),
+                Err(error)
+                    if !self.is_new
+                        && matches!(
+                            error.kind,
+                            ErrorKind::Unavailable | ErrorKind::NotSynced | ErrorKind::Timeout
+                        ) =>
+                {
+                    verdict.warnings.push(format!(
+                        "{name} could not be checked, because its store does not answer"
+                    ));
+                }
                 Err(error) => verdict
                     .failing
                     .push(format!("{name} cannot get the variables: {}", error.message)),

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::time::seconds;
 
 /// What PHP shows in place of a password.
-const HIDDEN_PASSWORD: &str = "*";
+pub const HIDDEN_PASSWORD: &str = "*";
 
 /// Examines the program that standard input describes.
 pub async fn run(connection: &Connection) -> Result<Report, Failure> {
