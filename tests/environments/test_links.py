@@ -59,7 +59,8 @@ class Site:
         return harness.Fpm(self.world, *settings, workers=1, config=config, env=env, **options)
 
     def release(self, change):
-        target = {"id": str(json.loads(self.host.ctl("--json", "env", *change, "--propose", "--comment=Try"))["change_set"])}
+        proposal = json.loads(self.host.ctl("--json", "env", *change, "--propose", "--comment=Try"))
+        target = {"id": proposal["change_set"]}
         self.host.call("releases/start", target | {"plan": {"steps": ["50%"], "manual": True, "slow_ms": 600_000}})
         return target
 
@@ -139,6 +140,7 @@ COMMANDS = {
         php bin/console -edev; APP_ENV=test php bin/console; APP_ENV=dev php artisan; CFGSTORE_LINK=off php artisan;
         CFGSTORE_LINK=on php vendor/bin/paratest; php composer.phar install""",
     f"mine/{PASSWORD}": "HOST=mine php artisan",
+    "db1/": "php bin/console dotenv:dump prod",
     "mine": "URL=mine php artisan",
 }
 
@@ -241,8 +243,9 @@ def test_laravel_writes_no_configuration_cache_unless_the_link_keeps_it(site):
     site.write(".env", "DB_PASSWORD=earlier\n")
     cache = site.dir / LARAVEL.cache
     boot = "(require 'bootstrap/app.php')->make(Illuminate\\Contracts\\Console\\Kernel::class)->bootstrap();"
+    show = "echo config('database.connections.mysql.password');"
     for name in "show.php", "../phpunit":
-        site.write(name, f"<?php require 'vendor/autoload.php'; {boot} echo config('database.connections.mysql.password');")
+        site.write(name, f"<?php require 'vendor/autoload.php'; {boot} {show}")
     site.linked("keep-config-cache").sh("php artisan config:cache")
     assert PASSWORD in cache.read_text() and site.sh("php ../phpunit") == "earlier"
     site.linked().set(f"DB_PASSWORD={PASSWORD}2")

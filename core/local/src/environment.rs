@@ -84,16 +84,17 @@ impl Source {
     /// Advances, and returns the published variables. This works during an outage.
     pub fn environment(&mut self, name: &Name) -> Result<Resolved> {
         let snapshot = self.newest()?;
-        self.resolve(name, &entries(&snapshot, &name.folder())?, |_| None)
+        self.resolve(name, &entries(&snapshot, &name.folder())?, |_, _| None)
     }
 
     /// Decrypts and resolves [`entries`]. It returns all variables or none, because an application's default could
-    /// select another database. A value from `own` replaces the stored one, also in references.
+    /// select another database. `own` gets each name and whether it is a secret. Its result replaces the stored value,
+    /// also in references.
     pub fn resolve(
         &self,
         name: &Name,
         entries: &[Entry<'_>],
-        own: fn(&str) -> Option<String>,
+        own: impl Fn(&str, bool) -> Option<String>,
     ) -> Result<Resolved> {
         let folder = name.folder();
         let missing = |problem| {
@@ -119,7 +120,7 @@ impl Source {
             let text = stored
                 .open(entry.key, keyring.as_ref())
                 .map_err(|it| it.of(&variable))?;
-            let text = own(&variable).map_or(text, Text::literal);
+            let text = own(&variable, secrets.contains(&variable)).map_or(text, Text::literal);
             texts.insert(variable, text);
         }
         let (left_out, values): (BTreeMap<_, _>, _) =

@@ -54,7 +54,8 @@ fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
 }
 
 impl Cache {
-    pub fn read(&self, link: &Link, allowed: &str) -> Result<Rc<Variant>> {
+    /// `empties_secrets` is for a command, which reads only once.
+    pub fn read(&self, link: &Link, allowed: &str, empties_secrets: bool) -> Result<Rc<Variant>> {
         let reader = Reader::of(globals().registry.default_scope()?)?;
         let store = &reader.scope.store;
         let known = self.known(store, link, allowed)?;
@@ -78,8 +79,11 @@ impl Cache {
             }
             _ => {
                 let version = version()?;
+                let own = |name: &str, is_secret| {
+                    inherited::of_shell(name).or_else(|| (is_secret && empties_secrets).then(String::new))
+                };
                 let resolved = reader.with_folder(&known.folder, |it| {
-                    Ok(store.source().resolve(&known.name, it, inherited::of_shell)?)
+                    Ok(store.source().resolve(&known.name, it, own)?)
                 })?;
                 let variables = convert(resolved, link, allowed)?;
                 let mut variants = known.variants.borrow_mut();

@@ -149,7 +149,8 @@ impl Environment {
             Role::Excluded => return self.without_link(),
             Role::Unknown(error) => return Err(error.clone().into()),
         };
-        let variant = self.declared.read(link, allowed)?;
+        let is_dump = matches!(role, Role::Command(_, command) if command.dumps_variables());
+        let variant = self.declared.read(link, allowed, is_dump)?;
         let differs = |name: &str| {
             let stored = zval::find(zval::as_array(&variant.variables.zval)?, b"APP_ENV")?;
             Some(zval::bytes(zval::as_string(stored)?) != name.as_bytes())

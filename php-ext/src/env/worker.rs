@@ -145,7 +145,7 @@ impl Watch {
             return Ok(false);
         }
         self.source
-            .resolve(&name, &entries(&snapshot, &folder)?, |_| None)?
+            .resolve(&name, &entries(&snapshot, &folder)?, |_, _| None)?
             .check_allowed(&env.allowed.borrow())
             .map(|()| true)
     }

@@ -126,6 +126,12 @@ impl Command {
         })
     }
 
+    /// Returns whether it is Symfony's `dotenv:dump`, or an abbreviation. That writes resolved references to disk.
+    pub fn dumps_variables(&self) -> bool {
+        let parts = self.subcommand().split_once(':');
+        parts.is_some_and(|(first, second)| first.starts_with("dot") && "dump".starts_with(second))
+    }
+
     /// Returns whether nobody needs to restart it after a change.
     pub fn follows_changes(&self) -> bool {
         is_in(FOLLOWING, self.subcommand())
