@@ -93,6 +93,7 @@ need_for() {
             go) need go:golang-go ;;
             hosts) need mount:mount setpriv:util-linux ip:iproute2 systemd-analyze:systemd ;;
             java) need mvn:maven javac:default-jdk-headless ;;
+            mkfs) need mkfs.ext4:e2fsprogs ;;
             nginx) need nginx:nginx-light ;;
             nspawn) need systemd-nspawn:systemd-container pkg-config:pkgconf cmake:cmake pgrep:procps ;;
             parsers) need /usr/share/php/{Dotenv:php-vlucas-phpdotenv,Symfony/Component/{Dotenv:php-symfony-dotenv,Yaml:php-symfony-yaml}} ;;

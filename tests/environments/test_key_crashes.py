@@ -1,0 +1,116 @@
+"""No acknowledged secret becomes unreadable, at whichever step of creating or rotating keys a server dies."""
+
+import itertools
+
+import harness
+import pytest
+from harness import eventually, run
+from join.joining import add_host, add_member, create, three_members
+
+from environments.keys import PROD, decrypt, envelope, switch_off
+
+# Key files use the first two calls, and the log the third. A key's second fsync follows its rename.
+CALLS = "fsync", "/^rename", "fdatasync"
+
+
+def write_until_crash(world, writer, victim, call, step, web=None):
+    """Returns the acknowledged secrets, and whether strace has killed the victim at that step."""
+    options = f"--trace={call}", f"--inject={call}:signal=KILL:when={step}", f"--attach={victim.process.pid}"
+    tracer, acknowledged = world.spawn("strace", "--follow-forks", *options), []
+    eventually(lambda: "attached" in tracer.log())
+    grant = [("grant", f"--host={web.name}")] if web else []
+    for verb, *more in ("create",), *grant, ("set", "A_PASSWORD=a"), ("rotate",), ("set", "B_PASSWORD=b"):
+        command = harness.BUILD / "cfgctl", f"--endpoints={writer.socket}", "--timeout=60", "env", verb, PROD, *more
+        typed = world.spawn(*command)
+        eventually(lambda typed=typed: typed.poll() is not None or victim.process.poll() is not None)
+        harness.kill_group(typed)
+        if typed.returncode:
+            eventually(lambda: victim.process.poll() is not None, f"the death that explains this: {typed.log()}")
+            break
+        acknowledged += more if verb == "set" else []
+    harness.kill_group(tracer)
+    return dict(it.split("=") for it in acknowledged), victim.process.poll() is not None
+
+
+def check(members, acknowledged):
+    eventually(lambda: members[0].try_ctl("put", "/leader", "1").returncode == 0)
+    members[0].ctl("env", "create", PROD)
+    members[0].ctl("env", "rotate", PROD)
+    members[0].ctl("env", "set", PROD, "DB_PASSWORD=later")
+    expected = acknowledged | {"DB_PASSWORD": "later"}
+    for member in members:
+        eventually(lambda at=member: {name: at.ctl("env", "get", PROD, name).strip() for name in expected} == expected)
+
+
+def at_each_step(attempt, usual_step=None):
+    for number, step in enumerate(itertools.count(1) if harness.LONG else [usual_step]):
+        with harness.World() as world:
+            if not attempt(world, step):
+                assert number > 0, "the victim survived even the first step"
+                return
+
+
+@pytest.mark.parametrize("call, usual_step", [("/^rename", 1), ("fdatasync", 7)])
+def test_the_leader_is_lost_for_good(call, usual_step):
+    def attempt(world, step):
+        leader, *others = sorted(three_members(world), key=lambda it: not it.leads())
+        acknowledged, has_died = write_until_crash(world, leader, leader, call, step)
+        leader.kill()
+        if not acknowledged:
+            # The first environment needs an answer from every member.
+            eventually(lambda: others[0].try_ctl("put", "/leader", "1").returncode == 0)
+            others[0].ctl("cluster", "remove", leader.name)
+        check(others, acknowledged)
+        return has_died
+
+    at_each_step(attempt, usual_step)
+
+
+class Disk:
+    """A host on a file system of its own, whose image has only what was synced."""
+
+    def __init__(self, world, name):
+        self.image, self.folder = world.dir / f"{name}.img", world.dir / name
+        self.folder.mkdir()
+        run("mkfs.ext4", "-q", "-Elazy_journal_init", self.image, "1G")
+        self.mount()
+        world.callback(run, "umount", self.folder)
+        self.host = world.store(name=f"{name}/{name}")
+
+    def mount(self):
+        run("mount", "-oloop,commit=600,noauto_da_alloc,noinit_itable", self.image, self.folder)
+
+    def cut_power(self):
+        switch_off(self.host)
+        (self.folder / "unsynced").touch()
+        run("cp", "--sparse=always", self.image, self.image.with_suffix(".cut"))
+        run("umount", self.folder)
+        self.image.with_suffix(".cut").replace(self.image)
+        self.mount()
+        assert not (self.folder / "unsynced").exists()
+
+
+@pytest.mark.long
+@pytest.mark.isolated
+class TestPowerCut:
+    @pytest.mark.parametrize("victim, call", [*((0, it) for it in CALLS), (1, "fsync"), (2, "fsync")])
+    def test_all_machines_lose_power(self, victim, call):
+        def attempt(world, step):
+            disks = [Disk(world, name) for name in ("leader", "second", "web")]
+            leader, second, web = hosts = [it.host for it in disks]
+            add_member(create(leader), second)
+            add_host(leader, web)
+            acknowledged, has_died = write_until_crash(world, leader, hosts[victim], call, step, web)
+            for host in hosts:
+                host.kill()
+            offered = "".join(it.read_text() for it in web.dir.glob("mirror/keys"))
+            for disk in disks:
+                disk.cut_power()
+            web.start()
+            assert not offered or set(offered.split()) <= set((web.dir / "mirror/keys").read_text().split())
+            check(harness.Cluster([leader, second]).start(), acknowledged)
+            leader.ctl("env", "grant", PROD, "--host=web")
+            eventually(lambda: decrypt(web, envelope(leader)) == "later")
+            return has_died
+
+        at_each_step(attempt)
