@@ -122,7 +122,7 @@ pub async fn run(
     }
 }
 
-/// Names the keyring to a nested cfgctl and to PHP, which may run in another directory.
+/// Names the keyring to PHP, which may run in another directory.
 fn keyring_settings(connection: &Connection) -> Result<Vec<(&'static str, OsString)>, Failure> {
     let location = match keyring_source(connection)? {
         None => return Ok(Vec::new()),
@@ -131,9 +131,7 @@ fn keyring_settings(connection: &Connection) -> Result<Vec<(&'static str, OsStri
         Some(seal::Source::File(_)) => return Ok(Vec::new()),
         Some(_) => connection.keyring.clone().unwrap_or_default(),
     };
-    Ok(["CFGSTORE_KEYRING", EXEC_KEYRING]
-        .map(|it| (it, location.clone()))
-        .into())
+    Ok(vec![(EXEC_KEYRING, location)])
 }
 
 fn variables(
