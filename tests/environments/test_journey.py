@@ -161,7 +161,7 @@ class Journey:
         self.b.run("cfgctl env export shop/prod >exported")
         self.second.dotenv.write_text(self.b.path("/root/exported").read_text())
         with self.second.traffic():
-            self.second.console(self.framework.refresh_cache)
+            self.second.run(f"rm -f {self.framework.cache}")
             self.web1.run(f"cfgctl env unlink {self.second.top}")
         self.web1.run("systemctl stop cfgstored; phpdismod cfgstore; systemctl restart php8.2-fpm")
         self.second.deploy()
