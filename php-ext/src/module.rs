@@ -88,7 +88,7 @@ pub extern "C" fn get_module() -> *mut ModuleEntry {
     })
 }
 
-/// Runs once per process, and again when Apache reloads. It must not open a connection or a file.
+/// Runs once per process, and again when Apache reloads. It must leave no connection or file open.
 extern "C" fn startup(_type: i32, module: i32) -> i32 {
     startup_guard(|| {
         settings::register(module)?;

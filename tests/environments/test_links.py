@@ -120,7 +120,8 @@ def test_settings_outrank_and_limit_a_link(shop):
     shop.host.ctl("put", "/document", '{"URL": "document"}')
     assert shop.sh("php -d cfgstore.env=/document artisan") == "document"
     assert shop.pool(f"cfgstore.environment={ENV}").respond(shop.write("../other.php"))[1] == URL
-    assert "HOST is not allowed" in shop.sh("php -d 'cfgstore.env_allow=APP_*,DB_*,URL' artisan 2>&1", check=False)
+    output = shop.sh("php -d 'cfgstore.env_allow=APP_*,DB_*,URL' artisan 2>&1")
+    assert "HOST is not allowed" in output and output.endswith(URL)
     shop.host.ctl("--keyring", ring := shop.world.dir / "ring", "keys", "new", "--pattern", "/shop/*")
     ring.write_text(json.dumps(json.loads(ring.read_text()) | {"require_sealed": True}))
     assert shop.sh(f"php -d cfgstore.keyring={ring} -d cfgstore.prefix=/blog/ artisan") == URL
@@ -133,12 +134,15 @@ def test_another_site_cannot_choose_the_store(shop):
 
 
 COMMANDS = {
-    URL: """php artisan migrate; php artisan optimize -e views; php bin/console mailer:test -e prod; php test.php;
+    URL: """php artisan migrate; php artisan optimize -e views; php bin/console mailer:test -e prod; php latest.php;
+        CFGSTORE_LINK=on php artisan test:mail; CFGSTORE_LINK=on php bin/import-lab-tests.php;
         APP_ENV=prod php artisan; CFGSTORE_LINK=on php vendor/bin/phinx; php vendor/laravel/octane/bin/swoole-server""",
     "-": """php vendor/bin/unknown; php bin/phpunit; php tools/pest; php a.phar; php tests/run.php; php artisan -v test;
         php artisan dusk:fails; php artisan --env=testing; php artisan --env staging; php bin/console -e test;
         php bin/console -edev; APP_ENV=test php bin/console; APP_ENV=dev php artisan; CFGSTORE_LINK=off php artisan;
-        CFGSTORE_LINK=on php vendor/bin/paratest; php composer.phar install""",
+        CFGSTORE_LINK=on php vendor/bin/paratest; php composer.phar install;
+        php test.php; php run-test.php; php UserTest.php; php yii_test; php releases/1/test/run.php;
+        CFGSTORE_LINK=on php artisan test; CFGSTORE_LINK=on php artisan --env=testing""",
     f"mine/{PASSWORD}": "HOST=mine php artisan",
     "db1/": "php bin/console dotenv:dump prod",
     "mine": "URL=mine php artisan",
@@ -149,6 +153,24 @@ COMMANDS = {
 def test_commands_get_the_variables_and_tests_do_not(shop, line, seen):
     shop.write(line.partition("php ")[2].split()[0])
     assert shop.sh(line) == seen
+
+
+def test_the_stored_app_env_may_be_testing_or_missing(site):
+    site.linked().write("artisan")
+    site.set("APP_ENV=testing")
+    assert site.sh("php artisan queue:work --env=testing") == URL
+    assert site.sh("php artisan migrate:fresh --env=testing 2>&1").endswith("CFGSTORE_LINK=on\n-")
+    site.host.ctl("env", "unset", ENV, "APP_ENV")
+    assert site.sh("php artisan --env=ci; APP_ENV=dev php artisan; APP_ENV=production php artisan") == f"--{URL}"
+
+
+def test_an_unreadable_file_keeps_known_links_and_fails_new_scripts(site):
+    pool = site.linked().pool()
+    site.links.unlink()
+    site.links.mkdir()
+    assert pool.respond(site.page)[1] == URL
+    assert "cannot read the links" in site.sh(f"php {site.page} 2>&1", check=False)
+    assert site.sh("php -r 'echo 1;'") == "1"
 
 
 def test_an_unknown_script_cannot_start_phpunit(shop):
@@ -277,6 +299,15 @@ def test_only_a_known_worker_that_handles_the_signal_is_stopped(site):
     assert worker.wait(harness.PATIENCE_SECS) == 0
     eventually(lambda: all("keeps the old ones" in it.log() for it in others))
     assert [it.poll() for it in others] == [None] * 3
+
+
+@pytest.mark.fetches(*FETCH)
+def test_a_worker_with_a_withdrawn_candidate_is_stopped(site):
+    script, release = site.linked().write("bin/console", WORKER % LIBRARIES), site.release(["set", ENV, "HOST=db2"])
+    worker = site.world.spawn("php", "-dcfgstore.release=canary", script, "messenger:consume", env=site.host.env())
+    eventually(lambda: "ready" in worker.log())
+    site.host.call("releases/withdraw", release)
+    assert worker.wait(harness.PATIENCE_SECS) == 0
 
 
 def test_link_refuses_what_would_break_the_application(site):

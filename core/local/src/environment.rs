@@ -24,16 +24,17 @@ pub struct Resolved {
 }
 
 impl Resolved {
-    /// Fails if this value of `cfgstore.env_allow` does not cover every variable.
-    pub fn check_allowed(&self, allowed: &str) -> Result<()> {
-        let Some(name) = self.values.keys().find(|it| !matches(it, items(allowed))) else {
-            return Ok(());
-        };
-        let hint = format!("remove it, or set cfgstore.env_allow=\"{allowed},{name}\"");
-        Err(Error::new(
-            ErrorKind::InvalidArgument,
-            cause!("the variable {name} is not allowed").hint(hint),
-        ))
+    /// Removes the variables that this value of `cfgstore.env_allow` does not cover, and returns a sentence for each.
+    pub fn keep_allowed(&mut self, allowed: &str) -> Vec<String> {
+        let refused = Vec::from_iter(
+            self.values
+                .keys()
+                .filter(|it| !matches(it, items(allowed)))
+                .cloned(),
+        );
+        self.values.retain(|name, _| refused.binary_search(name).is_err());
+        let sentence = |name| format!("{name} is not allowed; remove it, or add it to cfgstore.env_allow");
+        refused.iter().map(sentence).collect()
     }
 }
 

@@ -82,9 +82,9 @@ pub fn file() -> PathBuf {
     named.unwrap_or_else(|| DEFAULT_FILE.into())
 }
 
-/// Returns the text of the file. It is empty if that is missing, or in a closed directory with a member's keys.
+/// Returns the text of the file. It is empty if that is missing.
 pub fn read(file: &Path) -> Result<String> {
-    if !file.exists() {
+    if file.try_exists().is_ok_and(|exists| !exists) {
         return Ok(String::new());
     }
     let read = || {
@@ -106,7 +106,7 @@ pub fn read(file: &Path) -> Result<String> {
         let message = cause!("cannot read the links in {}: {error}", file.display());
         Error::new(
             ErrorKind::InvalidArgument,
-            message.hint("make it a text file with mode 644"),
+            message.hint("make it a text file with mode 644, in a directory with mode 755"),
         )
     })
 }

@@ -11,7 +11,7 @@ use cfgstore_local::environment::{Resolved, digest};
 use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link};
 
 use super::{cache, config_cache, inherited, left_out};
-use crate::failure::Result;
+use crate::failure::{Result, invalid};
 use crate::module::globals;
 use crate::read::{Reader, Store, Value};
 
@@ -34,7 +34,7 @@ struct Known {
 
 /// The variables for the requests that read the same candidates.
 pub struct Variant {
-    canaries: Vec<i64>,
+    pub canaries: Vec<i64>,
     /// The last view in which it was current.
     view: Cell<u64>,
     version: [u64; 3],
@@ -54,7 +54,8 @@ fn version(store: &Store, folder: &str, is_canary: bool) -> Result<[u64; 3]> {
 }
 
 impl Cache {
-    /// `empties_secrets` is for a command, which reads only once.
+    /// `empties_secrets` is for a command, which reads only once. If they were missing instead, Symfony would
+    /// copy them from its previous dump.
     pub fn read(&self, link: &Link, allowed: &str, empties_secrets: bool) -> Result<Rc<Variant>> {
         let reader = Reader::of(globals().registry.default_scope()?)?;
         let store = &reader.scope.store;
@@ -126,8 +127,11 @@ impl Cache {
 }
 
 #[cold]
-fn convert(resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> {
-    resolved.check_allowed(allowed)?;
+fn convert(mut resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> {
+    left_out::log(link.environment(), &resolved.keep_allowed(allowed))?;
+    if resolved.values.is_empty() {
+        return Err(invalid("cfgstore.env_allow allows none of its variables"));
+    }
     let Resolved {
         mut values, left_out, ..
     } = resolved;

@@ -76,7 +76,7 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 pub fn startup() {
     super::left_out::startup();
     super::inherited::drop_marked();
-    std::sync::LazyLock::force(&super::links::FILE);
+    globals().env.links.borrow_mut().read();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
     ARE_FUNCTIONS_WRAPPED.store(is_early, Ordering::Relaxed);

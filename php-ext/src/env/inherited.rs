@@ -3,8 +3,10 @@
 //! The mark has a short hash of each name with its value. So a value that the parent has changed for its child stays.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::env;
+use std::hash::Hasher;
 use std::os::unix::ffi::OsStrExt;
+use std::sync::LazyLock;
+use std::{env, fs};
 
 use crate::engine::sapi_name;
 
@@ -22,12 +24,19 @@ pub fn of_shell(name: &str) -> Option<String> {
     Some(value.to_string_lossy().into())
 }
 
-/// It must be the same in every version.
+/// Parent and child know the key, but no dump of their variables has it. So the mark does not help to guess a password.
+#[allow(
+    deprecated,
+    reason = "the algorithm of its successor may differ between two builds"
+)]
 fn hash(name: &[u8], value: &[u8]) -> String {
-    format!(
-        "{:x}",
-        cfgstore_common::fnv1a(&[name, b"=", value].concat()) as u32
-    )
+    static KEY: LazyLock<u128> = LazyLock::new(|| {
+        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or_default()
+    });
+    let mut hasher = std::hash::SipHasher::new_with_keys((*KEY >> 64) as u64, *KEY as u64);
+    hasher.write(&[name, b"=", value].concat());
+    format!("{:x}", hasher.finish() as u32)
 }
 
 pub fn mark(variables: &mut BTreeMap<String, String>) {

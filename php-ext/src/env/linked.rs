@@ -17,7 +17,7 @@ use super::{Environment, cache, config_cache, inherited, left_out, sys};
 use crate::engine::{self, sapi_name, zval};
 use crate::failure::Result;
 
-/// `off` keeps the link from a command and its children. `on` gives it to a tool.
+/// `off` keeps the link from a command and its children. `on` overrules a guess.
 const SWITCH: &str = "CFGSTORE_LINK";
 const MAX_ANCESTORS: usize = 32;
 
@@ -27,6 +27,8 @@ pub enum Role {
     Command(Rc<Link>, Command),
     /// A test or a tool. It must not find the real values in Laravel's configuration cache either.
     Excluded,
+    /// Like `Excluded`, but by a guess, of which the user is told.
+    Doubtful(Rc<Link>),
     Unknown(cfgstore_client::Error),
 }
 
@@ -34,7 +36,9 @@ impl Role {
     #[inline(never)]
     pub fn of_request(links: &mut Links) -> Option<Role> {
         if let (None, Some(error)) = (&links.setting, &links.error) {
-            return Some(Role::Unknown(error.clone()));
+            return script()
+                .is_some_and(Path::is_file)
+                .then(|| Role::Unknown(error.clone()));
         }
         match sapi_name() {
             "cli" | "phpdbg" => Role::of_command(links),
@@ -59,22 +63,21 @@ impl Role {
             arguments: arguments.collect(),
         };
         let found = links.find(&command.script);
-        let is_test = command.is_test()
-            || is_switched("off")
-            || found.as_ref().is_some_and(|(_, path)| {
-                Command::is_among_tests(path)
-                    || requested(&command).iter().any(|it| is_test_environment(it))
-                    || is_in_test_run()
-            });
-        if is_test {
+        let is_test = command.is_test() || is_switched("off") || (found.is_some() && is_in_test_run());
+        // A site's own APP_ENV may be `testing`, and its workers pass that on.
+        let asks_for_tests =
+            !command.follows_changes() && requested(&command).iter().any(|it| is_test_environment(it));
+        let path = found.as_ref().map(|it| &it.1).filter(|_| !is_switched("on"));
+        let may_be_test = path.is_some_and(|it| asks_for_tests || command.may_be_test(it));
+        let is_doubtful = may_be_test || path.is_some_and(|it| command.is_tool(it));
+        if is_test || may_be_test {
             exclude_children();
         }
         match found {
             // Laravel's scripts in Composer delete the real configuration cache.
             _ if command.is_composer() => None,
-            Some((_, path)) if is_test || (command.is_tool(&path) && !is_switched("on")) => {
-                Some(Role::Excluded)
-            }
+            Some(_) if is_test => Some(Role::Excluded),
+            Some((link, _)) if is_doubtful => Some(Role::Doubtful(link)),
             Some((link, _)) => Some(Role::Command(link, command)),
             // The runner may be installed elsewhere.
             None => {
@@ -147,16 +150,26 @@ impl Environment {
         let link = match role {
             Role::Web(link) | Role::Command(link, _) => link,
             Role::Excluded => return self.without_link(),
+            Role::Doubtful(link) => {
+                left_out::write(format!(
+                    "cfgstore: this looks like a test or a tool, so it gets {} only with {SWITCH}=on",
+                    link.environment()
+                ))?;
+                return self.without_link();
+            }
             Role::Unknown(error) => return Err(error.clone().into()),
         };
         let is_dump = matches!(role, Role::Command(_, command) if command.dumps_variables());
         let variant = self.declared.read(link, allowed, is_dump)?;
         let differs = |name: &str| {
-            let stored = zval::find(zval::as_array(&variant.variables.zval)?, b"APP_ENV")?;
-            Some(zval::bytes(zval::as_string(stored)?) != name.as_bytes())
+            let stored = zval::as_array(&variant.variables.zval).and_then(|it| zval::find(it, b"APP_ENV"));
+            match stored.and_then(zval::as_string) {
+                Some(stored) => zval::bytes(stored) != name.as_bytes(),
+                None => !matches!(name, "prod" | "production"),
+            }
         };
         if let Role::Command(_, command) = role {
-            if let Some(other) = requested(command).iter().find(|it| differs(it) == Some(true)) {
+            if let Some(other) = requested(command).iter().find(|it| differs(it)) {
                 let name = link.environment();
                 left_out::write(format!(
                     "cfgstore: this command gets no variables from {name}, whose APP_ENV is not {other:?}"
@@ -164,16 +177,13 @@ impl Environment {
                 exclude_children();
                 return self.without_link();
             }
-            self.worker.watch(link, command)?;
+            self.worker.watch(link, command, !variant.canaries.is_empty())?;
         // SAFETY: the result is null, or a C string that lasts until the script runs.
         } else if let Some(name) = unsafe { sys::cfg_server_app_env().as_ref().map(|it| CStr::from_ptr(it)) }
         {
             // A forgotten line in a web server's configuration must not send a site back to its defaults.
             let name = name.to_string_lossy();
-            if differs(&name).map_or_else(
-                || is_test_environment(&name),
-                |differs| differs && (inherited::has_shell() || is_test_environment(&name)),
-            ) {
+            if differs(&name) && (inherited::has_shell() || is_test_environment(&name)) {
                 return self.without_link();
             }
         }

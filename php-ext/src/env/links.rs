@@ -17,14 +17,14 @@ use crate::read::now_ms;
 
 const MAX_SCRIPTS: usize = 1_024;
 
-/// php-fpm clears the environment of its workers, so this is forced at startup.
-pub static FILE: LazyLock<PathBuf> = LazyLock::new(links::file);
+/// php-fpm clears the environment of its workers, so its master reads the links first.
+static FILE: LazyLock<PathBuf> = LazyLock::new(links::file);
 
 #[derive(Default)]
 pub struct Links {
     /// `cfgstore.environment`, which outranks the file.
     pub setting: Option<Rc<Link>>,
-    /// Why the file has never been read. Any script might be linked then.
+    /// Why the file cannot be read, if no link is known. Any script might be linked then.
     pub error: Option<Error>,
     text: Option<String>,
     all: Vec<Link>,
@@ -44,21 +44,24 @@ impl Links {
     #[inline]
     pub fn exist(&mut self) -> bool {
         if self.setting.is_none() && now_ms() >= self.next_check_ms {
+            self.next_check_ms = now_ms() + CHECK_EVERY_MS;
             self.read();
         }
         self.setting.is_some() || !self.all.is_empty() || self.error.is_some()
     }
 
     #[cold]
-    fn read(&mut self) {
-        self.next_check_ms = now_ms() + CHECK_EVERY_MS;
+    pub fn read(&mut self) {
         self.by_script.clear();
         match links::read(&FILE) {
             Ok(text) if self.text.as_ref() != Some(&text) => {
                 (self.all, self.error) = (links::parse(&text), None);
                 self.text = Some(text);
             }
-            Err(error) if self.text.is_none() => self.error = Some(error),
+            // Known links stay. A closed directory is no error, because it may hold only the keys of a member.
+            Err(error) if self.all.is_empty() => {
+                (self.text, self.error) = (None, FILE.exists().then_some(error))
+            }
             _ => {}
         }
     }

@@ -58,8 +58,9 @@ struct Watch {
     script: PathBuf,
     /// The script's own store may be pinned, and must not move.
     source: Source,
-    /// That of the published variables, so a canary restarts nobody.
     digest: u64,
+    /// Whether it has started with the candidates of a release. Otherwise only a publication restarts it.
+    is_canary: bool,
     next_check_ms: u64,
     has_waited: bool,
     /// Whether calls outside of [`LOOPS`] are ignored.
@@ -68,7 +69,7 @@ struct Watch {
 
 impl Worker {
     /// Must follow the read of the command's variables.
-    pub fn watch(&self, link: &Rc<Link>, command: &Command) -> Result {
+    pub fn watch(&self, link: &Rc<Link>, command: &Command, is_canary: bool) -> Result {
         let store = &globals().registry.default_scope()?.store;
         let name: Name = link.environment().parse().map_err(Error::from)?;
         let options = Options {
@@ -79,7 +80,8 @@ impl Worker {
             link: link.clone(),
             script: command.script.clone(),
             source: Source::with_options(options, Mode::NoThread)?,
-            digest: digest(&*store.snapshot()?, &name.folder(), false)?,
+            digest: digest(&*store.snapshot()?, &name.folder(), is_canary)?,
+            is_canary,
             next_check_ms: now_ms() + CHECK_EVERY_MS,
             has_waited: false,
             is_recognised: command.follows_changes(),
@@ -141,13 +143,12 @@ impl Watch {
         self.link = link;
         let name: Name = self.link.environment().parse()?;
         let (snapshot, folder) = (self.source.newest()?, name.folder());
-        if digest(&snapshot, &folder, false)? == self.digest {
+        if digest(&snapshot, &folder, self.is_canary)? == self.digest {
             return Ok(false);
         }
         self.source
-            .resolve(&name, &entries(&snapshot, &folder)?, |_, _| None)?
-            .check_allowed(&env.allowed.borrow())
-            .map(|()| true)
+            .resolve(&name, &entries(&snapshot, &folder)?, |_, _| None)
+            .map(|_| true)
     }
 }
 

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Words in the names of test runners, as in `phpunit-9.phar` and `simple-phpunit`.
-const RUNNERS: &str = "atoum behat codecept dusk infection kahlan paratest paraunit pest phpbench phpspec phpunit testbench tester tests";
+const RUNNERS: &str = "atoum behat codecept dusk infection kahlan paratest paraunit pest phpbench phpspec phpunit testbench tester";
+const TESTS: &str = "runtests test tests";
 /// These restart after a change, or do their work in children, which read the variables themselves.
 const FOLLOWING: &str = "horizon horizon:supervisor horizon:work messenger:consume queue:listen queue:work schedule:run schedule:work serve";
 
@@ -79,21 +80,34 @@ impl Command {
         words(self.name()).next() == Some("composer")
     }
 
-    /// Returns whether it runs tests. `mailer:test` and `composer update phpunit/phpunit` do not.
+    /// Returns whether it is a known way to run tests. `composer update phpunit/phpunit` is none.
     pub fn is_test(&self) -> bool {
-        let is_test = |word: &str| word == "test" || is_in(RUNNERS, word);
         if self.is_composer() {
             let script = self.operands().find(|it| !is_in("exec run run-script", it));
-            return script.is_some_and(|it| words(it).any(is_test));
+            return script.is_some_and(|it| words(it).any(|it| is_in(TESTS, it) || is_in(RUNNERS, it)));
         }
-        is_test(self.name())
-            || words(self.name()).any(|it| is_in(RUNNERS, it))
-            || (is_in("artisan console", self.name()) && self.subcommand().split(':').take(1).any(is_test))
+        words(self.name()).any(|it| is_in(RUNNERS, it))
+            || self
+                .group()
+                .is_some_and(|it| self.subcommand() == "test" || is_in(RUNNERS, it))
     }
 
-    /// Returns whether a script with this path below the linked directory belongs to the tests.
-    pub fn is_among_tests(path: &Path) -> bool {
-        path.iter().any(|it| it == "tests" || it == "Tests") || path.starts_with("test")
+    /// Guesses from names whether it runs tests. `path` is the script's below the linked directory.
+    pub fn may_be_test(&self, path: &Path) -> bool {
+        let folders = path.iter().filter_map(|it| it.to_str());
+        folders
+            .chain(words(self.name()))
+            .chain(self.group())
+            .any(|it| is_in(TESTS, it))
+            || words(self.name()).any(|it| it.ends_with("Test") || it.ends_with("Tests"))
+    }
+
+    /// Returns `mailer` for a framework's command `mailer:test`.
+    fn group(&self) -> Option<&str> {
+        self.subcommand()
+            .split(':')
+            .next()
+            .filter(|_| is_in("artisan console", self.name()))
     }
 
     /// Returns whether the script, with this path below the linked directory, is a tool. It may be an unknown test runner.

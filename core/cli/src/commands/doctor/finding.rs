@@ -7,9 +7,9 @@ use cfgstore_common::printable;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::links::Server;
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::server_process::Process;
 use crate::views::links::Verdict;
 
 /// The topics, in the order of the output.
@@ -52,6 +52,13 @@ pub struct Store {
     pub program: String,
     pub name: String,
     pub cluster_id: Option<u64>,
+}
+
+/// A running web server with PHP.
+pub struct Server {
+    pub process: Process,
+    /// Empty for Apache, and if they are unknown.
+    pub pools: Vec<String>,
 }
 
 /// Findings, and the facts that are compared between programs.

@@ -10,8 +10,7 @@ use std::path::{Path, PathBuf};
 use cfgstore_os::{effective_user_id, group_id};
 
 use super::external::{self, Runner, check_safe, client_variables};
-use super::finding::{Check, Report};
-use super::links::Server;
+use super::finding::{Check, Report, Server};
 use super::php::{self, AS_ROOT, ENABLE, Extension};
 use super::pools::{self, Directives};
 use super::program::{Program, Setting};

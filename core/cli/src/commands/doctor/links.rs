@@ -5,36 +5,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use cfgstore_client::{Address, ErrorKind, Options, Result};
+use cfgstore_client::{Address, Error, ErrorKind, Options, Result};
 use cfgstore_common::listed;
 use cfgstore_local::links::{self, DEFAULT_FILE, Link};
 use cfgstore_os::{User, effective_user_id};
 use rustix::fs::{Access, access};
-use serde::{Deserialize, Serialize};
 
 use super::external::Runner;
-use super::finding::{Check, Level, Report};
-use super::probe::HIDDEN_PASSWORD;
-use super::program::Program;
+use super::finding::{Check, Level, Report, Server};
+use super::program::{HIDDEN_PASSWORD, Program, Trial};
 use super::{START_TIME, fpm, php, run_probe, service};
 use crate::server_process::Process;
 use crate::sys::host::Account;
 use crate::views::links::{Verdict, fixed_part, is_recent, not_following, read};
-
-/// Asks a probe to try a link instead of examining the store.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Trial {
-    line: String,
-    file: String,
-    is_new: bool,
-}
-
-/// A running web server with PHP.
-pub struct Server {
-    pub process: Process,
-    /// Empty for Apache, and if they are unknown.
-    pub pools: Vec<String>,
-}
 
 impl Server {
     /// Says why it would ignore links. The file that it has loaded decides, not the one that php.ini names now.
@@ -86,6 +69,8 @@ pub fn examine_new(link: &Link, pools: &[String], timeout: Duration) -> Verdict 
 pub fn examine_all(programs: &[Program], timeout: Duration, report: &mut Report) {
     let all = match links::read(&links::file()) {
         Ok(text) => links::parse(&text),
+        // A closed directory may hold only the keys of a member.
+        Err(_) if !links::file().exists() => return,
         Err(error) => return report.problem(Check::Php, error.message, "until then, every PHP script fails"),
     };
     for link in &all {
@@ -279,7 +264,13 @@ pub fn describe(
     may_start: bool,
 ) -> Result<String> {
     options.autostart &= may_start && (options.address != Address::Embedded || options.credentials.is_some());
-    read(options, &environment.parse()?)?
-        .check_allowed(program.settings.get("env_allow").map_or("*", |it| &it.value))?;
+    let allowed = program.settings.get("env_allow").map_or("*", |it| &it.value);
+    if let Some(refusal) = read(options, &environment.parse()?)?
+        .keep_allowed(allowed)
+        .into_iter()
+        .next()
+    {
+        return Err(Error::new(ErrorKind::InvalidArgument, refusal));
+    }
     Ok(format!("{} gets the variables of {environment}", program.name))
 }

@@ -5,8 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::external::{self, Runner, check_search_path, find_program};
-use super::finding::{Check, Report};
-use super::links::Server;
+use super::finding::{Check, Report, Server};
 use super::program::{Program, Setting};
 use crate::commands::doctor::service::status_number;
 use crate::server_process::Process;

@@ -8,15 +8,12 @@ use cfgstore_os::effective_user_id;
 
 use super::finding::{Check, Report, Store};
 use super::php::AS_ROOT;
-use super::program::Program;
+use super::program::{HIDDEN_PASSWORD, Program};
 use super::{cluster, environment, files, host_server};
 use crate::arguments::Connection;
 use crate::clients::with_host_settings;
 use crate::failure::Failure;
 use crate::time::seconds;
-
-/// What PHP shows in place of a password.
-pub const HIDDEN_PASSWORD: &str = "*";
 
 /// Examines the program that standard input describes.
 pub async fn run(connection: &Connection) -> Result<Report, Failure> {

@@ -8,9 +8,11 @@ use cfgstore_client::{Address, Options, RequireEndpoints, Secret, SecuritySettin
 use serde::{Deserialize, Serialize};
 
 use super::external::own_variables;
-use super::links::Trial;
 use crate::arguments::Connection;
 use crate::sys::host::Account;
+
+/// What PHP shows in place of a password.
+pub const HIDDEN_PASSWORD: &str = "*";
 
 /// A program that uses a store.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -36,6 +38,14 @@ pub struct Setting {
     pub value: String,
     /// Where it is set.
     pub source: String,
+}
+
+/// Asks a probe to try a link instead of examining the store.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Trial {
+    pub line: String,
+    pub file: String,
+    pub is_new: bool,
 }
 
 impl Program {
