@@ -194,7 +194,7 @@ def test_children_refresh_or_drop_what_they_inherit(site):
 
     for name in "artisan", "vendor/bin/phpunit", "../other.php":
         site.linked().write(name)
-    assert child("parent.php", "printenv URL") == f"{URL}\n"
+    assert child("parent.php", "printenv URL", "null") == f"{URL}\n"
     assert child("parent.php", "php vendor/bin/phpunit; php ../other.php; php artisan --env=testing") == "---"
     assert child("parent.php", "php artisan", "['URL' => 'chosen'] + getenv()") == "chosen"
     assert child("tests/run.php", "php artisan", "null") == "-"
@@ -202,6 +202,23 @@ def test_children_refresh_or_drop_what_they_inherit(site):
     ctl = f"{harness.BUILD}/cfgctl >/dev/null env"
     assert child("parent.php", f"{ctl} set {ENV} HOST=db2; php artisan") == f"db2/{PASSWORD}"
     assert child("parent.php", f"{ctl} unset {ENV} URL; php artisan") == "-"
+
+
+LOADERS = {
+    "Dotenv": "Dotenv\\Dotenv::createUnsafeImmutable('.')->load();",
+    "Symfony/Component/Dotenv": "(new Symfony\\Component\\Dotenv\\Dotenv())->load('.env');",
+}
+
+
+@pytest.mark.fetches(*FETCH)
+@pytest.mark.parametrize("library", LOADERS)
+def test_a_child_gets_a_variable_that_its_parent_had_from_a_file(site, library):
+    site.linked("no-children").write(".env", "LATE=file")
+    load = f"<?php require '{LIBRARIES}/autoload.php'; require '{library}/autoload.php'; {LOADERS[library]}"
+    site.write("child.php", f"{load} echo $_SERVER['LATE'], exec('printenv URL');")
+    line = f"php child.php; {harness.BUILD}/cfgctl env set {ENV} LATE=stored >/dev/null; php child.php"
+    site.write("parent.php", f"{load} proc_close(proc_open('{line}', [], $pipes, null, $_ENV + getenv()));")
+    assert site.sh("php parent.php") == "filestored"
 
 
 def test_canaries_change_add_and_delete_variables(site):

@@ -32,6 +32,8 @@ pub const CHECK_EVERY_MS: u64 = 1_000;
 pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
 /// The option with which workers keep running after a change.
 pub const NO_RESTART: &str = "no-restart";
+/// The option with which `exec()` and its relatives do not pass the variables on.
+pub const NO_CHILDREN: &str = "no-children";
 /// The option for a directory that is named through a symbolic link, which readers must resolve.
 pub const SYMLINK: &str = "symlink";
 

@@ -1,4 +1,4 @@
-//! `cfgstore.env_children`: replaces `environ` while PHP starts a program. It is never used with threads.
+//! Links and `cfgstore.env_children`: replaces `environ` while PHP starts a program. It is never used with threads.
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char};

@@ -13,7 +13,7 @@ use ext_php_rs::types::{ZendStr, Zval};
 use ext_php_rs::zend::ExecuteData;
 
 use super::sys::{self, CompileFile, CompileString, CreateGlobal, Handler};
-use super::{config_cache, linked};
+use super::{config_cache, inherited, linked};
 use crate::engine::sys::cfg_has_exception;
 use crate::engine::{arguments, protect, zval};
 use crate::failure::{boundary, ignore_panic};
@@ -75,7 +75,7 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
     super::left_out::startup();
-    super::inherited::drop_marked();
+    inherited::drop_marked();
     globals().env.links.borrow_mut().read();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();
@@ -211,6 +211,9 @@ unsafe extern "C" fn putenv(frame: *mut ExecuteData, result: *mut Zval) {
             let name = parts.next().unwrap_or_default();
             let stored = ffi::zend_hash_str_find(table, name.as_ptr().cast(), name.len());
             match parts.next() {
+                Some(value) if stored.is_null() && env.is_linked_command() => {
+                    boundary(|| inherited::mark_if_from_file(frame, table, name, value));
+                }
                 _ if stored.is_null() => {}
                 Some(value) => sys::cfg_replace_with_string(stored, value.as_ptr(), value.len()),
                 None => _ = ffi::zend_hash_str_del(table, name.as_ptr().cast(), name.len()),
@@ -226,7 +229,7 @@ unsafe extern "C" fn spawn<const INDEX: usize>(frame: *mut ExecuteData, result: 
     let env = &globals().env;
     // SAFETY: the arguments are the engine's.
     let call = || unsafe { SPAWN[INDEX].get()(frame, result) };
-    if ext_php_rs::PHP_ZTS || env.table.get().is_null() || env.is_inherited.get() != Some(true) {
+    if ext_php_rs::PHP_ZTS || env.table.get().is_null() || !env.reaches_children() {
         return call();
     }
     boundary(|| {

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::{env, fs, iter};
 
-use cfgstore_local::links::{Command, Link, is_test_environment};
+use cfgstore_local::links::{Command, Link, NO_CHILDREN, is_test_environment};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 
@@ -131,6 +131,16 @@ pub fn starts_phpunit(file: &[u8]) -> bool {
 }
 
 impl Environment {
+    /// Laravel passes its `.env` on with `putenv()`, so a link does the same.
+    pub(super) fn reaches_children(&self) -> bool {
+        self.is_inherited.get() == Some(true)
+            || matches!(self.role.borrow().as_deref(), Some(Role::Web(link) | Role::Command(link, _)) if !link.has(NO_CHILDREN))
+    }
+
+    pub(super) fn is_linked_command(&self) -> bool {
+        matches!(self.role.borrow().as_deref(), Some(Role::Command(..)))
+    }
+
     /// Ends a script that has the variables, and turns out to run tests. It may have copied them already.
     #[cold]
     pub(super) fn refuse_tests(&self) -> Result {
