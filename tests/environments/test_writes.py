@@ -119,7 +119,8 @@ def test_zookeeper_changes_no_variable(shop):
     (("cp", "-r", "/shop/prod/", "/copy/"), "is an environment"),
     (("put", "/copy/env/", '{"$environment":1}'), "is an environment"),
     (("put", FOLDER + "NAME", '"x"', "--ttl", "60"), "lease"),
-    (("rollback", "--prefix", "/shop/", "--to", "1"), "would delete it"),
+    (("rollback", "--prefix", FOLDER + "N", "--to", "1"), "would delete it"),
+    (("env", "set", ENV, "DB_PASSWORD="), "would empty"),
     (("env", "unset", ENV, "HOST"), "URL refers to HOST"),
     (("env", "unset", ENV, "HOST", "NAME", "URL", "DB_PASSWORD"), "no variables"),
     (("env", "set", ENV, "A=" + "x" * 70_000, "B=${A}${A}"), "exceeds 131072"),
@@ -137,7 +138,7 @@ def test_a_mistake_changes_nothing(shop, arguments, cause):
 
 def test_text_arrives_as_written(world):
     host = declare(world.store())
-    for text in '{"a": [1]}', "a$$b\\n $HOST ${", " Grüße\n\n", "007", "-", "@file":
+    for text in '{"a": [1]}', "a$$b\\n $HOST ${", " Grüße\n\n", "a${$}b", "a${Qx7z}", "007", "-", "@file":
         host.ctl("env", "set", ENV, "app.baseURL", "--secret", stdin=text + "\n")
         assert value(host, "app.baseURL") == text
     host.ctl("env", "set", ENV, "NAME=${HOST}", "--literal")
@@ -179,6 +180,23 @@ def test_a_writer_learns_no_secret(world):
     host.ctl(*ci, "env", "set", ENV, "URL=${DB_PASSWORD}@${HOST}")
     host.ctl(*world.login("blind"), "env", "set", ENV, "DB_PASSWORD", stdin="next\n")
     assert value(host, "URL") == "next@db1"
+    host.ctl(*ci, "env", "set", ENV, "HOST=db2", "--secret")
+    host.ctl(*ci, "env", "set", ENV, "DB_PASSWORD=x", "--plain")
+    assert "permission to reveal" in refusal(host, *ci, "env", "set", ENV, "NAME=${DB_PASSWORD}")
+
+
+def test_a_plain_placeholder_does_not_decide_for_the_real_password(world):
+    host = declare(world.store())
+    host.ctl("env", "set", ENV, "MAIL_PASSWORD=null", "--plain")
+    assert "encrypted" in host.ctl("env", "set", ENV, "MAIL_PASSWORD", stdin=PASSWORD)
+
+
+def test_a_rollback_to_before_an_environment_keeps_it(world):
+    host = world.store()
+    host.ctl("put", "/shop/prod/limit", 1)
+    declare(host).ctl("put", "/shop/prod/limit", 2)
+    host.ctl("rollback", "--prefix", "/shop/", "--to", 2)
+    assert (host.ctl("get", "/shop/prod/limit"), value(host, "DB_PASSWORD")) == ("1\n", PASSWORD)
 
 
 def test_the_environment_resolves_after_any_writes(world):

@@ -93,7 +93,7 @@ impl Problem {
             Self::NoKey => "an administrator gives it to this host with `cfgctl env grant`",
             Self::Deletion => "if that is meant, first run `cfgctl env unset`",
             Self::Declaration => {
-                "choose keys outside its env/, or use `cfgctl env copy`, `env export` or `env delete`"
+                "choose keys outside its env/, or use `cfgctl env copy`, `env export` or `env delete`. To roll a deleted one back, first run `env create`"
             }
             Self::TooManyReleases => "wait for the end of one, or withdraw it",
         }

@@ -4,6 +4,7 @@
 //! The log entry is therefore small, however many keys change. A rollback is applied exactly as planned: if
 //! the range has changed since, the command fails and the proposer plans again.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use cfgstore_environment::Declaration;
@@ -27,7 +28,8 @@ pub struct RollbackPlan {
 
 impl State {
     /// Returns the changes needed to restore a range to `revision`. Keys that had a lease at that revision
-    /// are not restored, and keys that have a lease now are not deleted. The server's keys are skipped.
+    /// are not restored, and keys that have a lease now are not deleted. The server's keys are skipped, and so
+    /// are environments that did not exist at that revision.
     ///
     /// # Errors
     /// As [`State::check_client_write`], [`State::check_not_redacted`] and [`State::keys_at`].
@@ -47,10 +49,15 @@ impl State {
             ControlFlow::Continue(())
         });
         puts.extend(then);
+        let environment = |record: &Record| self.environment_of(KeyRange::Single(record.key()));
+        let declared_by = |record: &Record| {
+            environment(record).filter(|_| Declaration::is_entry(record.key(), record.value()))
+        };
+        let younger = BTreeSet::from_iter(deletes.iter().filter_map(declared_by));
         let is_clients = |record: &Record| {
-            let is_declaration = self.environment_of(KeyRange::Single(record.key())).is_some()
-                && Declaration::is_entry(record.key(), record.value());
-            !is_declaration && !self.is_server_key(record.key())
+            declared_by(record).is_none()
+                && !environment(record).is_some_and(|it| younger.contains(it))
+                && !self.is_server_key(record.key())
         };
         puts.retain(is_clients);
         deletes.retain(is_clients);

@@ -4,13 +4,17 @@
 //! release. They also keep a refused password out of the log.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
 use std::sync::Arc;
 
 use cfgstore_check::is_secret_variable;
 use cfgstore_client::cause;
-use cfgstore_client::environment::{Declaration, Error, Name, Problem, Stored, Text, check_name};
+use cfgstore_client::environment::{
+    Declaration, Error, MAX_VARIABLES, Name, Problem, Stored, Text, check_name,
+};
 use cfgstore_client::seal::{Keyring, is_envelope};
 use cfgstore_client::variables::php::is_reserved;
+use cfgstore_releases::{Candidate, canary_key};
 use cfgstore_store::{Caller, Command, Intent, KeyRange, Put, State, Txn, TxnOp, Write};
 use tonic::{Code, Status};
 
@@ -38,11 +42,16 @@ pub(crate) fn allowed_names(state: &State, environment: &Name) -> Vec<String> {
 }
 
 /// Returns whether a new text is a secret unless its writer says otherwise. A likely secret that is stored in plaintext
-/// shows that somebody has said so.
+/// shows that somebody has said so, unless it is a placeholder.
 pub(crate) fn is_secret(name: &str, old: Option<&Stored>, new: &Text) -> bool {
     match old {
         Some(Stored::Secret { .. }) => true,
-        Some(Stored::Plain(old)) if is_secret_variable(name, old) => false,
+        Some(Stored::Plain(old)) if old == new => false,
+        Some(Stored::Plain(old))
+            if !matches!(old.as_literal(), Some("" | "null")) && is_secret_variable(name, old) =>
+        {
+            false
+        }
         _ => is_secret_variable(name, new),
     }
 }
@@ -94,6 +103,10 @@ impl Writer<'_> {
             self.environment.folder(),
             allowed_names(self.state, self.environment),
         );
+        // Each of the two branches may write every variable.
+        if writes.len() > 2 * MAX_VARIABLES {
+            return Err(refusal(Problem::Full.of(self.environment.as_str())));
+        }
         let mut written = Vec::new();
         for (name, value) in writes
             .iter()
@@ -122,47 +135,54 @@ impl Writer<'_> {
         if self.may_reveal() {
             return Ok(());
         }
-        let folder_bytes = self.environment.folder().len();
-        let mut all = Vec::from_iter(
-            self.state
-                .variables(self.environment)
+        let mut seen = BTreeSet::new();
+        for (name, new) in &written {
+            let old = self.stored(name);
+            let known = old.as_ref().map(Stored::uses).unwrap_or_default();
+            if let Some(target) = new
+                .uses()
                 .into_iter()
-                .filter_map(|it| {
-                    check_name(&it.key()[folder_bytes..])
-                        .ok()
-                        .zip(Stored::parse(it.value()).ok())
-                }),
-        );
-        let present = all.len();
-        all.extend(written);
-        match references_to_secrets(&all)
-            .difference(&references_to_secrets(&all[..present]))
-            .next()
-        {
-            Some((target, name)) => Err(may_not_reveal(
-                &format!("the reference from {name} to {target}"),
-                self.environment,
-            )),
-            None => Ok(()),
+                .find(|it| !known.contains(it) && self.reaches_secret(it, &written, &mut seen))
+            {
+                return Err(may_not_reveal(
+                    &format!("the reference from {name} to {target}"),
+                    self.environment,
+                ));
+            }
         }
+        Ok(())
     }
-}
 
-/// Returns the target and the source of each reference that leads to a secret.
-fn references_to_secrets<'a>(all: &'a [(&'a str, Stored)]) -> BTreeSet<(&'a str, &'a str)> {
-    let mut rest = BTreeSet::from_iter(
-        all.iter()
-            .flat_map(|(name, it)| it.uses().into_iter().map(|target| (target, *name))),
-    );
-    let mut targets = Vec::from_iter(all.iter().filter(|it| it.1.is_secret()).map(|it| it.0));
-    let mut found = BTreeSet::new();
-    while let Some(target) = targets.pop() {
-        while let Some(&reference) = rest.range((target, "")..).next().filter(|it| it.0 == target) {
-            found.extend(rest.take(&reference));
-            targets.push(reference.1);
+    /// Earlier values count too, because a rollback brings them back. `seen` has the names that reach no secret.
+    fn reaches_secret(&self, name: &str, written: &[(&str, Stored)], seen: &mut BTreeSet<String>) -> bool {
+        let mut waiting = vec![name.to_owned()];
+        while let Some(name) = waiting.pop() {
+            let key = self.environment.key(&name).into_bytes();
+            let new = written.iter().filter(|it| it.0 == name).map(|it| it.1.clone());
+            if !seen.insert(name.clone()) {
+                continue;
+            }
+            let earlier = successors(self.state.last_change(&key), |it| self.state.change_before(it))
+                .map(|it| it.record.value());
+            let candidate = self
+                .state
+                .get(&canary_key(&key))
+                .and_then(|it| Candidate::decode(it.value())?.value);
+            if earlier.chain(candidate).any(is_envelope) {
+                return true;
+            }
+            for value in new
+                .chain(self.stored(&name))
+                .chain(candidate.and_then(|it| Stored::parse(it).ok()))
+            {
+                if value.is_secret() {
+                    return true;
+                }
+                waiting.extend(value.uses().into_iter().map(str::to_owned));
+            }
         }
+        false
     }
-    found
 }
 
 /// Returns a client's puts that concern an environment, from all branches.

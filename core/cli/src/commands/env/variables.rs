@@ -14,7 +14,7 @@ use cfgstore_common::{closest, listed};
 use serde_json::json;
 
 use super::list;
-use super::write::write;
+use super::write::{older_readers, write};
 use crate::arguments::env::{SetVariables, VariablesCommand, Writing};
 use crate::failure::Failure;
 use crate::input::Input;
@@ -62,7 +62,10 @@ pub async fn run(client: &Client, command: VariablesCommand, output: &mut Output
             with_secrets,
             writing,
         } => return copy(client, [&source, &target], with_secrets, &writing, output).await,
-        VariablesCommand::Create { environment } => declare(environment, Vec::new(), Vec::new()).await?,
+        VariablesCommand::Create { environment } => {
+            check::print(&older_readers(client, &environment).await?);
+            declare(environment, Vec::new(), Vec::new()).await?
+        }
         VariablesCommand::Allow {
             environment,
             names,
@@ -158,14 +161,28 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         (_, true) => Secrecy::Plain,
         _ => Secrecy::Automatic,
     };
+    let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
     let mut request = WriteVariablesRequest::default();
     for argument in &arguments.variables {
         let (name, value) = match argument.split_once('=') {
             Some((name, value)) => (name, value.to_owned()),
             None => (argument.as_str(), read_value(argument)?),
         };
+        if value.is_empty()
+            && secrecy == Secrecy::Automatic
+            && stored.get(name).is_some_and(|it| it.is_secret())
+        {
+            return Err(Failure::invalid(
+                cause!("this would empty the secret {name}, as an undefined variable of the shell does")
+                    .hint("if that is meant, add --secret"),
+            ));
+        }
         // A generated password may contain ${ by chance.
-        let is_literal = *literal || name == argument && Text::parse(&value).is_err();
+        let is_meant = |target: &str| {
+            stored.contains_key(target) || target.len() > 3 && !target.contains(char::is_lowercase)
+        };
+        let is_literal =
+            *literal || name == argument && !Text::parse(&value).is_ok_and(|it| it.uses().any(is_meant));
         request.variables.push(VariableWrite {
             name: name.to_owned(),
             template: Some(if is_literal {
@@ -177,7 +194,6 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
             ..Default::default()
         });
     }
-    let stored = unless_refused(client.variables(environment, 0).await)?.unwrap_or_default();
     let typos = Vec::from_iter(request.variables.iter().filter_map(|VariableWrite { name, .. }| {
         let meant = closest(name, stored.keys().map(String::as_str)).filter(|it| it != name)?;
         Some(format!("this adds the variable {name}; did you mean {meant}?"))

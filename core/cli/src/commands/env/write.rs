@@ -7,7 +7,8 @@ use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{
     ResultKind, VariableResult, WriteVariablesRequest, WriteVariablesResponse,
 };
-use cfgstore_client::{Client, Range};
+use cfgstore_client::{Client, Range, cause};
+use cfgstore_common::listed;
 use serde_json::json;
 
 use crate::arguments::env::Writing;
@@ -15,6 +16,8 @@ use crate::failure::Failure;
 use crate::output::Output;
 use crate::views::change_set::text::warn_of_timelines;
 use crate::views::check::{self, Check};
+use crate::views::hosts::discover;
+use crate::views::links::is_recent;
 use crate::views::wait::Waiter;
 
 /// Writes the variables of `request`, whose other fields the arguments supply. `sources` names each variable's file.
@@ -51,6 +54,9 @@ pub async fn write(
         )
     };
     let planned = send(true).await?;
+    if request.create {
+        check::print(&older_readers(client, environment).await?);
+    }
     let writes = planned
         .results
         .iter()
@@ -84,6 +90,33 @@ pub async fn write(
             .await?;
     }
     printed.map(|()| done.results)
+}
+
+/// Versions before 0.4 take variables for ordinary keys, so a read of their whole prefix can fail on a secret. Refuses a
+/// new environment beside such a host, and otherwise warns, because hosts do not report their extensions.
+pub async fn older_readers(client: &Client, environment: &Name) -> Result<Vec<String>, Failure> {
+    let (prefix, range) = (environment.prefix(), Range::prefix(environment.prefix()));
+    let others = check::unless_refused(client.range(&range.clone().keys_only().limit(1)).await)?;
+    if others.is_none_or(|it| it.count == 0) || client.environment(environment).await.is_ok() {
+        return Ok(Vec::new());
+    }
+    let risk =
+        format!("programs that read all of {prefix} with a version before 0.4 may fail on its variables");
+    let hosts = discover(client, &range).await?.list().await.hosts;
+    match listed(
+        hosts
+            .into_iter()
+            .filter(|it| !it.is_stopped && !it.is_silent() && !is_recent(&it.version))
+            .map(|it| it.name),
+    ) {
+        old if old.is_empty() => Ok(vec![format!(
+            "{risk}; restart any that have run since before the upgrade"
+        )]),
+        old => Err(Failure::invalid(
+            cause!("{environment} is not created, because {risk}")
+                .hint(format!("choose an unused name, or upgrade {old}")),
+        )),
+    }
 }
 
 fn is_written(result: &VariableResult) -> bool {
