@@ -5,7 +5,6 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 mod propose;
-pub(crate) mod secrets;
 mod tree_writes;
 pub(crate) mod validation;
 pub(crate) mod variables;

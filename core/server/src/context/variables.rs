@@ -19,8 +19,8 @@ use cfgstore_store::{Caller, Command, Intent, KeyRange, Put, State, Txn, TxnOp, 
 use tonic::{Code, Status};
 
 use super::Context;
-use super::secrets::may_reveal;
 use crate::errors;
+use crate::secrets::grants::may_reveal;
 
 pub(crate) fn refusal(error: Error) -> Status {
     errors::of_command(error.into())

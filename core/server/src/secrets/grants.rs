@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use cfgstore_client::environment::Name;
-use cfgstore_store::{Auth, Caller, KeyRange, prefix_range_end};
+use cfgstore_store::{Auth, Caller, KeyRange, State, prefix_range_end};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Grant {
@@ -53,6 +53,15 @@ impl Grant {
             false => is_local(caller) && may_read(auth, caller, environment),
         }
     }
+}
+
+/// Returns whether a caller may see an environment's secrets.
+pub(crate) fn may_reveal(state: &State, caller: &Caller, environment: &Name) -> bool {
+    let auth = state.auth();
+    let is_identified = is_local(caller) || auth.is_enabled() && !caller.internal;
+    is_identified
+        && (auth.access(caller).is_ok_and(|it| it.is_root())
+            || Grant::Reveal.admits(auth, caller, environment))
 }
 
 /// Returns whether a call came through a unix socket, or from the member itself. The gateway, the console and Consul's

@@ -90,7 +90,9 @@ impl Auth {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Reply<pb::AuthEnableResponse> {
-        secrets::grants::keep_local_keys(&self.0, &self.2, None).await?;
+        if self.0.member.state().auth().after(&AuthCommand::Enable).is_ok() {
+            secrets::grants::keep_local_keys(&self.0, &self.2, None).await?;
+        }
         let header = self.change(&request, AuthCommand::Enable).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }

@@ -14,12 +14,12 @@ use tonic::{Response, Status};
 
 use super::change_sets::ChangeSets;
 use super::history::edit;
-use crate::context::secrets::may_reveal;
 use crate::context::variables::{allowed_names, may_not_reveal, refusal};
 use crate::context::{Context, MAX_PROPOSAL_ATTEMPTS};
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
+use crate::secrets::grants::may_reveal;
 use crate::{auth, errors};
 use plan::Plan;
 

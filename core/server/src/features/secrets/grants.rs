@@ -146,14 +146,15 @@ async fn propose_once(ctx: &Context, caller: &Caller, command: AuthCommand) -> R
     }
 }
 
-/// Grants a single host's programs the keys that they have, before authentication begins to require that.
+/// Grants this member's programs the keys that they have, before authentication begins to require that. A cluster with
+/// tokens has had its grants from the start.
 pub(crate) async fn keep_local_keys(
     ctx: &Context,
     mirror: &Mirror,
     node: Option<&Node>,
 ) -> Result<(), Status> {
     let state = ctx.member.state();
-    if state.auth().is_enabled() || ctx.member.members().len() > 1 {
+    if state.auth().is_enabled() || ctx.config.node.is_some() && ctx.member.members().len() > 1 {
         return Ok(());
     }
     for environment in Vec::from_iter(state.environments()) {
