@@ -117,6 +117,15 @@ impl Stored {
         matches!(self, Stored::Secret { .. })
     }
 
+    /// Returns whether its text is empty, which the length of a ciphertext shows.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Stored::Plain(text) => text.parts().is_empty(),
+            // Two quotes and the tag, in base64.
+            Stored::Secret { sealed, .. } => sealed.rsplit('.').next().is_some_and(|it| it.len() == 24),
+        }
+    }
+
     /// Returns the target of each reference, in order.
     pub fn uses(&self) -> Vec<&str> {
         match self {

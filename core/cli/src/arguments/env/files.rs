@@ -54,7 +54,7 @@ pub struct ImportVariables {
     /// Leave out these variables, and those that refer to them
     #[arg(long, value_delimiter = ',', value_name = "NAME,…")]
     pub except: Vec<String>,
-    /// Replace values that were edited in the store
+    /// Take the files' value where a variable has changed both there and in the store
     #[arg(long)]
     pub overwrite: bool,
     /// Convert these keys of PHP's cfgstore.env, which outrank the files; sealed ones need --keyring

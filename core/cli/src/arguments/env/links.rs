@@ -20,6 +20,9 @@ pub enum LinksCommand {
         /// The application's directory
         #[arg(value_name = "DIR")]
         directory: PathBuf,
+        /// Unlink even if the files lack secrets, or Laravel has an outdated cache
+        #[arg(long)]
+        force: bool,
     },
     /// List this host's links, and the running commands that do not follow changes
     Links,

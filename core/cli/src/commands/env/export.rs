@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use cfgstore_client::environment::{Part, Stored, Text, resolve};
@@ -89,7 +90,17 @@ fn save(path: &Path, file: &str, replaces: bool) -> io::Result<()> {
     match path.symlink_metadata() {
         Ok(old) if !old.is_file() => Err(io::Error::other("it is not a regular file")),
         Ok(_) if !replaces => Err(io::Error::other("it exists; add --force")),
-        _ => cfgstore_os::write_files([(&*path, file.as_bytes(), 0o600)]).map_err(|it| it.1),
+        old => {
+            // PHP may be able to read the old file only because everybody can.
+            let is_public = old.is_ok_and(|it| it.mode() & 0o004 != 0);
+            check::print(
+                is_public
+                    .then(|| format!("{} stays readable for all users of this machine", path.display()))
+                    .as_slice(),
+            );
+            cfgstore_os::write_files([(&*path, file.as_bytes(), if is_public { 0o644 } else { 0o600 })])
+                .map_err(|it| it.1)
+        }
     }
 }
 

@@ -10,7 +10,7 @@ mod surprises;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
-use cfgstore_client::environment::check_name;
+use cfgstore_client::environment::{Name, check_name};
 use cfgstore_client::environments::{Secrecy, VariableWrite, Variables, WriteVariablesRequest};
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_client::{Client, ErrorKind, cause};
@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::write::write;
 use crate::arguments::Connection;
-use crate::arguments::env::ImportVariables;
+use crate::arguments::env::{ImportVariables, Reader};
 use crate::clients::connect;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -45,7 +45,8 @@ pub async fn run(
     let path = arguments.path.as_deref().unwrap_or(Path::new("."));
     let dir = path.is_dir().then_some(path);
     let mut reading = Reading {
-        arguments,
+        secret: &arguments.secret,
+        except: &arguments.except,
         reader: arguments.reader,
         lines: Vec::new(),
         given: Values::new(),
@@ -73,7 +74,7 @@ pub async fn run(
         ));
     }
     check_names(arguments, &values, &stored)?;
-    let mut warnings = surprises::check(&reading, &values, dir, &files)?;
+    let mut warnings = surprises::check(arguments, &reading, &values, dir, &files)?;
     let is_wanted = |name: &String| {
         check_name(name.as_bytes()).is_ok()
             && !is_reserved(name, &declared.allowed)
@@ -81,7 +82,15 @@ pub async fn run(
     };
     let mut imports = reading.imports(&values, is_wanted);
     if !arguments.overwrite {
-        keep_unresolved(client, &reading, declared.may_reveal, &mut imports, is_wanted).await?;
+        keep_unresolved(
+            client,
+            environment,
+            &reading,
+            declared.may_reveal,
+            &mut imports,
+            is_wanted,
+        )
+        .await?;
     }
     warnings.extend(remarks(arguments, &values, &imports, &declared.allowed));
     check::refuse_if(arguments.writing.intent.strict, &warnings)?;
@@ -121,11 +130,38 @@ pub async fn run(
         ));
         if results.iter().any(|it| it.secret) {
             stderr::hint(
-                "save the recovery key with `cfgctl env recovery-key FILE`, and then delete the secrets from the files",
+                "before you delete the secrets from the files, save the store's one recovery key with `cfgctl env recovery-key FILE`",
             );
         }
     }
     Ok(())
+}
+
+/// Returns what an application gets from a file, or from those that `app_env` chooses in a directory, if they can be read.
+pub fn own_values(path: &Path, app_env: Option<&String>) -> Option<BTreeMap<String, String>> {
+    let dir = path.parent().filter(|_| !path.is_dir()).unwrap_or(path);
+    let reader = files::readers(dir).first().copied().unwrap_or(Reader::Phpdotenv);
+    let given = app_env
+        .map(|it| Seen::literal(APP_ENV, it, "the store", ABOVE_FILES))
+        .into_iter()
+        .collect();
+    let mut reading = Reading {
+        secret: &[],
+        except: &[],
+        reader: Some(reader),
+        lines: Vec::new(),
+        given,
+        stored: &Variables::new(),
+    };
+    load(&mut reading, path).ok()?.first()?;
+    Some(
+        reading
+            .values()
+            .ok()?
+            .into_iter()
+            .map(|(name, it)| (name, it.value()))
+            .collect(),
+    )
 }
 
 /// Chooses the reader, and returns the names of the files that it has read.
@@ -181,6 +217,7 @@ fn check_names(arguments: &ImportVariables, values: &Values, stored: &Variables)
 /// A reference to a later line found nothing. It must not start to find a secret when that line is deleted.
 async fn keep_unresolved(
     client: &Client,
+    environment: &Name,
     reading: &Reading<'_>,
     may_reveal: bool,
     imports: &mut BTreeMap<String, Import>,
@@ -196,7 +233,7 @@ async fn keep_unresolved(
         let fits = |all: &BTreeMap<String, Import>| Some(all.get(name)?.text.uses().eq(stored.uses()));
         (fits(&unresolved), fits(imports)) == (Some(true), Some(false)) && (may_reveal || !stored.is_secret())
     });
-    for (name, text) in client.reveal(&reading.arguments.environment, suspects).await? {
+    for (name, text) in client.reveal(environment, suspects).await? {
         imports.extend(unresolved.remove_entry(&name).filter(|it| it.1.text == text));
     }
     Ok(())

@@ -3,6 +3,8 @@
 mod application;
 mod file;
 
+mod changes;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use crate::failure::Failure;
 use crate::joined::Joined;
 use crate::output::Output;
 use crate::time::seconds;
+use crate::views::check;
 use crate::views::links::{Verdict, not_following, read, running};
 use file::LinksFile;
 
@@ -35,7 +38,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     match command {
         LinksCommand::Link(new) => link(connection, &new, examine, output).await,
-        LinksCommand::Unlink { directory } => unlink(&directory, output),
+        LinksCommand::Unlink { directory, force } => unlink(connection, &directory, force, output),
         LinksCommand::Links => list(output),
     }
 }
@@ -63,6 +66,7 @@ async fn link(
         let variables = read_with_grant(connection, name, output).await?;
         verdict = examine(&link, &new.pools, seconds(connection.timeout));
         application::examine(&link, &variables, &mut verdict);
+        changes::of_link(&link, &variables, &mut verdict);
     }
     if !verdict.failing.is_empty() {
         verdict.failing.iter().for_each(|it| output.warn(it));
@@ -138,7 +142,12 @@ async fn read_with_grant(
     Ok(read(options, name)?)
 }
 
-fn unlink(directory: &Path, output: &mut Output) -> Result<(), Failure> {
+fn unlink(
+    connection: &Connection,
+    directory: &Path,
+    is_forced: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let (file, typed) = (LinksFile::lock()?, std::path::absolute(directory)?);
     let place = application::place(directory).map_or_else(|_| typed.clone(), |it| it.0);
     let is_meant = |it: &Link| it.directory == typed || application::is_same(&it.directory, &place);
@@ -147,6 +156,24 @@ fn unlink(directory: &Path, output: &mut Output) -> Result<(), Failure> {
             cause!("{} has no link", typed.display()).hint("name a directory from `cfgctl env links`"),
         )
     })?;
+    // A link whose variables cannot be read already fails its requests.
+    let variables = link
+        .environment()
+        .parse()
+        .ok()
+        .filter(|_| !is_forced)
+        .and_then(|it| read(clients::options(connection, false).ok()?, &it).ok());
+    let verdict = variables
+        .map(|it| changes::of_unlink(&link, &it))
+        .unwrap_or_default();
+    if !verdict.failing.is_empty() {
+        verdict.failing.iter().for_each(|it| output.warn(it));
+        return Err(Failure::invalid(
+            cause!("nothing was unlinked, because the application could fail")
+                .hint("correct that, or add --force"),
+        ));
+    }
+    check::print(&verdict.warnings);
     let all = file.replace(is_meant, None)?;
     let source = links::find(&all, &typed).map_or("its own files", |it| it.0.environment());
     output.print(

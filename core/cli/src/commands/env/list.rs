@@ -18,6 +18,7 @@ const MAX_CELL_CHARS: usize = 40;
 #[derive(Serialize)]
 struct Variable {
     secret: bool,
+    empty: bool,
     value: Option<String>,
     uses: Vec<String>,
 }
@@ -69,6 +70,7 @@ pub async fn variables(
     let cuts = columns.len() > 1 && !reveals;
     let cell = |variable: Option<&Variable>| match variable.map(|it| (it.value.as_deref(), &it.uses[..])) {
         None => "<missing>".to_owned(),
+        Some((None, _)) if variable.is_some_and(|it| it.empty) => "<empty secret>".to_owned(),
         Some((None, [])) => "<secret>".to_owned(),
         Some((None, uses)) => format!("<secret, uses {}>", uses.join(" ")),
         Some((Some(text), _)) if cuts && text.chars().count() > MAX_CELL_CHARS => {
@@ -110,6 +112,7 @@ async fn column(
             name.clone(),
             Variable {
                 secret: it.is_secret(),
+                empty: it.is_empty(),
                 value: texts.get(name).map(written),
                 uses,
             },

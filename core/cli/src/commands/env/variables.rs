@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use cfgstore_client::environment::{Name, Text, check_name, resolve};
+use cfgstore_client::environment::{Name, Stored, Text, check_name, resolve};
 use cfgstore_client::environments::{
     DeclareEnvironmentRequest, ResultKind, Secrecy, VariableWrite, Variables, WriteVariablesRequest,
     needed_for,
@@ -170,11 +170,21 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         };
         if value.is_empty()
             && secrecy == Secrecy::Automatic
-            && stored.get(name).is_some_and(|it| it.is_secret())
+            && stored
+                .get(name)
+                .is_some_and(|it| it.is_secret() && !it.is_empty())
         {
             return Err(Failure::invalid(
                 cause!("this would empty the secret {name}, as an undefined variable of the shell does")
                     .hint("if that is meant, add --secret"),
+            ));
+        }
+        if let Some(url) =
+            url_with_password(name, &stored).filter(|_| value.contains(['#', '/', '?']) && !literal)
+        {
+            return Err(Failure::invalid(
+                cause!("{url} has {name} in a URL, which a #, / or ? would break")
+                    .hint("choose another value, percent-encode it, or add --literal"),
             ));
         }
         // A generated password may contain ${ by chance.
@@ -213,6 +223,17 @@ async fn set(client: &Client, arguments: SetVariables, output: &mut Output) -> R
         ));
     }
     Ok(())
+}
+
+/// Returns a variable with a URL whose password is a reference to `name`.
+fn url_with_password<'a>(name: &str, stored: &'a Variables) -> Option<&'a String> {
+    let is_url = |template: String| template.contains("://") && template.contains(&format!(":${{{name}}}@"));
+    Some(
+        stored
+            .iter()
+            .find(|it| matches!(it.1, Stored::Plain(text) if is_url(text.template())))?
+            .0,
+    )
 }
 
 fn read_value(name: &str) -> Result<String, Failure> {

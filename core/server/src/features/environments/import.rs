@@ -17,6 +17,9 @@ use tonic::Status;
 use crate::context::variables::Writer;
 use crate::features::change_sets::records;
 
+/// A value that was never imported ranks like an ordinary `.env`, and so above a file of defaults.
+const PRECEDENCE_OF_EDITS: u32 = 10;
+
 pub fn record_key(environment: &Name) -> Bytes {
     format!("/_cfgstore/env/imported/{environment}").into()
 }
@@ -98,16 +101,20 @@ impl Base {
     pub fn judge(&self, name: &str, line: &Line, live: Option<&str>, overwrites: bool) -> Verdict {
         let last = self.imported(name);
         let last_template = last.map(|it| it.template.as_str());
+        let is_unset = last.is_none() && live.is_none_or(str::is_empty);
+        let precedence = last.map_or(if is_unset { 0 } else { PRECEDENCE_OF_EDITS }, |it| it.precedence);
         if live == Some(&line.template) {
             Verdict::Take
         } else if line.is_secret && live.is_some() && matches!(&*line.template, "" | "null")
-            || last.is_some_and(|it| line.precedence < it.precedence)
+            || line.precedence < precedence
         {
             Verdict::Keep(Kind::KeptValue)
-        } else if overwrites || live == last_template {
+        } else if is_unset || live == last_template {
             Verdict::Take
         } else if last_template == Some(&line.template) {
             Verdict::Keep(Kind::KeptEdit)
+        } else if overwrites {
+            Verdict::Take
         } else {
             Verdict::Conflict
         }

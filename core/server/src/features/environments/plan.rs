@@ -155,7 +155,7 @@ impl Plan {
                 writer.environment,
                 listed(self.conflicts.clone())
             )
-            .hint("make them agree, or let the files win with --overwrite");
+            .hint("keep a stored value with --except NAME, or take the files' with --overwrite");
             return Err(ErrorCode::KeyChanged.attach(errors::refusal(Code::FailedPrecondition, message)));
         }
         for key in self

@@ -16,6 +16,8 @@ pub const APP_ENV: &str = "APP_ENV";
 pub const DUMP: &str = ".env.local.php";
 /// The precedence of what outranks all files. The store keeps these numbers from one import to the next.
 pub const ABOVE_FILES: u32 = 60;
+/// Symfony's `.env` is committed, with values for development.
+const DEFAULTS: u32 = 5;
 const MAX_FILE_BYTES: usize = 4 * MAX_ENVIRONMENT_BYTES;
 const MAX_FILE_LINES: usize = 2 * MAX_VARIABLES;
 
@@ -76,7 +78,9 @@ impl Reading<'_> {
         if Reader::dialect(self.reader) != Dialect::Symfony {
             return self.load_as_laravel(dir);
         }
-        let dump = has(dir, DUMP).then(|| dumped(&dir.join(DUMP))).transpose()?;
+        // A dump from after the link lacks the stored values in its references.
+        let is_source = has(dir, DUMP) && (self.stored.is_empty() || !has(dir, ".env"));
+        let dump = is_source.then(|| dumped(&dir.join(DUMP))).transpose()?;
         let chosen = self.given.get(APP_ENV).map(Seen::value).or(self.stored_app_env());
         let fits = |dump: &Values| {
             dump.get(APP_ENV)
@@ -186,11 +190,16 @@ impl Reading<'_> {
                 "an environment has at most {MAX_VARIABLES} variables and {MAX_ENVIRONMENT_BYTES} bytes"
             )));
         }
+        let has_defaults = source == ".env" && Reader::dialect(self.reader) == Dialect::Symfony;
         self.lines.extend(entries.into_iter().map(|it| Line {
             name: it.name,
             pieces: it.pieces,
             source: source.clone(),
-            precedence: precedence(&source),
+            precedence: if has_defaults {
+                DEFAULTS
+            } else {
+                precedence(&source)
+            },
         }));
         Ok(source)
     }

@@ -5,10 +5,11 @@ use std::path::Path;
 use cfgstore_client::cause;
 use cfgstore_common::listed;
 use cfgstore_documents::Dialect;
+use cfgstore_local::links;
 
 use super::files::{APP_ENV, DUMP, has, mentions, precedence};
 use super::values::{Reading, Seen, Values};
-use crate::arguments::env::Reader;
+use crate::arguments::env::{ImportVariables, Reader};
 use crate::failure::Failure;
 
 const PRODUCTION: [&str; 3] = ["prod", "production", "live"];
@@ -16,12 +17,13 @@ const DEVELOPMENT: [&str; 5] = ["dev", "development", "local", "test", "testing"
 
 /// Returns warnings, or fails if the files are probably the wrong ones. `dir` is `None` for a named file.
 pub fn check(
+    arguments: &ImportVariables,
     reading: &Reading<'_>,
     values: &Values,
     dir: Option<&Path>,
     files: &[String],
 ) -> Result<Vec<String>, Failure> {
-    let (environment, mut warnings) = (&reading.arguments.environment, Vec::new());
+    let (environment, mut warnings) = (&arguments.environment, Vec::new());
     let value = |name| values.get(name).map(Seen::value).unwrap_or_default();
     let (app_env, is_symfony) = (
         value(APP_ENV),
@@ -60,6 +62,17 @@ pub fn check(
         warnings.push(format!("APP_DEBUG is on, so error pages may show secrets; turn it off with `cfgctl env set {environment} APP_DEBUG=0`"));
     }
     let Some(dir) = dir else { return Ok(warnings) };
+    let all = links::parse(&links::read(&links::file()).unwrap_or_default());
+    if let Some((link, _)) = links::find(&all, dir).filter(|it| it.0.environment() != environment.as_str())
+        && !(reading.stored.is_empty() || arguments.overwrite)
+    {
+        let cause = cause!(
+            "{} is linked to {}, so its files may not be meant for {environment}",
+            dir.display(),
+            link.environment()
+        );
+        return Err(Failure::invalid(cause.hint("if they are, add --overwrite")));
+    }
     let modified = |file: &str| dir.join(file).metadata().and_then(|it| it.modified()).ok();
     let cache = "bootstrap/cache/config.php";
     if reading.stored.is_empty() && has(dir, cache) && files.iter().any(|it| modified(it) > modified(cache)) {

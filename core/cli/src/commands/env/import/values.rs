@@ -9,7 +9,7 @@ use cfgstore_client::environments::Variables;
 use cfgstore_client::variables::php::is_reserved;
 use cfgstore_documents::{IfEmpty, Piece};
 
-use crate::arguments::env::{ImportVariables, Reader};
+use crate::arguments::env::Reader;
 use crate::failure::Failure;
 
 /// Stands for text that only the running application knows. No file contains it.
@@ -77,7 +77,9 @@ impl Line {
 
 #[derive(Clone)]
 pub struct Reading<'a> {
-    pub arguments: &'a ImportVariables,
+    /// The names after --secret and --except.
+    pub secret: &'a [String],
+    pub except: &'a [String],
     pub reader: Option<Reader>,
     pub lines: Vec<Line>,
     /// The variables that exist before the files are read, and so outrank them.
@@ -159,7 +161,7 @@ impl Reading<'_> {
                     let is_secret = values.get(name).is_some_and(|it| {
                         it.is_secret
                             || it.results.iter().any(|it| it.1)
-                            || self.arguments.secret.contains(name)
+                            || self.secret.contains(name)
                             || is_secret_variable(name, &Text::literal(&text))
                     });
                     (text, is_secret)
@@ -178,7 +180,7 @@ impl Reading<'_> {
     fn target(&self, line: &Line, name: &String, if_empty: &IfEmpty, values: &Values) -> Option<String> {
         let (found, unknown) = (values.get(name), Some(UNKNOWN.to_owned()));
         let mut definitions = self.lines.iter().filter(|it| it.name == *name);
-        if self.arguments.except.contains(name) {
+        if self.except.contains(name) {
             return unknown;
         } else if self.reader == Some(Reader::Symfony) && !self.given.contains_key(name) {
             // Symfony substitutes unresolved text in several passes. Where that matters, the line is left to it.

@@ -10,6 +10,7 @@ use cfgstore_common::listed;
 use cfgstore_local::environment::Resolved;
 use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link};
 
+use crate::commands::env::import::own_values;
 use crate::views::links::{Verdict, fixed_part};
 
 const SAMPLES: [&str; 6] = ["dist", "example", "sample", "template", "test", "testing"];
@@ -70,7 +71,7 @@ fn children(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// Returns the directories that may hold a copy of the application.
-fn copies(directory: &Path) -> BTreeSet<PathBuf> {
+pub fn copies(directory: &Path) -> BTreeSet<PathBuf> {
     let fixed = fixed_part(directory);
     let rest = PathBuf::from_iter(directory.iter().skip(fixed.iter().count() + 1));
     let all = match fixed == directory {
@@ -104,6 +105,11 @@ fn assignments(file: &Path) -> BTreeMap<String, String> {
     text_of(file).lines().filter_map(assignment).collect()
 }
 
+/// Vite and Mix read these from `.env` themselves.
+pub fn is_for_build(name: &str) -> bool {
+    name.starts_with("VITE_") || name.starts_with("MIX_")
+}
+
 pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     let (mut dotenv_files, mut caches) = (BTreeSet::new(), Vec::new());
     for copy in copies(&link.directory) {
@@ -124,13 +130,29 @@ pub fn examine(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
                 && !text.uses().any(|it| variables.secrets.contains(it))
                 && (variables.secrets.contains(name) || is_secret_variable(name, &text))
         };
-        let names = assignments(&file)
+        let (lines, exact) = (assignments(&file), own_values(&file, None).unwrap_or_default());
+        // What a build puts into every page is no secret, and it needs these lines.
+        let is_public = |name: &String| {
+            lines.iter().any(|(other, value)| {
+                is_for_build(other) && (other == name || value.contains(&format!("${{{name}}}")))
+            })
+        };
+        let names = lines
+            .clone()
             .into_iter()
             .filter(is_credential)
-            .map(|it| it.0);
+            .map(|it| it.0)
+            .filter(|it| !is_public(it));
         let (stored, others): (Vec<_>, _) = names.partition(|it| variables.values.contains_key(it));
+        let (same, different) = stored
+            .into_iter()
+            .partition(|it| [lines.get(it), exact.get(it)].contains(&variables.values.get(it)));
         for (names, advice) in [
-            (stored, "you can delete those lines"),
+            (same, "you can delete those lines"),
+            (
+                different,
+                "the environment has other values, so delete those only if nothing needs them",
+            ),
             (others, "the environment lacks those"),
         ] {
             if !names.is_empty() {
@@ -192,7 +214,7 @@ fn examine_laravel(copy: &Path, variables: &Resolved, verdict: &mut Verdict) {
     let (before, after) = (assignments(&copy.join(".env")), assignments(&file));
     // Vite reads a file of the same name.
     let changes = |it: &&String| {
-        !variables.values.contains_key(*it) && before.get(*it) != after.get(*it) && !it.starts_with("VITE_")
+        !variables.values.contains_key(*it) && before.get(*it) != after.get(*it) && !is_for_build(it)
     };
     let changed = BTreeSet::from_iter(before.keys().chain(after.keys()).filter(changes).cloned());
     if !changed.is_empty() {

@@ -1,0 +1,76 @@
+"""After the move, the dotenv files are a second, half-empty source. They must not undo it."""
+
+import os
+
+import pytest
+from environments.test_links import ENV, PASSWORD, Site
+from environments.test_writes import refusal, value
+
+
+@pytest.fixture
+def site(world):
+    return Site(world)
+
+
+def test_link_advises_deleting_only_what_is_stored_and_unused(site):
+    site.set("PUSH_API_KEY=abc", "VITE_PUSH=${PUSH_API_KEY}", "API_TOKEN=")
+    site.write(".env", f'HOST=db0\nDB_PASSWORD={PASSWORD}\nPUSH_API_KEY=abc\nVITE_PUSH="${{PUSH_API_KEY}}"\nAPI_TOKEN=x\n')
+    site.write(".env.staging", "DB_PASSWORD=other\n")
+    assert "<empty secret>" in site.host.ctl("env", "list", ENV)
+    assert "are empty in shop/prod" in site.refusal()
+    site.set("API_TOKEN=x")
+    said = site.host.try_ctl("env", "link", ENV, site.dir).stderr
+    assert ".env still holds API_TOKEN, DB_PASSWORD; you can delete" in said
+    assert ".env.staging still holds DB_PASSWORD; the environment has other values" in said
+    assert "files for HOST\n" in said and "-- npm run build" in said
+
+
+def test_unlink_waits_until_the_files_suffice(site):
+    dotenv, cache = site.linked().write(".env", "HOST=db1\n"), site.write("bootstrap/cache/config.php")
+    dotenv.chmod(0o644)
+    os.utime(cache, (1, 1))
+    assert "lack DB_PASSWORD" in refusal(site.host, "env", "unlink", site.dir)
+    site.host.ctl("env", "export", ENV, "-o", dotenv, "--force")
+    assert dotenv.stat().st_mode & 0o777 == 0o644
+    assert "config:clear" in refusal(site.host, "env", "unlink", site.dir)
+    cache.unlink()
+    done = site.host.try_ctl("env", "unlink", site.dir)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_symfonys_defaults_and_dump_replace_nothing(site):
+    site.write("bin/console")
+    site.write(".env", "HOST=localhost\nURL=${HOST}/${DB_PASSWORD}\nNEW=1\n")
+    site.write(".env.local.php", "<?php return ['APP_ENV' => 'prod', 'HOST' => 'localhost', 'URL' => 'db1/'];")
+    site.host.ctl("env", "import", ENV, site.dir, "--overwrite")
+    assert (value(site.host, "URL"), value(site.host, "NEW")) == (f"db1/{PASSWORD}", "1")
+
+
+def test_overwrite_settles_only_conflicts(site):
+    command = "env", "import", ENV, site.dir
+    site.write(".env", f"HOST=db1\nDB_PASSWORD={PASSWORD}\n")
+    site.host.ctl(*command)
+    site.set("HOST=db2", "DB_PASSWORD=rotated")
+    site.write(".env", f"HOST=db3\nDB_PASSWORD={PASSWORD}\n")
+    assert "both changed: HOST\n" in refusal(site.host, *command)
+    site.host.ctl(*command, "--overwrite")
+    assert value(site.host, "URL") == "db3/rotated"
+    site.links.write_text(f"{site.dir} = shop/staging\n")
+    assert "is linked to shop/staging" in refusal(site.host, *command)
+
+
+def test_a_proposed_import_counts_once_it_is_published(site):
+    command = "env", "import", ENV, site.dir, "--propose", "--comment", "why"
+    site.write(".env", "LIMIT=1\n")
+    site.host.ctl(*command)
+    site.host.ctl("change", "discard", 1)
+    assert "change set 2" in site.host.ctl(*command)
+    site.host.ctl("change", "publish", 2)
+    site.set("LIMIT=2")
+    assert "edited in the store" in site.host.ctl(*command)
+
+
+def test_a_password_must_fit_the_url_that_has_it(site):
+    site.set("DATABASE_URL=mysql://shop:${DB_PASSWORD}@db/shop")
+    assert "in a URL" in refusal(site.host, "env", "set", ENV, "DB_PASSWORD", stdin="a/b")
+    site.set("DB_PASSWORD=a/b", "--literal")
