@@ -43,6 +43,7 @@
    <file name="core/check/src/lib.rs" role="src"/>
    <file name="core/check/src/likely_secrets.rs" role="src"/>
    <file name="core/check/src/scheduled.rs" role="src"/>
+   <file name="core/check/src/secret_variables.rs" role="src"/>
    <file name="core/check/src/secrets.rs" role="src"/>
    <file name="core/check/src/timeline.rs" role="src"/>
    <file name="core/check/src/types.rs" role="src"/>
@@ -59,6 +60,11 @@
    <file name="core/cli/src/arguments/cluster.rs" role="src"/>
    <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
+   <file name="core/cli/src/arguments/env.rs" role="src"/>
+   <file name="core/cli/src/arguments/env/files.rs" role="src"/>
+   <file name="core/cli/src/arguments/env/keys.rs" role="src"/>
+   <file name="core/cli/src/arguments/env/links.rs" role="src"/>
+   <file name="core/cli/src/arguments/env/variables.rs" role="src"/>
    <file name="core/cli/src/arguments/examples.rs" role="src"/>
    <file name="core/cli/src/arguments/flags.rs" role="src"/>
    <file name="core/cli/src/arguments/help.rs" role="src"/>
@@ -92,9 +98,7 @@
    <file name="core/cli/src/commands/change/edit.rs" role="src"/>
    <file name="core/cli/src/commands/change/editor.rs" role="src"/>
    <file name="core/cli/src/commands/change/exec.rs" role="src"/>
-   <file name="core/cli/src/commands/change/host_copy.rs" role="src"/>
    <file name="core/cli/src/commands/change/merge.rs" role="src"/>
-   <file name="core/cli/src/commands/change/restart.rs" role="src"/>
    <file name="core/cli/src/commands/change/text.rs" role="src"/>
    <file name="core/cli/src/commands/change_sets.rs" role="src"/>
    <file name="core/cli/src/commands/cluster_status.rs" role="src"/>
@@ -106,6 +110,7 @@
    <file name="core/cli/src/commands/doctor/finding.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/fpm.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/host_server.rs" role="src"/>
+   <file name="core/cli/src/commands/doctor/links.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/php.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/pools.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/probe.rs" role="src"/>
@@ -123,6 +128,22 @@
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
+   <file name="core/cli/src/commands/env.rs" role="src"/>
+   <file name="core/cli/src/commands/env/export.rs" role="src"/>
+   <file name="core/cli/src/commands/env/import.rs" role="src"/>
+   <file name="core/cli/src/commands/env/import/documents.rs" role="src"/>
+   <file name="core/cli/src/commands/env/import/files.rs" role="src"/>
+   <file name="core/cli/src/commands/env/import/surprises.rs" role="src"/>
+   <file name="core/cli/src/commands/env/import/values.rs" role="src"/>
+   <file name="core/cli/src/commands/env/keys.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/application.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/changes.rs" role="src"/>
+   <file name="core/cli/src/commands/env/links/file.rs" role="src"/>
+   <file name="core/cli/src/commands/env/list.rs" role="src"/>
+   <file name="core/cli/src/commands/env/run.rs" role="src"/>
+   <file name="core/cli/src/commands/env/variables.rs" role="src"/>
+   <file name="core/cli/src/commands/env/write.rs" role="src"/>
    <file name="core/cli/src/commands/flags.rs" role="src"/>
    <file name="core/cli/src/commands/flags/edit.rs" role="src"/>
    <file name="core/cli/src/commands/flags/file.rs" role="src"/>
@@ -130,6 +151,7 @@
    <file name="core/cli/src/commands/history/blame.rs" role="src"/>
    <file name="core/cli/src/commands/history/compare.rs" role="src"/>
    <file name="core/cli/src/commands/history/log.rs" role="src"/>
+   <file name="core/cli/src/commands/history/redact.rs" role="src"/>
    <file name="core/cli/src/commands/history/retention.rs" role="src"/>
    <file name="core/cli/src/commands/hosts.rs" role="src"/>
    <file name="core/cli/src/commands/join.rs" role="src"/>
@@ -218,12 +240,16 @@
    <file name="core/cli/src/views/check.rs" role="src"/>
    <file name="core/cli/src/views/difference.rs" role="src"/>
    <file name="core/cli/src/views/hints.rs" role="src"/>
+   <file name="core/cli/src/views/host_copy.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
    <file name="core/cli/src/views/leased.rs" role="src"/>
+   <file name="core/cli/src/views/links.rs" role="src"/>
    <file name="core/cli/src/views/local.rs" role="src"/>
    <file name="core/cli/src/views/mod.rs" role="src"/>
    <file name="core/cli/src/views/paths.rs" role="src"/>
+   <file name="core/cli/src/views/program.rs" role="src"/>
    <file name="core/cli/src/views/proposal.rs" role="src"/>
+   <file name="core/cli/src/views/restart.rs" role="src"/>
    <file name="core/cli/src/views/restore.rs" role="src"/>
    <file name="core/cli/src/views/rules.rs" role="src"/>
    <file name="core/cli/src/views/sealed.rs" role="src"/>
@@ -260,6 +286,7 @@
    <file name="core/client/src/calls/change_sets/types.rs" role="src"/>
    <file name="core/client/src/calls/cluster.rs" role="src"/>
    <file name="core/client/src/calls/difference.rs" role="src"/>
+   <file name="core/client/src/calls/environments.rs" role="src"/>
    <file name="core/client/src/calls/expiring.rs" role="src"/>
    <file name="core/client/src/calls/fleet.rs" role="src"/>
    <file name="core/client/src/calls/fleet/merge.rs" role="src"/>
@@ -381,6 +408,7 @@
    <file name="core/common/src/person.rs" role="src"/>
    <file name="core/common/src/poison.rs" role="src"/>
    <file name="core/common/src/printable.rs" role="src"/>
+   <file name="core/common/src/redacted.rs" role="src"/>
    <file name="core/common/src/spelling.rs" role="src"/>
    <file name="core/common/src/stat.rs" role="src"/>
    <file name="core/common/src/text.rs" role="src"/>
@@ -726,6 +754,7 @@
    <file name="core/documents/src/diff.rs" role="src"/>
    <file name="core/documents/src/emptied.rs" role="src"/>
    <file name="core/documents/src/env.rs" role="src"/>
+   <file name="core/documents/src/env_entry.rs" role="src"/>
    <file name="core/documents/src/env_print.rs" role="src"/>
    <file name="core/documents/src/env_value.rs" role="src"/>
    <file name="core/documents/src/error.rs" role="src"/>
@@ -741,6 +770,7 @@
    <file name="core/documents/src/number.rs" role="src"/>
    <file name="core/documents/src/pasted.rs" role="src"/>
    <file name="core/documents/src/php/array.rs" role="src"/>
+   <file name="core/documents/src/php/class.rs" role="src"/>
    <file name="core/documents/src/php/constants.rs" role="src"/>
    <file name="core/documents/src/php/datum.rs" role="src"/>
    <file name="core/documents/src/php/effects.rs" role="src"/>
@@ -768,6 +798,15 @@
    <file name="core/documents/src/yaml/mod.rs" role="src"/>
    <file name="core/documents/src/yaml/scalar.rs" role="src"/>
    <file name="core/documents/src/yaml_print.rs" role="src"/>
+   <file name="core/environment/Cargo.toml" role="src"/>
+   <file name="core/environment/src/declaration.rs" role="src"/>
+   <file name="core/environment/src/error.rs" role="src"/>
+   <file name="core/environment/src/lib.rs" role="src"/>
+   <file name="core/environment/src/locked.rs" role="src"/>
+   <file name="core/environment/src/name.rs" role="src"/>
+   <file name="core/environment/src/references.rs" role="src"/>
+   <file name="core/environment/src/stored.rs" role="src"/>
+   <file name="core/environment/src/text.rs" role="src"/>
    <file name="core/etcd-snapshot/Cargo.toml" role="src"/>
    <file name="core/etcd-snapshot/src/auth.rs" role="src"/>
    <file name="core/etcd-snapshot/src/bolt/cursor.rs" role="src"/>
@@ -821,8 +860,11 @@
    <file name="core/join/src/token.rs" role="src"/>
    <file name="core/local/Cargo.toml" role="src"/>
    <file name="core/local/src/breaker.rs" role="src"/>
+   <file name="core/local/src/environment.rs" role="src"/>
    <file name="core/local/src/error.rs" role="src"/>
    <file name="core/local/src/lib.rs" role="src"/>
+   <file name="core/local/src/links.rs" role="src"/>
+   <file name="core/local/src/links/command.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
@@ -837,6 +879,7 @@
    <file name="core/local/src/store.rs" role="src"/>
    <file name="core/local/src/store/cursor.rs" role="src"/>
    <file name="core/local/src/store/flags.rs" role="src"/>
+   <file name="core/local/src/store/keys.rs" role="src"/>
    <file name="core/local/src/store/layered.rs" role="src"/>
    <file name="core/local/src/store/lock.rs" role="src"/>
    <file name="core/local/src/store/lookup.rs" role="src"/>
@@ -861,6 +904,7 @@
    <file name="core/mirror/src/format.rs" role="src"/>
    <file name="core/mirror/src/hash.rs" role="src"/>
    <file name="core/mirror/src/hold.rs" role="src"/>
+   <file name="core/mirror/src/keys.rs" role="src"/>
    <file name="core/mirror/src/lib.rs" role="src"/>
    <file name="core/mirror/src/options.rs" role="src"/>
    <file name="core/mirror/src/publisher.rs" role="src"/>
@@ -956,6 +1000,7 @@
    <file name="core/proto/proto/cfgstore/v1/access.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/agent.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/change_sets.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/environments.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/join.proto" role="src"/>
@@ -964,6 +1009,7 @@
    <file name="core/proto/proto/cfgstore/v1/notifications.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/releases.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/schemas.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/secrets.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/services.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/zookeeper.proto" role="src"/>
    <file name="core/proto/proto/grpc/health/v1.proto" role="src"/>
@@ -1023,6 +1069,7 @@
    <file name="core/replica/src/lease/requests.rs" role="src"/>
    <file name="core/replica/src/lib.rs" role="src"/>
    <file name="core/replica/src/maintenance.rs" role="src"/>
+   <file name="core/replica/src/maintenance/scrub.rs" role="src"/>
    <file name="core/replica/src/maintenance/worker.rs" role="src"/>
    <file name="core/replica/src/member.rs" role="src"/>
    <file name="core/replica/src/membership.rs" role="src"/>
@@ -1147,8 +1194,10 @@
    <file name="core/seal/src/error.rs" role="src"/>
    <file name="core/seal/src/keyring.rs" role="src"/>
    <file name="core/seal/src/keyring/json.rs" role="src"/>
+   <file name="core/seal/src/keyring/line.rs" role="src"/>
    <file name="core/seal/src/lib.rs" role="src"/>
    <file name="core/seal/src/live.rs" role="src"/>
+   <file name="core/seal/src/master.rs" role="src"/>
    <file name="core/seal/src/source.rs" role="src"/>
    <file name="core/server/Cargo.toml" role="src"/>
    <file name="core/server/src/admission/closed.rs" role="src"/>
@@ -1162,6 +1211,7 @@
    <file name="core/server/src/agent/config.rs" role="src"/>
    <file name="core/server/src/agent/give_up.rs" role="src"/>
    <file name="core/server/src/agent/holds.rs" role="src"/>
+   <file name="core/server/src/agent/keys.rs" role="src"/>
    <file name="core/server/src/agent/load.rs" role="src"/>
    <file name="core/server/src/agent/lock_keys.rs" role="src"/>
    <file name="core/server/src/agent/members.rs" role="src"/>
@@ -1201,6 +1251,7 @@
    <file name="core/server/src/context/propose.rs" role="src"/>
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
    <file name="core/server/src/context/validation.rs" role="src"/>
+   <file name="core/server/src/context/variables.rs" role="src"/>
    <file name="core/server/src/convert/mod.rs" role="src"/>
    <file name="core/server/src/convert/request.rs" role="src"/>
    <file name="core/server/src/convert/response.rs" role="src"/>
@@ -1229,6 +1280,10 @@
    <file name="core/server/src/features/change_sets/timeline.rs" role="src"/>
    <file name="core/server/src/features/change_sets/turn.rs" role="src"/>
    <file name="core/server/src/features/change_sets/view.rs" role="src"/>
+   <file name="core/server/src/features/environments/declaration.rs" role="src"/>
+   <file name="core/server/src/features/environments/import.rs" role="src"/>
+   <file name="core/server/src/features/environments/mod.rs" role="src"/>
+   <file name="core/server/src/features/environments/plan.rs" role="src"/>
    <file name="core/server/src/features/fields.rs" role="src"/>
    <file name="core/server/src/features/history/changes.rs" role="src"/>
    <file name="core/server/src/features/history/edit.rs" role="src"/>
@@ -1260,6 +1315,7 @@
    <file name="core/server/src/features/notifications/stats.rs" role="src"/>
    <file name="core/server/src/features/notifications/task.rs" role="src"/>
    <file name="core/server/src/features/protection/mod.rs" role="src"/>
+   <file name="core/server/src/features/redaction.rs" role="src"/>
    <file name="core/server/src/features/releases/fleet.rs" role="src"/>
    <file name="core/server/src/features/releases/judge.rs" role="src"/>
    <file name="core/server/src/features/releases/mod.rs" role="src"/>
@@ -1270,6 +1326,9 @@
    <file name="core/server/src/features/schedules/period.rs" role="src"/>
    <file name="core/server/src/features/schedules/task.rs" role="src"/>
    <file name="core/server/src/features/schemas/mod.rs" role="src"/>
+   <file name="core/server/src/features/secrets/grants.rs" role="src"/>
+   <file name="core/server/src/features/secrets/keys.rs" role="src"/>
+   <file name="core/server/src/features/secrets/mod.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
    <file name="core/server/src/features/status/hosts.rs" role="src"/>
@@ -1363,6 +1422,8 @@
    <file name="core/server/src/placed.rs" role="src"/>
    <file name="core/server/src/role.rs" role="src"/>
    <file name="core/server/src/runtime.rs" role="src"/>
+   <file name="core/server/src/secrets/grants.rs" role="src"/>
+   <file name="core/server/src/secrets/mod.rs" role="src"/>
    <file name="core/server/src/server.rs" role="src"/>
    <file name="core/server/src/service/access.rs" role="src"/>
    <file name="core/server/src/service/agent.rs" role="src"/>
@@ -1467,6 +1528,7 @@
    <file name="core/store/src/codec/tree.rs" role="src"/>
    <file name="core/store/src/command.rs" role="src"/>
    <file name="core/store/src/compact.rs" role="src"/>
+   <file name="core/store/src/environments.rs" role="src"/>
    <file name="core/store/src/error.rs" role="src"/>
    <file name="core/store/src/events.rs" role="src"/>
    <file name="core/store/src/feature.rs" role="src"/>
@@ -1491,6 +1553,7 @@
    <file name="core/store/src/record/map.rs" role="src"/>
    <file name="core/store/src/record/mod.rs" role="src"/>
    <file name="core/store/src/record/packed.rs" role="src"/>
+   <file name="core/store/src/redact.rs" role="src"/>
    <file name="core/store/src/relocate.rs" role="src"/>
    <file name="core/store/src/rollback.rs" role="src"/>
    <file name="core/store/src/rules.rs" role="src"/>
@@ -1620,10 +1683,16 @@
    <file name="php-ext/src/engine/zval.rs" role="src"/>
    <file name="php-ext/src/env/cache.rs" role="src"/>
    <file name="php-ext/src/env/children.rs" role="src"/>
+   <file name="php-ext/src/env/config_cache.rs" role="src"/>
+   <file name="php-ext/src/env/declared.rs" role="src"/>
    <file name="php-ext/src/env/hooks.rs" role="src"/>
+   <file name="php-ext/src/env/inherited.rs" role="src"/>
    <file name="php-ext/src/env/left_out.rs" role="src"/>
+   <file name="php-ext/src/env/linked.rs" role="src"/>
+   <file name="php-ext/src/env/links.rs" role="src"/>
    <file name="php-ext/src/env/mod.rs" role="src"/>
    <file name="php-ext/src/env/sys.rs" role="src"/>
+   <file name="php-ext/src/env/worker.rs" role="src"/>
    <file name="php-ext/src/failure.rs" role="src"/>
    <file name="php-ext/src/info.rs" role="src"/>
    <file name="php-ext/src/interrupts.rs" role="src"/>
@@ -1633,6 +1702,7 @@
    <file name="php-ext/src/read/cache.rs" role="src"/>
    <file name="php-ext/src/read/changes.rs" role="src"/>
    <file name="php-ext/src/read/clock.rs" role="src"/>
+   <file name="php-ext/src/read/environment.rs" role="src"/>
    <file name="php-ext/src/read/flag.rs" role="src"/>
    <file name="php-ext/src/read/frozen.rs" role="src"/>
    <file name="php-ext/src/read/list.rs" role="src"/>

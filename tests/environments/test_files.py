@@ -125,7 +125,9 @@ def test_an_export_is_private_and_whole(shop):
     assert 'DB_PASSWORD=\nURL="mysql://app:${DB_PASSWORD}@db"' in shop.env("export", "--without-secrets")
     assert "--force" in shop.env("export", "-o", ".env", code=2)
     shop.env("export", "-o", ".env", "--force")
-    assert (shop.dir / ".env").stat().st_mode & 0o077 == 0 and "nothing to change" in shop.load({})
+    assert "nothing to change" in shop.load({})
+    shop.host.ctl("env", "export", shop.name, "-o", shop.dir / "new")
+    assert (shop.dir / "new").stat().st_mode & 0o077 == 0
     shop.env("set", r"ODD=it's C:\new")
     assert "ODD" in shop.env("export", "-o", "other", code=2) and not (shop.dir / "other").exists()
 

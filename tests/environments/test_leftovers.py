@@ -14,7 +14,8 @@ def site(world):
 
 def test_link_advises_deleting_only_what_is_stored_and_unused(site):
     site.set("PUSH_API_KEY=abc", "VITE_PUSH=${PUSH_API_KEY}", "API_TOKEN=")
-    site.write(".env", f'HOST=db0\nDB_PASSWORD={PASSWORD}\nPUSH_API_KEY=abc\nVITE_PUSH="${{PUSH_API_KEY}}"\nAPI_TOKEN=x\n')
+    front_end = 'PUSH_API_KEY=abc\nVITE_PUSH="${PUSH_API_KEY}"\n'
+    site.write(".env", f"HOST=db0\nDB_PASSWORD={PASSWORD}\nAPI_TOKEN=x\n{front_end}")
     site.write(".env.staging", "DB_PASSWORD=other\n")
     assert "<empty secret>" in site.host.ctl("env", "list", ENV)
     assert "are empty in shop/prod" in site.refusal()
@@ -41,7 +42,7 @@ def test_unlink_waits_until_the_files_suffice(site):
 def test_symfonys_defaults_and_dump_replace_nothing(site):
     site.write("bin/console")
     site.write(".env", "HOST=localhost\nURL=${HOST}/${DB_PASSWORD}\nNEW=1\n")
-    site.write(".env.local.php", "<?php return ['APP_ENV' => 'prod', 'HOST' => 'localhost', 'URL' => 'db1/'];")
+    site.write(".env.local.php", "<?php return ['NEW' => '1', 'HOST' => 'localhost', 'URL' => 'db1/'];")
     site.host.ctl("env", "import", ENV, site.dir, "--overwrite")
     assert (value(site.host, "URL"), value(site.host, "NEW")) == (f"db1/{PASSWORD}", "1")
 

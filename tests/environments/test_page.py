@@ -19,6 +19,8 @@ def test_the_examples(world):
 
     def enter(line, check):
         line = line.removeprefix("sudo ").replace("/var/www", str(world.dir))
+        if " unlink " in line:
+            (world.dir / "shop/.env").write_text((world.dir / "exported.env").read_text())
         done = run("sh", "-c", f"exec 2>&1; {line}", stdin="typed-password\n", env=env, cwd=world.dir, check=check)
         return done.stdout
 

@@ -92,3 +92,16 @@ def test_a_team_goes_on_without_its_recovery_key(world):
     assert decrypt(web, before) == PASSWORD
     new.ctl("env", "unlock", world.dir / "key")
     eventually(lambda: (reveal(second), reveal(second, STAGING)) == ("again", PASSWORD))
+
+
+def test_a_renamed_member_keeps_the_grants_and_a_found_key_must_be_saved(world):
+    old, first, second = create(declare(world.store())), world.dir / "first", world.dir / "second"
+    old.ctl("env", "recovery-key", first)
+    backup, new = old.ctl("backup", "create").strip(), world.store()
+    old.kill()
+    new.ctl("backup", "restore", backup, "--name", "renamed")
+    new.ctl("env", "rotate", PROD, "--recovery-key-lost")
+    new.ctl("env", "recovery-key", second)
+    assert "not saved" not in status(new)
+    new.ctl("env", "unlock", first)
+    assert "not saved" in status(new) and decrypt(new, envelope(new)) == PASSWORD

@@ -204,3 +204,10 @@ def test_a_member_and_an_agent_that_were_down_catch_up(world):
     members.start()
     assert history(late) == history(others[0]) == history(others[1])
     assert len({member.call("maintenance/hash")["hash"] for member in members}) == 1
+
+
+def test_a_shorter_generation_leaves_no_end_of_the_last_one(world):
+    host = world.store()
+    for value in LEAKED, "{}":
+        host.ctl("put", KEY, value)
+    assert SECRET.encode() not in (host.dir / "mirror/recent.0").read_bytes()

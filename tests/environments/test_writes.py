@@ -81,7 +81,7 @@ def test_each_client_is_refused_with_the_cause(shop, writer):
         ("NAME", '"a\\u0000"', "zero byte"),
         ("NAME", '{"$template":"${HOTS}"}', "refers to HOTS"),
         ("NAME", '{"$template":"${HOST"}', "no valid reference"),
-        ("HOST", '{"$template":"${URL}"}', "cycle"),
+        ("HOST", '{"$template":"${HOST}"}', "cycle"),
         ("NAME", json.dumps({"$template": "${HOST}" * 33}), "32 references"),
         ("NAME", envelope, "encrypted for another variable"),
         ("DB_PASSWORD", envelope[:-6] + 'AAAA"}', "damaged"),
@@ -183,6 +183,26 @@ def test_a_writer_learns_no_secret(world):
     host.ctl(*ci, "env", "set", ENV, "HOST=db2", "--secret")
     host.ctl(*ci, "env", "set", ENV, "DB_PASSWORD=x", "--plain")
     assert "permission to reveal" in refusal(host, *ci, "env", "set", ENV, "NAME=${DB_PASSWORD}")
+
+
+def test_a_revocation_that_leaves_the_right_fails(world):
+    host = declare(world.store("--bcrypt-cost", 4))
+    host.enable_auth({"ci": {"/shop/": "readwrite"}})
+    host.ctl("env", "grant", ENV, "--reveal-role", "ci")
+    assert "did you mean shop/prod" in refusal(host, "env", "revoke", "shop/prdo", "--reveal", "ci")
+    assert 'through the role "ci"' in host.try_ctl("env", "revoke", ENV, "--reveal", "ci").stderr
+    host.ctl("env", "revoke", ENV, "--reveal-role", "ci")
+    command = *world.login("ci"), "env", "import", ENV, "-", "--overwrite", "--strict"
+    assert "does not replace secrets" in refusal(host, *command, stdin="DB_PASSWORD=next")
+
+
+def test_a_chosen_secret_stays_one_in_staging_and_after_its_deletion(world):
+    host = declare(world.store())
+    host.ctl("env", "set", ENV, "PARTNER=a", "--secret")
+    host.ctl("env", "unset", ENV, "PARTNER")
+    assert "encrypted" in host.ctl("env", "set", ENV, "PARTNER=a")
+    assert "encrypted" in host.ctl("env", "import", "shop/staging", "-", stdin="PARTNER=a")
+    assert "plain" in host.ctl("env", "import", "blog/staging", "-", stdin="PARTNER=a")
 
 
 def test_a_plain_placeholder_does_not_decide_for_the_real_password(world):

@@ -90,7 +90,9 @@ impl Problem {
             Self::Plaintext | Self::LikelySecret => {
                 "write it with `cfgctl env set`, and add --plain if it is no secret"
             }
-            Self::NoKey => "an administrator gives it to this host with `cfgctl env grant`",
+            Self::NoKey => {
+                "an administrator gives it to this host with `cfgctl env grant`, unless `cfgctl status` reports locked secrets or an outdated server"
+            }
             Self::Deletion => "if that is meant, first run `cfgctl env unset`",
             Self::Declaration => {
                 "choose keys outside its env/, or use `cfgctl env copy`, `env export` or `env delete`. To roll a deleted one back, first run `env create`"

@@ -96,6 +96,11 @@ pub(crate) fn write_copy(words: &[AtomicU64], generation: u64, file: &[u8]) {
         word.store(value, Relaxed);
         sum = add_to_sum(sum, value);
     }
+    // The end of a longer copy may hold a password that was just removed.
+    let stale = file.len().div_ceil(8)..words[1].load(Relaxed).div_ceil(8) as usize;
+    for word in words[COPY_HEAD_WORDS..].get(stale).unwrap_or_default() {
+        word.store(0, Relaxed);
+    }
     words[1].store(file.len() as u64, Relaxed);
     words[2].store(sum, Relaxed);
     words[0].store(generation, Release);

@@ -44,6 +44,9 @@ pub struct NewLink {
     /// Do not stop queue workers after a change
     #[arg(long)]
     pub no_restart: bool,
+    /// Do not pass the variables to programs that PHP starts with exec() and the like
+    #[arg(long)]
+    pub no_children: bool,
     /// Link without any check and without a store, as in a Dockerfile
     #[arg(long, conflicts_with = "pools")]
     pub force: bool,

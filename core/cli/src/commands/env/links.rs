@@ -13,7 +13,7 @@ use cfgstore_client::{ErrorKind, cause};
 use cfgstore_common::listed;
 use cfgstore_join::{HOST_USER_PREFIX, pb};
 use cfgstore_local::environment::Resolved;
-use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_RESTART, SYMLINK};
+use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SYMLINK};
 use serde_json::json;
 
 use crate::arguments::Connection;
@@ -58,6 +58,7 @@ async fn link(
         (true, name.as_str()),
         (new.keep_config_cache, KEEP_CONFIG_CACHE),
         (new.no_restart, NO_RESTART),
+        (new.no_children, NO_CHILDREN),
         (is_symlink, SYMLINK),
     ];
     let target = Vec::from_iter(words.iter().filter(|it| it.0).map(|it| it.1)).join(" ");

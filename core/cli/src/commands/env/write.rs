@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use cfgstore_check::Write;
 use cfgstore_client::environment::Name;
 use cfgstore_client::environments::{
-    ResultKind, VariableResult, WriteVariablesRequest, WriteVariablesResponse,
+    ResultKind, VariableResult, VariableWrite, WriteVariablesRequest, WriteVariablesResponse,
 };
 use cfgstore_client::{Client, Range, cause};
 use cfgstore_common::listed;
@@ -54,6 +54,24 @@ pub async fn write(
         )
     };
     let planned = send(true).await?;
+    let is_skipped = |(asked, result): &(&VariableWrite, &VariableResult)| {
+        request.overwrite && result.kind() == ResultKind::KeptSecret && asked.template() != ""
+    };
+    let skipped = listed(
+        request
+            .variables
+            .iter()
+            .zip(&planned.results)
+            .filter(is_skipped)
+            .map(|it| it.0.name.clone()),
+    );
+    let skipped = (!skipped.is_empty()).then(|| {
+        format!(
+            "--overwrite does not replace secrets that you may not reveal: {skipped}; use `cfgctl env set`"
+        )
+    });
+    check::refuse_if(intent.strict, skipped.as_slice())?;
+    check::print(skipped.as_slice());
     if request.create {
         check::print(&older_readers(client, environment).await?);
     }

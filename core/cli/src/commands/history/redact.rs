@@ -54,6 +54,7 @@ pub async fn run(client: &Client, arguments: &Redact, output: &mut Output) -> Re
     let elsewhere = [
         files,
         "earlier backups, seeds and exports, and hosts that are offline",
+        "each host's shared memory, until its cfgstored restarts",
         "comments, notifications, other keys, and whatever has read the value",
     ];
     copies.extend(elsewhere.map(String::from));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cfgstore_client::cause;
-use cfgstore_client::environment::{Stored, Text};
-use cfgstore_client::seal::{Keyring, managed_id};
+use cfgstore_client::environment::{Name, Stored, Text};
+use cfgstore_client::seal::{Keyring, is_managed, managed_id};
 use cfgstore_common::listed;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
@@ -32,6 +32,28 @@ pub struct Plan {
     revisions: Vec<(Bytes, i64)>,
     base: Option<Base>,
     conflicts: Vec<String>,
+}
+
+/// Returns whether a new variable was a secret when it was deleted, or is one in another environment of its application.
+fn is_known_secret(
+    &Writer {
+        state, environment, ..
+    }: &Writer<'_>,
+    name: &str,
+) -> bool {
+    fn application(environment: &Name) -> Option<&str> {
+        Some(environment.as_str().rsplit_once('/')?.0)
+    }
+    let deleted = state
+        .last_change(environment.key(name).as_bytes())
+        .and_then(|it| state.change_before(it));
+    let others = state
+        .environments()
+        .filter(|it| application(it).is_some() && application(it) == application(environment));
+    let mut known = others
+        .filter_map(|it| state.get(it.key(name).as_bytes()))
+        .chain(deleted.map(|it| &it.record));
+    known.any(|it| is_managed(it.value()))
 }
 
 fn revision_of(state: &State, key: &[u8]) -> i64 {
@@ -98,7 +120,9 @@ impl Plan {
         };
         let text = Text::parse(template).map_err(|it| refusal(it.of(name)))?;
         let secret = match variable.secrecy() {
-            Secrecy::Automatic => is_secret(name, old.as_ref(), &text),
+            Secrecy::Automatic => {
+                is_secret(name, old.as_ref(), &text) || old.is_none() && is_known_secret(writer, name)
+            }
             chosen => chosen == Secrecy::Secret,
         };
         // The result of a comparison would let its caller test guesses.

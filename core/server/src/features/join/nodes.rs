@@ -60,7 +60,15 @@ impl Join {
         let is_new_machine =
             records.nodes().count() > 0 && records.nodes().all(|(_, it)| it.name != node.name);
         if !auth.is_enabled() || is_new_machine {
-            let roles = BTreeSet::from([self.role_for(None).await?]);
+            let mut roles = BTreeSet::from([self.role_for(None).await?]);
+            // This machine takes over the applications of the lost members. An interrupted attempt may have deleted those.
+            let members = records
+                .nodes()
+                .filter(|(_, it)| it.kind == Kind::Member)
+                .map(|(_, it)| it.user());
+            let users = Vec::from_iter(members.chain([node.host_user()]).filter_map(|it| auth.user(&it)));
+            let grants = state.environments().map(|it| Grant::Decrypt.role(it));
+            roles.extend(grants.filter(|role| users.iter().any(|it| it.has_role(role))));
             sign_on::update_user(&self.ctx, (&caller, "join"), &node.host_user(), &roles).await?;
         }
         for (key, lost) in records

@@ -120,7 +120,7 @@ impl Join {
                     )
                     .hint_after(
                         ". ",
-                        "Omit --role and --prefix, choose another name, or first run \
+                        "Omit --role and --prefix (or --env), choose another name, or first run \
                  `cfgctl user grant-role` or `revoke-role`",
                     )
                     .into_status(Code::FailedPrecondition));

@@ -180,6 +180,7 @@ impl Shop {
     fn promote(&mut self) -> Option<i64> {
         let staging = json!({ "amount": 0, "banner": self.random.random_range(0..4), "unit": 0 });
         let side = |prefix: &'static str, value| Side {
+            revealed: Default::default(),
             prefix: prefix.into(),
             keyring: None,
             entries: vec![Entry {
@@ -353,7 +354,7 @@ impl Shop {
                     grace_ms: 0,
                     from_permanent: self.random.random_bool(0.2),
                 };
-                self.step(id, |view| period::plan(view, request, &NoChecks, 1))?;
+                self.step(id, |view| period::plan(view, request, usize::MAX, 1))?;
                 self.random.random_bool(0.9).then(|| self.approve(id))
             }
             4 | 5 => self.edit().and_then(|id| self.review_and_publish(id, "edit")),
@@ -384,7 +385,7 @@ impl Shop {
                     end_unix_ms: self.now + ahead,
                     ..Default::default()
                 };
-                let id = self.step(id, |view| amend::plan(view, &request, MAX_BYTES))?;
+                let id = self.step(id, |view| amend::plan(view, &request, &NoChecks))?;
                 self.review_and_publish(id, "amendment")
             }
             10 => {
@@ -499,7 +500,7 @@ fn a_start_that_an_older_version_approved_runs_unless_its_key_changes_after_the_
             period,
             ..Default::default()
         };
-        shop.step(1, |view| period::plan(view, request, MAX_BYTES, 1))
+        shop.step(1, |view| period::plan(view, request, usize::MAX, 1))
             .unwrap();
         shop.approve(1);
         shop.step(2, |view| steps::plan(view, Kind::Emergency, "An outage"))

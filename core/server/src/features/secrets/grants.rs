@@ -104,6 +104,28 @@ pub(super) async fn change(
     Ok(())
 }
 
+/// Fails if a user still has a revoked right through another role.
+pub(super) fn check_revoked(auth: &Auth, environment: &Name, revoked: &SecretGrants) -> Result<(), Status> {
+    for (grant, users) in [
+        (Grant::Decrypt, &revoked.agents),
+        (Grant::Reveal, &revoked.reveal_users),
+    ] {
+        let gives = |role: &&String| {
+            grant.is_held(auth, &[role], environment) || matches!(grant, Grant::Reveal) && *role == ROOT
+        };
+        if let Some((user, role)) = users
+            .iter()
+            .find_map(|user| Some((user, auth.user(user)?.roles.iter().find(gives)?)))
+        {
+            let message =
+                cause!("{user:?} can still read the secrets of {environment}, through the role {role:?}")
+                    .hint("take it away with `cfgctl user revoke-role`");
+            return Err(errors::refusal(Code::FailedPrecondition, message));
+        }
+    }
+    Ok(())
+}
+
 /// Returns the role that has a grant, and may read the variables.
 pub(crate) async fn ensure_role(
     ctx: &Context,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cfgstore_client::cause;
 use cfgstore_client::environment::Name;
-use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys};
+use cfgstore_client::seal::master::{CHECKS_KEY, MasterKeys, lines};
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_store::State;
@@ -70,16 +70,19 @@ impl SecretsService {
     pub async fn grant(&self, request: Request<pb::GrantSecretsRequest>) -> Reply<pb::GrantSecretsResponse> {
         let (state, asked) = (self.admit(&request).await?, request.get_ref());
         // Grants outlive their environment, like the permissions on its prefix.
-        let environment = match asked.revoke {
-            true => asked.environment.parse().map_err(refusal)?,
-            false => declared(&state, &asked.environment)?,
-        };
+        let environment: Name = asked.environment.parse().map_err(refusal)?;
+        if !asked.revoke || grants::list(state.auth(), &environment) == pb::SecretGrants::default() {
+            declared(&state, &asked.environment)?;
+        }
         if let Some(wanted) = &asked.grants {
             let verb = if asked.revoke { "revoke" } else { "grant" };
             request.describe(|_| format!("environment {environment}, {verb} {wanted:?}"));
             grants::change(&self.ctx, &request.caller(), &environment, wanted, asked.revoke).await?;
             // This only creates a revision for which the host can wait, and a full store must not prevent a revocation.
             let _ = keys::commit(&self.ctx, &state, Vec::new()).await;
+            if asked.revoke {
+                grants::check_revoked(self.ctx.member.state().auth(), &environment, wanted)?;
+            }
         }
         Ok(Response::new(pb::GrantSecretsResponse {
             header: self.header(&request).await,
@@ -114,11 +117,15 @@ impl SecretsService {
                 .hint("use the file that `cfgctl env recovery-key` wrote for it");
             return Err(errors::refusal(Code::InvalidArgument, message));
         }
-        ctx.secrets
-            .add(given.matching(&ctx.secrets.missing(&state)))
-            .await?;
+        let found = given.matching(&ctx.secrets.missing(&state));
+        ctx.secrets.add(found.clone()).await?;
+        // A key that turns up after its loss is missing from the file that was saved meanwhile.
+        let mut held = lines(value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());
         let check = current_check(&state);
-        let saved = (!given.matching(check).is_empty()).then(|| (SAVED_KEY, check.to_vec()));
+        let saved = match held.all(|it| !given.matching(it).is_empty()) {
+            true => (!given.matching(check).is_empty()).then(|| (SAVED_KEY, check.to_vec())),
+            false => (!found.is_empty()).then(|| (SAVED_KEY, Vec::new())),
+        };
         // The new version also makes the other members fetch the key.
         if !keys::commit(ctx, &state, Vec::from_iter(saved)).await? {
             return Err(keys::contention());

@@ -78,9 +78,7 @@ impl Reading<'_> {
         if Reader::dialect(self.reader) != Dialect::Symfony {
             return self.load_as_laravel(dir);
         }
-        // A dump from after the link lacks the stored values in its references.
-        let is_source = has(dir, DUMP) && (self.stored.is_empty() || !has(dir, ".env"));
-        let dump = is_source.then(|| dumped(&dir.join(DUMP))).transpose()?;
+        let dump = has(dir, DUMP).then(|| dumped(&dir.join(DUMP))).transpose()?;
         let chosen = self.given.get(APP_ENV).map(Seen::value).or(self.stored_app_env());
         let fits = |dump: &Values| {
             dump.get(APP_ENV)
@@ -97,6 +95,17 @@ impl Reading<'_> {
             self.lines.clear();
         }
         self.lines.retain(|it| self.given.contains_key(&it.name));
+        // A dump from after the link has resolved its references without the stored values.
+        for line in self
+            .lines
+            .iter()
+            .filter(|it| !self.stored.is_empty() && it.references().next().is_some())
+        {
+            if self.stored.get(&line.name).is_none_or(|it| !it.uses().is_empty()) {
+                self.given
+                    .retain(|name, it| *name != line.name || it.line.source != DUMP);
+            }
+        }
         Ok(vec![DUMP.to_owned()])
     }
 

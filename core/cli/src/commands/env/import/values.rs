@@ -67,7 +67,7 @@ impl Line {
         self.pieces.as_deref().unwrap_or_default()
     }
 
-    fn references(&self) -> impl Iterator<Item = (&String, &IfEmpty)> {
+    pub fn references(&self) -> impl Iterator<Item = (&String, &IfEmpty)> {
         self.pieces().iter().filter_map(|piece| match piece {
             Piece::Reference(name, if_empty) => Some((name, if_empty)),
             _ => None,
