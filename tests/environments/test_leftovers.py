@@ -56,6 +56,7 @@ def test_overwrite_settles_only_conflicts(site):
     assert "both changed: HOST\n" in refusal(site.host, *command)
     site.host.ctl(*command, "--overwrite")
     assert value(site.host, "URL") == "db3/rotated"
+    assert "not be meant" in refusal(site.host, "env", "import", ENV, "-", stdin="APP_ENV=staging")
     site.links.write_text(f"{site.dir} = shop/staging\n")
     assert "is linked to shop/staging" in refusal(site.host, *command)
 

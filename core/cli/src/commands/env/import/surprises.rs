@@ -55,6 +55,17 @@ pub fn check(
         }
         warnings.push(cause.to_string());
     }
+    if let Some(stored) = reading
+        .stored_app_env()
+        .filter(|_| !is_settled && !app_env.is_empty() && !arguments.overwrite)
+    {
+        let cause = cause!(
+            "the files have APP_ENV={app_env} and {environment} has {stored}, so they may not be meant for it"
+        );
+        return Err(Failure::invalid(
+            cause.hint("if they are, add --app-env with the value to store"),
+        ));
+    }
     if is_named(&PRODUCTION)
         && !reading.stored.contains_key("APP_DEBUG")
         && ["1", "true", "(true)", "on", "yes"].contains(&&*value("APP_DEBUG").to_lowercase())
