@@ -89,8 +89,9 @@ console() {
 }
 
 move_the_dotenv_file() {
-    # An earlier demo has changed the stored values.
-    show "$build/cfgctl" env import shop/prod "$run/shop" --overwrite
+    # An import would keep the values that an earlier demo has changed.
+    "$build/cfgctl" env delete shop/prod --yes >/dev/null 2>&1 || true
+    show "$build/cfgctl" env import shop/prod "$run/shop"
     show "$build/cfgctl" env link shop/prod "$run/shop"
     show "$build/cfgctl" env recovery-key "$run/recovery.key"
     show sed -i /PASSWORD/d "$run/shop/.env"

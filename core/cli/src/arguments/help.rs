@@ -5,13 +5,13 @@ use clap::{Arg, Command};
 
 /// Each visible command is in exactly one group.
 pub const GROUPS: &[(&str, &str)] = &[
-    ("Variables and secrets", "env keys"),
+    ("Variables and secrets", "env keys redact"),
     ("Read and write keys", "get put set unset del edit cp mv"),
     ("Browse and watch", "ls tree search watch ui"),
-    ("Files and environments", "apply export compare promote"),
+    ("Files and promotion", "apply export compare promote"),
     (
         "History and rollback",
-        "history log diff blame rollback redact retention",
+        "history log diff blame rollback retention",
     ),
     ("Feature flags, canaries", "flag release"),
     ("Approvals and validation", "change protect schema"),

@@ -58,7 +58,7 @@ pub fn of_link(link: &Link, variables: &Resolved, verdict: &mut Verdict) {
     let for_build = stored.keys().filter(|it| super::application::is_for_build(it));
     note(&mut verdict.warnings, for_build, |it| {
         format!(
-            "the front end's build still reads {it} from .env; run it as `cfgctl env run {name} -- npm run build`"
+            "the front end's build still reads {it} from .env; build with: cfgctl env run {name} -- npm run build"
         )
     });
 }
