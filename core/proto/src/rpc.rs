@@ -175,6 +175,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Services/Find", Keys).retryable().on_learners().not_forwarded(),
     rpc("/cfgstore.v1.Tokens/Create", Root),
     rpc("/cfgstore.v1.Tokens/List", Root).retryable(),
+    rpc("/cfgstore.v1.Tokens/Extend", Root),
     rpc("/cfgstore.v1.Tokens/Revoke", Root),
     rpc("/cfgstore.v1.ZooKeeper/Import", Root),
     rpc("/cfgstore.v1.ZooKeeper/List", Root).retryable(),

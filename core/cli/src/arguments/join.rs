@@ -60,6 +60,15 @@ pub enum TokenCommand {
     Create(CreateToken),
     /// List the tokens, without their secrets
     List,
+    /// Let a token last longer, and with it the logins of a reusable one. The token's text stays the same
+    Extend {
+        /// The id from `token list`, or the whole token
+        #[arg(value_parser = super::security::secret)]
+        id: Secret,
+        /// How long the token is valid from now, such as 365d. A token that ends later is not shortened
+        #[arg(long, value_parser = super::whole_seconds, value_name = "DURATION")]
+        ttl: u64,
+    },
     /// Revoke a token, and end its logins. Hosts and members that joined with it stay in the cluster
     Revoke {
         /// The id from `token list`, or the whole token

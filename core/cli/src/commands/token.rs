@@ -1,6 +1,6 @@
 //! `cfgctl token`.
 
-use cfgstore_client::Client;
+use cfgstore_client::{Client, Secret};
 use cfgstore_join::{Token, now, pb};
 use serde_json::{Value, json};
 
@@ -22,15 +22,26 @@ pub async fn run(client: &Client, command: TokenCommand, output: &mut Output) ->
             let head = ["ID", "FOR", "ROLES", "USES", "EXPIRES"].map(str::to_owned);
             Ok(output.table("", [head].into_iter().chain(tokens.iter().map(row)))?)
         }
+        TokenCommand::Extend { id, ttl: ttl_secs } => {
+            let id = id_of(&id);
+            let info = client
+                .extend_token(&pb::ExtendTokenRequest { id, ttl_secs })
+                .await?;
+            let text = format!("The token {} expires at {}.", info.id, expiry(&info));
+            output.print(text, to_json(&info))
+        }
         TokenCommand::Revoke { id } => {
-            let id = Token::parse(id.expose().as_bytes())
-                .map_or_else(|_| id.expose().to_owned(), |token| token.id());
+            let id = id_of(&id);
             client
                 .revoke_token(&pb::RevokeTokenRequest { id: id.clone() })
                 .await?;
             output.print(format!("Revoked the token {id}."), json!({ "revoked": id }))
         }
     }
+}
+
+fn id_of(given: &Secret) -> String {
+    Token::parse(given.expose().as_bytes()).map_or_else(|_| given.expose().to_owned(), |token| token.id())
 }
 
 async fn create(client: &Client, asked: CreateToken, output: &mut Output) -> Result<(), Failure> {

@@ -29,6 +29,7 @@ calls! {
     authority_key(AuthorityKeyRequest) -> AuthorityKeyResponse = EnrollmentClient.authority_key, read "reading the CA's key";
     create_token(CreateTokenRequest) -> CreatedToken = TokensClient.create, write "creating a token";
     tokens(ListTokensRequest) -> ListTokensResponse = TokensClient.list, read "listing the tokens";
+    extend_token(ExtendTokenRequest) -> TokenInfo = TokensClient.extend, write "extending the token";
     revoke_token(RevokeTokenRequest) -> RevokeTokenResponse = TokensClient.revoke, write "revoking the token";
     cluster_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.status, read "cluster status";
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";

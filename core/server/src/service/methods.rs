@@ -252,6 +252,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Secrets/Unlock" => method!(features.secrets.unlock, single => single),
         "/cfgstore.v1.Tokens/Create" => method!(features.join.create_token, single => single),
         "/cfgstore.v1.Tokens/List" => method!(features.join.list_tokens, single => single),
+        "/cfgstore.v1.Tokens/Extend" => method!(features.join.extend_token, single => single),
         "/cfgstore.v1.Tokens/Revoke" => method!(features.join.revoke_token, single => single),
         "/cfgstore.v1.ZooKeeper/Import" => method!(import.import, single => single),
         "/cfgstore.v1.ZooKeeper/List" => method!(import.list, single => single),

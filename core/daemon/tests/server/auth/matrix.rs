@@ -145,6 +145,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Nodes/RotateCa", "", ROOT, NO_TOKENS),
     ("Tokens/Create", "", ROOT, NO_TOKENS),
     ("Tokens/List", "", ROOT, NO_TOKENS),
+    ("Tokens/Extend", "", ROOT, NO_TOKENS),
     ("Tokens/Revoke", "", ROOT, NO_TOKENS),
     ("Environments/Declare", "'environment':'shop'", ROOT, OK),
     ("Environments/List", "", ANY_USER, OK),

@@ -230,7 +230,15 @@ impl Join {
                     .filter(|it| it.kind == Kind::User)
                     .map(|it| &it.token),
             );
-            tokens.retain(|id, token| now() < token.expires + DAY_SECS || in_use.contains(id));
+            tokens.retain(|id, it| {
+                // Machines or jobs depend on such a token, so there must be time to notice and to extend it.
+                let days = if it.max_uses.is_none() && it.uses > 0 {
+                    14
+                } else {
+                    1
+                };
+                now() < it.expires + days * DAY_SECS || in_use.contains(id)
+            });
             Ok(())
         };
         self.update(prune).await

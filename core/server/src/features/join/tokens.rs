@@ -1,4 +1,4 @@
-//! Creates, lists and revokes tokens.
+//! Creates, lists, extends and revokes tokens.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::SeqCst;
@@ -37,6 +37,10 @@ fn info(id: &str, token: &TokenRecord) -> pb::TokenInfo {
         max_uses: token.max_uses.unwrap_or(0),
         uses: token.uses,
     }
+}
+
+fn missing() -> Status {
+    Status::not_found("no token has this id; see `cfgctl token list`")
 }
 
 fn check(request: &pb::CreateTokenRequest) -> Result<Kind, &'static str> {
@@ -245,12 +249,32 @@ impl Join {
         Ok(Response::new(pb::ListTokensResponse { tokens }))
     }
 
+    pub async fn extend_token(&self, request: Request<pb::ExtendTokenRequest>) -> Reply<pb::TokenInfo> {
+        self.ctx.read_as_root(&request.caller()).await?;
+        let pb::ExtendTokenRequest { id, ttl_secs } = request.get_ref();
+        let extend = |records: &mut Records| {
+            let token = records.tokens.get_mut(id).ok_or_else(missing)?;
+            let refusal = if !(1..=MAX_TTL_SECS).contains(ttl_secs) {
+                "--ttl must be between 1s and 3650d"
+            } else if token.signed_in_at.is_some() {
+                "this token ends with its owner's sign-in; get a new one in the console"
+            } else {
+                token.expires = token.expires.max(now() + ttl_secs);
+                token.logins_end = token.logins_end.and(Some(token.expires));
+                return token.check_usable().map(|()| info(id, token));
+            };
+            Err(Status::invalid_argument(refusal))
+        };
+        let info = self.update(extend).await?;
+        request.describe(|_| format!("token {id} until {}", info.expires));
+        Ok(Response::new(info))
+    }
+
     pub async fn revoke_token(
         &self,
         request: Request<pb::RevokeTokenRequest>,
     ) -> Reply<pb::RevokeTokenResponse> {
         self.ctx.read_as_root(&request.caller()).await?;
-        let missing = || Status::not_found("no token has this id; see `cfgctl token list`");
         self.update(|records| records.tokens.remove(&request.get_ref().id).ok_or_else(missing))
             .await?;
         // Any other text could be a whole token.
