@@ -15,6 +15,7 @@ use crate::rustls::pki_types::CertificateDer;
 use crate::rustls::pki_types::pem::PemObject;
 
 const AUTHORITY_YEARS: u32 = 50;
+pub(crate) const AUTHORITY_NAME: &str = "cfgstore cluster ";
 
 /// Returns the SHA-256 hash in hexadecimal.
 pub fn fingerprint(bytes: &[u8]) -> String {
@@ -88,8 +89,11 @@ impl PublicKey<'_> {
     }
 
     fn as_authority(self) -> Result<CertificateParams, IssueError> {
-        let name = format!("cfgstore cluster {}", &self.fingerprint()[..16]);
+        let name = format!("{AUTHORITY_NAME}{}", &self.fingerprint()[..16]);
         let mut parameters = Authority::parameters(&name, AUTHORITY_YEARS)?;
+        // Tokens pin this certificate, so it cannot be issued again once a wrong clock has been corrected.
+        parameters.not_before = rcgen::date_time_ymd(1970, 1, 2);
+        parameters.not_after = parameters.not_after.max(rcgen::date_time_ymd(2070, 1, 1));
         // Hosts that have missed a rotation verify the later CAs as intermediates.
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Ok(parameters)

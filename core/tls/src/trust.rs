@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::certificate::{Certificate, Side};
+use crate::cluster::AUTHORITY_NAME;
 use crate::error::SettingsError;
 use crate::expiry::Expiry;
 use crate::files;
@@ -170,7 +171,16 @@ impl Trust {
             } else {
                 return Err(CertificateError::UnknownIssuer.into());
             }
-            Ok(authority.check_time_and_purpose(side, now)?)
+            let is_own = || {
+                authority
+                    .common_name()
+                    .is_some_and(|it| it.starts_with(AUTHORITY_NAME))
+            };
+            match authority.check_time_and_purpose(side, now) {
+                // Version 0.3 dated a cluster's CA by the clock of its first member, which may have been fast.
+                Err(CertificateError::NotValidYet) if is_own() => Ok(()),
+                checked => Ok(checked?),
+            }
         };
         let is_named = |anchor: &&Anchor| {
             let mut chain = issuers.iter().chain([&certificate]);

@@ -299,12 +299,13 @@ impl Join {
         let (life_secs, newest) = (authorities.certificate_secs, authorities.newest());
         // A host can ask for certificates at will, so only one that is due or from a new CA is worth a write.
         let has_new_ca = identity.kind == Kind::Host && identity.authority != newest;
-        let is_due = has_new_ca || identity.certificate_expires < now() + life_secs * 9 / 10;
+        // The record's times are too late if the clock was fast.
+        let is_due = has_new_ca || identity.certificate_expires.abs_diff(now() + life_secs) > life_secs / 10;
         let is_renewed = enrolled.certificate != *certificate && is_due;
         if is_renewed
             || identity
                 .forget_after_secs
-                .is_some_and(|secs| identity.seen + secs / 2 < now())
+                .is_some_and(|secs| identity.seen.abs_diff(now()) > secs / 2)
         {
             let note = |it: &mut Identity| {
                 it.seen = now();
