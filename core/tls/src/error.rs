@@ -118,7 +118,7 @@ fn explain(error: &rustls::Error) -> Option<String> {
     })
 }
 
-fn explain_certificate(error: &CertificateError) -> String {
+pub(crate) fn explain_certificate(error: &CertificateError) -> String {
     let reason = match error {
         // The first words are etcd's, in both directions.
         error if *error == NAME_NOT_ALLOWED => {

@@ -3,14 +3,18 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use crate::certificate::Certificate;
-use crate::error::SettingsError;
+use crate::certificate::{Certificate, Side};
+use crate::error::{SettingsError, explain_certificate};
+use crate::expiry::Expiry;
 use crate::reload::Reloading;
+use crate::rustls::SignatureAlgorithm;
 use crate::rustls::crypto::ring::sign::any_supported_type;
 use crate::rustls::pki_types::pem::PemObject;
-use crate::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use crate::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use crate::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use crate::verifier::AllowedNames;
 
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
@@ -25,6 +29,7 @@ pub struct KeyFiles {
 
 /// A certificate with its key.
 pub(crate) type Identity = SingleCertAndKey;
+type Chain = Vec<CertificateDer<'static>>;
 
 impl KeyFiles {
     /// Returns the paths `directory/stem.crt` and `directory/stem.key`.
@@ -47,6 +52,33 @@ impl KeyFiles {
         Ok(addresses.chain(hosts.names).collect())
     }
 
+    /// Checks that a browser which trusts the issuer would accept `pem`, the content of the two files, for `host`.
+    /// Returns a warning if the certificate's renewal is overdue.
+    pub fn check_for_browsers(&self, pem: &[String; 2], host: &str) -> Result<Option<String>, SettingsError> {
+        let chain = parse_chain(&self.cert_file, pem[0].as_bytes())?;
+        let pair = pair(&self.cert_file, chain, &self.key_file, pem[1].as_bytes())?;
+        let refuse = |reason| SettingsError::file(&self.cert_file, reason);
+        let invalid = |error| refuse(explain_certificate(&error));
+        let own = Certificate::parse(&pair.cert[0]).map_err(invalid)?;
+        own.check_time_and_purpose(Side::Server, UnixTime::now())
+            .map_err(invalid)?;
+        if pair.key.algorithm() == SignatureAlgorithm::ED25519 {
+            return Err(refuse("browsers do not accept Ed25519 keys".to_owned()));
+        }
+        if AllowedNames::Hosts(vec![host.to_owned()]).allow(&pair.cert[0]) != Ok(true) {
+            let names = own.hosts().map_err(invalid)?.names;
+            return Err(refuse(format!(
+                "it is not for {host}, but has the DNS names {names:?}"
+            )));
+        }
+        // ACME clients renew when a third is left.
+        let (end, now) = (own.not_after(), SystemTime::now());
+        let is_overdue = now + end.duration_since(own.not_before()).unwrap_or_default() / 6 > end;
+        Ok(Expiry::of(&own)
+            .warning("the certificate", now)
+            .filter(|_| is_overdue))
+    }
+
     pub(crate) fn open(&self) -> Result<Reloading<Identity>, SettingsError> {
         Reloading::new(&[&self.cert_file, &self.key_file], |paths| {
             identity(&paths[0], &paths[1])
@@ -55,12 +87,15 @@ impl KeyFiles {
 }
 
 pub(crate) fn identity(cert_file: &Path, key_file: &Path) -> Result<Identity, SettingsError> {
-    let chain = certificates(cert_file)?;
+    Ok(pair(cert_file, certificates(cert_file)?, key_file, &read(key_file)?)?.into())
+}
+
+fn pair(cert_file: &Path, chain: Chain, key_file: &Path, key: &[u8]) -> Result<CertifiedKey, SettingsError> {
     let certificate = Certificate::parse(&chain[0])
         .map_err(|_| SettingsError::file(cert_file, "its certificate is malformed"))?;
     let invalid_key = |reason: &str| SettingsError::file(key_file, reason);
     // The parser's own error may quote the file.
-    let key = PrivateKeyDer::from_pem_slice(&read(key_file)?)
+    let key = PrivateKeyDer::from_pem_slice(key)
         .map_err(|_| invalid_key("it contains no unencrypted private key in PEM format"))?;
     let key = any_supported_type(&key).map_err(|_| {
         invalid_key("the key must be RSA with 2048, 3072 or 4096 bits, ECDSA P-256 or P-384, or Ed25519")
@@ -74,12 +109,16 @@ pub(crate) fn identity(cert_file: &Path, key_file: &Path) -> Result<Identity, Se
             cert_file.display()
         )));
     }
-    Ok(CertifiedKey::new(chain, key).into())
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// Reads at least one certificate.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SettingsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+pub(crate) fn certificates(path: &Path) -> Result<Chain, SettingsError> {
+    parse_chain(path, &read(path)?)
+}
+
+fn parse_chain(path: &Path, pem: &[u8]) -> Result<Chain, SettingsError> {
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let found = found.ok().filter(|found| !found.is_empty());
     found.ok_or_else(|| SettingsError::file(path, "it must contain certificates in PEM format"))
 }

@@ -32,7 +32,7 @@ pub enum AllowedNames {
 }
 
 impl AllowedNames {
-    fn allow(&self, der: &CertificateDer<'_>) -> Result<bool, Error> {
+    pub(crate) fn allow(&self, der: &CertificateDer<'_>) -> Result<bool, Error> {
         Ok(match self {
             AllowedNames::Any => true,
             AllowedNames::CommonNames(names) => Certificate::parse(der)?
