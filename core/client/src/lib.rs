@@ -25,6 +25,7 @@
 
 // Each module imports only the groups before its own, also inside the folders. See `core/common/tests/order.rs`.
 mod fork;
+pub mod health;
 mod kinds;
 #[macro_use]
 mod message;

@@ -145,6 +145,7 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.Keys/Search", User).retryable(),
     rpc("/cfgstore.v1.Nodes/Remove", Root),
     rpc("/cfgstore.v1.Nodes/RotateCa", Root),
+    rpc("/cfgstore.v1.Nodes/OwnStatus", User).retryable().on_learners(),
     rpc("/cfgstore.v1.Nodes/Status", Root).retryable().on_learners(),
     rpc("/cfgstore.v1.Notifications/Set", Root),
     rpc("/cfgstore.v1.Notifications/Remove", Root),

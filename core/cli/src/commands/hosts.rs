@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use cfgstore_client::fleet::Host;
+use cfgstore_client::health::{HostState, Level};
 use cfgstore_client::{Client, Range};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::failure::Failure;
 use crate::output::Output;
+use crate::views::health;
 use crate::views::hosts::{cell, discover, state, to_json};
 
 /// How long hosts get to report the current revision, so that healthy ones do not appear to be behind.
@@ -23,18 +25,25 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
             .await
             .hosts
             .iter()
-            .any(|host| state(host, revision) == "behind")
+            .any(|host| state(host, revision) == HostState::Behind)
         {
             sleep(REFRESH_TIME / 10).await;
         }
     };
-    let _ = timeout(REFRESH_TIME, refresh).await;
-    let survey = fleet.list().await;
+    let (_, status) = tokio::join!(timeout(REFRESH_TIME, refresh), health::find(client));
+    let mut findings = status.unwrap_or_default().findings;
+    findings.retain(|it| Level::of(&it.level) > Some(Level::Advice));
+    let mut survey = fleet.list().await;
+    survey.hosts.retain(|it| it.state != Some(HostState::Replaced));
+    let found = Vec::from_iter(findings.iter().map(health::to_json));
     let hosts = Vec::from_iter(survey.hosts.iter().map(|host| to_json(host, revision)));
     output.print(
         table(&survey.hosts, revision),
-        json!({ "revision": revision, "complete": survey.gaps.is_empty(), "hosts": hosts }),
+        json!({ "revision": revision, "complete": survey.gaps.is_empty(), "hosts": hosts, "findings": found }),
     )?;
+    if !output.is_json() {
+        findings.iter().for_each(|it| output.warn(&health::to_text(it)));
+    }
     if survey.gaps.is_empty() {
         return Ok(());
     }
@@ -60,7 +69,7 @@ fn table(hosts: &[Host], revision: i64) -> String {
         let (name, shown, state) = (
             host.name.as_str(),
             host.revision.to_string(),
-            state(host, revision),
+            state(host, revision).name(),
         );
         let labels = host.labels.join(",");
         rows.push(
@@ -69,7 +78,7 @@ fn table(hosts: &[Host], revision: i64) -> String {
                 "",
                 &shown,
                 &confirmed,
-                state,
+                &state,
                 &host.user,
                 &host.data_dir,
                 &labels,

@@ -1,6 +1,7 @@
 //! Finds the hosts, and describes one.
 
 use cfgstore_client::fleet::{Fleet, Host};
+use cfgstore_client::health::HostState;
 use cfgstore_client::{Client, ErrorKind, Range};
 use serde_json::json;
 
@@ -17,12 +18,16 @@ pub async fn discover(client: &Client, keys: &Range) -> Result<Fleet, Failure> {
         })
 }
 
-pub fn state(host: &Host, revision: i64) -> &'static str {
-    match () {
-        () if host.is_stopped => "stopped",
-        () if host.is_silent() => "silent",
-        () if host.revision < revision => "behind",
-        () => "current",
+/// Returns the members' verdict, except that only a host which has reported `revision` is current.
+pub fn state(host: &Host, revision: i64) -> HostState {
+    match host.state {
+        None if host.is_stopped => HostState::Stopped,
+        None if host.is_silent() => HostState::Silent,
+        None | Some(HostState::Current | HostState::Updating) if host.revision < revision => {
+            HostState::Behind
+        }
+        None | Some(HostState::Updating) => HostState::Current,
+        Some(state) => state,
     }
 }
 
@@ -36,7 +41,7 @@ pub fn to_json(host: &Host, revision: i64) -> serde_json::Value {
         "data_dir": host.data_dir,
         "user": host.user,
         "version": host.version,
-        "state": state(host, revision),
+        "state": state(host, revision).name(),
         "revision": host.revision,
         "confirmed_ms_ago": host.confirmed_ago.as_millis() as u64,
         "reported_ms_ago": host.reported_ago.as_millis() as u64,

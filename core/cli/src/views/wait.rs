@@ -131,7 +131,7 @@ fn describe(host: &Host, revision: i64) -> String {
         "{} ({}) is {}: it reported revision {} {}s ago",
         cell(&host.name),
         cell(&host.data_dir),
-        state(host, revision),
+        state(host, revision).name(),
         host.revision,
         host.reported_ago.as_secs()
     )

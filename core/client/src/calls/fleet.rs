@@ -18,6 +18,7 @@ use crate::calls::cluster::Member;
 use crate::client::Client;
 use crate::data::kv::Range;
 use crate::error::{ErrorKind, Result};
+use crate::health::HostState;
 use crate::settings::address::Address;
 use crate::settings::options::Options;
 use crate::transport::call::{Call, send};
@@ -51,6 +52,8 @@ pub struct Host {
     pub pools: Vec<(String, i64)>,
     /// The labels by which a release can select the host, each as `NAME=VALUE`.
     pub labels: Vec<String>,
+    /// A member's verdict. Only [`Fleet::list`] has it, and not from older members.
+    pub state: Option<HostState>,
     instance: u64,
     uptime: Duration,
 }
@@ -84,6 +87,7 @@ impl Host {
                 .map(|pool| (pool.name, of_this_store(pool.revision)))
                 .collect(),
             labels: report.labels,
+            state: HostState::of(&known.state),
             instance: report.instance,
             uptime: Duration::from_millis(report.uptime_ms),
         }

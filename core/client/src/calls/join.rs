@@ -32,6 +32,7 @@ calls! {
     extend_token(ExtendTokenRequest) -> TokenInfo = TokensClient.extend, write "extending the token";
     revoke_token(RevokeTokenRequest) -> RevokeTokenResponse = TokensClient.revoke, write "revoking the token";
     cluster_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.status, read "cluster status";
+    own_status(ClusterStatusRequest) -> ClusterStatus = NodesClient.own_status, read "host status";
     remove_node(RemoveNodeRequest) -> RemoveNodeResponse = NodesClient.remove, write "removing the host";
     rotate_ca(RotateCaRequest) -> RotateCaResponse = NodesClient.rotate_ca, write "rotating the CA";
     master_keys(MasterKeysRequest) -> MasterKeysFile = EnrollmentClient.master_keys, read "reading the master key";

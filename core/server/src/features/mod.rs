@@ -42,7 +42,7 @@ pub(crate) struct Features {
     pub schedules: Arc<schedules::Schedules>,
     pub schemas: schemas::SchemaService,
     pub secrets: secrets::SecretsService,
-    pub status: status::StatusService,
+    pub status: Arc<status::StatusService>,
 }
 
 pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Features> {

@@ -87,6 +87,12 @@ impl Mirror {
         pools::traffic(&self.layout)
     }
 
+    /// Returns whether PHP fails to decrypt values, and the linked environments whose keys the host lacks.
+    pub fn decryption(&self) -> (bool, String) {
+        let found = self.layout.decryption.lock().ignore_poison();
+        (found.is_failing(), found.keyless_links.clone())
+    }
+
     /// Returns the roles of the host's access rules.
     pub fn rule_roles(&self) -> Vec<String> {
         self.layout

@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use cfgstore_client::host::HostPaths;
+use cfgstore_common::IgnorePoison;
 use cfgstore_mirror::releases::HostSteps;
 use cfgstore_mirror::{
     Change, Entry, KeyRanges, Location, Origin, PublishError, Publisher, PublisherOptions, Reader, acl,
@@ -28,6 +29,7 @@ use cfgstore_proto::cfgstore::v1::{EnvironmentKeys, HostKeys, ReadableRange, Rel
 use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
 
+use super::decryption::Decryption;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
 use super::report::{data_dir_name, host_name};
@@ -91,6 +93,8 @@ pub(crate) struct Layout {
     pub rules: Vec<(Arc<Rule>, Reports)>,
     pub metrics: Arc<HostMetrics>,
     pub host: Host,
+    pub links_file: PathBuf,
+    pub decryption: Arc<Mutex<Decryption>>,
     /// The requests in the running releases, as of the last scan.
     pub release_counts: Mutex<Vec<ReleaseCounts>>,
     /// Signals that the members should get a report before the next regular one.
@@ -109,6 +113,8 @@ impl Layout {
     ) -> Layout {
         Layout {
             host: Host::new(&host_name(), &data_dir_name(paths.data_dir()), labels.to_vec()),
+            links_file: cfgstore_local::links::file(),
+            decryption: Arc::default(),
             release_counts: Mutex::default(),
             news: watch::Sender::default(),
             first_worker: Arc::default(),
@@ -180,6 +186,7 @@ pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
+    decryption: Arc<Mutex<Decryption>>,
     host: Host,
     first_worker: Arc<Notify>,
     lock: Placed,
@@ -232,6 +239,7 @@ impl Mirrors {
             main,
             metrics: layout.metrics.clone(),
             rules,
+            decryption: layout.decryption.clone(),
             host: layout.host.clone(),
             first_worker: layout.first_worker.clone(),
             lock: layout.lock.clone(),
@@ -280,6 +288,10 @@ impl Mirrors {
             }));
         }
         self.main.offer_keys(select(&|it| it.without_rule));
+        let all = keys.environments.iter();
+        let granted = all.filter(|it| it.without_rule || !it.roles.is_empty());
+        self.decryption.lock().ignore_poison().offered =
+            Some(granted.map(|it| it.environment.clone()).collect());
     }
 
     /// Returns whether the data directory was taken from this server.

@@ -13,6 +13,7 @@
 //! A write over the local socket returns once the host's mirror shows it (bounded wait, and no wait while the
 //! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
 
+mod decryption;
 pub(crate) mod guard;
 pub(crate) mod hold;
 pub(crate) mod last_copy;

@@ -1,6 +1,8 @@
 //! Describes this host for `cfgctl hosts`, `--wait` and the judge of releases.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use cfgstore_mirror::boot_ms;
@@ -27,6 +29,13 @@ pub(super) fn data_dir_name(data_dir: &Path) -> String {
         .to_string()
 }
 
+/// Processes with the same result share the directory's lock, so they cannot have run at the same time.
+fn machine(data_dir: &Path) -> Option<u64> {
+    let boot = crc32c::crc32c(&std::fs::read("/proc/sys/kernel/random/boot_id").ok()?);
+    let dir = data_dir.metadata().ok()?;
+    Some(u64::from(crc32c::crc32c_append(boot, &dir.dev().to_le_bytes())) << 32 ^ dir.ino())
+}
+
 /// Drops the responses of the newest release that has any, if the releases fill most of a report. That takes several
 /// which follow users. Its comparison then waits for an older release to end.
 fn drop_responses(releases: &mut [ReleaseCounts]) -> bool {
@@ -37,9 +46,11 @@ fn drop_responses(releases: &mut [ReleaseCounts]) -> bool {
             .any(|counts| counts.responses.take().is_some())
 }
 
-/// The parts of a report that do not change while the process runs.
+/// The parts of a report that do not come from the mirror.
 pub(crate) struct HostIdentity {
     pub instance: u64,
+    pub has_moved: AtomicBool,
+    machine: u64,
     name: String,
     data_dir: String,
     started_boot_ms: u64,
@@ -49,6 +60,8 @@ impl HostIdentity {
     pub fn new(data_dir: &Path, node: Option<&cfgstore_join::Node>) -> HostIdentity {
         HostIdentity {
             instance: rand::random(),
+            has_moved: AtomicBool::new(false),
+            machine: machine(data_dir).unwrap_or(0),
             name: node.map_or_else(host_name, |node| node.name.clone()),
             data_dir: data_dir_name(data_dir),
             started_boot_ms: boot_ms(),
@@ -59,8 +72,14 @@ impl HostIdentity {
     pub fn report(&self, mirror: &Mirror) -> HostReport {
         let (cluster_id, revision) = mirror.shown_everywhere();
         let pools = mirror.pools().into_iter().take(MAX_REPORTED_POOLS);
+        let (fails_to_decrypt, keyless_links) = mirror.decryption();
         let mut report = HostReport {
             instance: self.instance,
+            machine: self.machine,
+            time_unix_ms: cfgstore_os::now_unix_ms(),
+            has_moved: self.has_moved.load(Relaxed),
+            fails_to_decrypt,
+            keyless_links,
             name: self.name.clone(),
             data_dir: self.data_dir.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -39,6 +39,10 @@ catalog! {
     CERTIFICATE_REMAINING: Gauge<Seconds> "certificate.remaining" [certificate]
         "Time until a certificate in use expires. It is negative afterwards.";
 
+    // Health
+    HEALTH: Gauge<Number> "health.level" [topic]
+        "The worst finding of cfgctl cluster status on this member: 2 for a problem, 1 for a warning, and otherwise 0.";
+
     // Backups
     BACKUP_AGE: Gauge<Seconds> "backup.age" []
         "Time since this member's newest backup, or since 1970 if it has none. \

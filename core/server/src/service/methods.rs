@@ -224,6 +224,7 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Locks/Take" => method!(locks.take, single => stream),
         "/cfgstore.v1.Nodes/Remove" => method!(features.join.remove, single => single),
         "/cfgstore.v1.Nodes/RotateCa" => method!(features.join.rotate_ca, single => single),
+        "/cfgstore.v1.Nodes/OwnStatus" => method!(features.status.own_status, single => single),
         "/cfgstore.v1.Nodes/Status" => method!(features.status.status, single => single),
         "/cfgstore.v1.Notifications/Set" => method!(features.notifications.set, single => single),
         "/cfgstore.v1.Notifications/Remove" => method!(features.notifications.remove, single => single),

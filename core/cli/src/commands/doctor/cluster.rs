@@ -1,18 +1,17 @@
-//! The members of a store: their leader, alarms, warnings and versions.
+//! The verdict on a store's health, and whether a program can reach its members.
 
 use std::time::Duration;
 
+use cfgstore_client::health::{self, Finding, INIT_AUTH, NodeState, RENEW, Topic};
 use cfgstore_client::{Address, Client, Error, ErrorCode, ErrorKind, Member, Options, Status};
 use tokio::task::JoinSet;
 
-use super::files::RENEW;
 use super::finding::{Check, Level, Report};
 use crate::joined::Joined;
+use crate::views::health::find;
 
 const START_MEMBERS: &str =
     "start the members that are down, and check the network between this host and them";
-const INIT_AUTH: &str =
-    "run it there as root and without --endpoints, and then add the users of your programs";
 const SECURE: &str = "turn on TLS and users, and then restart each member with ETCD_SECURE=true; see \"Close an \
     existing cluster\" in docs/manual-cluster.md";
 
@@ -43,9 +42,9 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
             status = client.status() => status?,
             Some(error) = refusal_of_closed(client.options()) => return Err(error),
         };
-        Ok::<_, Error>((status, client))
+        Ok::<_, Error>((status, find(&client).await?, client))
     };
-    let (status, client) = match answer.await {
+    let (status, verdict, client) = match answer.await {
         Ok(answer) => answer,
         Err(error) => {
             let (check, remedy) = match error.kind {
@@ -66,51 +65,36 @@ pub async fn examine(program: &str, store: &str, mut options: Options, report: &
             return None;
         }
     };
-    if has_joined && let Ok(cluster) = client.cluster_status(&Default::default()).await {
-        for member in cluster.members.iter().filter(|it| it.state == "up") {
+    let known = &verdict.findings;
+    if status.leader_id != 0 && known.iter().all(|it| it.topic != Topic::Leader.name()) {
+        let message = format!("{store} has a leader (revision {})", status.revision);
+        report.ok(Check::Cluster, message);
+    }
+    known.iter().for_each(|it| show(store, it.clone(), report));
+    // The host's programs have no certificate for the members, and need none.
+    if has_joined {
+        for member in verdict
+            .members
+            .iter()
+            .filter(|it| it.state == NodeState::Up.name())
+        {
             report.ok(Check::Cluster, format!("member {} is up", member.name));
             report.version(&format!("member {}", member.name), &member.version);
         }
-        for it in cluster.findings {
-            let remedy = Some(&*it.remedy).filter(|it| !it.is_empty());
-            match (&*it.level, remedy.unwrap_or("see `cfgctl cluster status`")) {
-                ("problem", remedy) => report.problem(Check::Cluster, it.message, remedy),
-                ("warning", remedy) => report.warning(Check::Cluster, it.message, remedy),
-                _ => {}
-            }
-        }
         return Some(client.cluster_id());
     }
-    if status.leader_id == 0 {
-        report.problem(
-            Check::Cluster,
-            format!("{store} has no leader, so writes fail"),
-            START_MEMBERS,
-        );
-    } else {
-        report.ok(
-            Check::Cluster,
-            format!("{store} has a leader (revision {})", status.revision),
-        );
-        examine_alarms(&client, store, report).await;
-    }
+    // The ports of a closed cluster would only repeat its warning.
+    let is_closed = status
+        .warnings
+        .iter()
+        .any(|it| it.code == Some(ErrorCode::AuthDisabled));
     match client.members().await {
-        // The host's programs have no certificate for the members, and need none.
-        _ if has_joined => report_warnings(store, &status, report),
-        // The members' ports would only repeat this.
-        _ if status
-            .warnings
-            .iter()
-            .any(|warning| warning.code == Some(ErrorCode::AuthDisabled)) =>
-        {
-            report_warnings(store, &status, report)
+        Ok(list) if !is_closed && (list.members.len() > 1 || status.agent.is_none()) => {
+            examine_members(&client, list.members, known, report).await;
         }
-        Ok(list) if list.members.len() > 1 || status.agent.is_none() => {
-            examine_members(&client, list.members, report).await;
-        }
-        Ok(_) => report_warnings(store, &status, report),
+        Ok(_) => report_warnings(store, &status, known, report),
         Err(error) => {
-            report_warnings(store, &status, report);
+            report_warnings(store, &status, known, report);
             let message = format!("the members of {store} are unknown ({})", error.message);
             report.unexamined(
                 Check::Cluster,
@@ -139,26 +123,7 @@ async fn refusal_of_closed(options: &Options) -> Option<Error> {
     }
 }
 
-async fn examine_alarms(client: &Client, store: &str, report: &mut Report) {
-    let alarms = client.alarms().await.unwrap_or_else(|error| {
-        let message = format!("the alarms of {store} are unknown ({})", error.message);
-        report.unexamined(
-            Check::Cluster,
-            message,
-            "run `cfgctl alarm list` as an administrator",
-        );
-        Vec::new()
-    });
-    for alarm in alarms {
-        let message = format!(
-            "{store} has the alarm {} on member {:x}",
-            alarm.kind, alarm.member_id
-        );
-        report.problem(Check::Cluster, message, alarm.remedy());
-    }
-}
-
-async fn examine_members(client: &Client, members: Vec<Member>, report: &mut Report) {
+async fn examine_members(client: &Client, members: Vec<Member>, known: &[Finding], report: &mut Report) {
     let mut calls = JoinSet::new();
     for member in members {
         let mut options = client.options().clone();
@@ -182,7 +147,7 @@ async fn examine_members(client: &Client, members: Vec<Member>, report: &mut Rep
         match answer {
             Ok((status, metrics)) => {
                 report.ok(Check::Cluster, format!("{name} answers at {}", status.endpoint));
-                report_warnings(&name, &status, report);
+                report_warnings(&name, &status, known, report);
                 let lacks_flag = |page: &str| page.lines().any(|line| line == "cfgstore_secure 0");
                 if metrics.as_deref().is_some_and(lacks_flag)
                     && member.client_urls.iter().any(|url| is_remote(url))
@@ -240,27 +205,36 @@ fn version_in(metrics: &str) -> Option<&str> {
     line.split_once("cfgstore_version=\"")?.1.split('"').next()
 }
 
-/// A server's warnings are about its progress, its certificates, or addresses without protection.
-fn report_warnings(server: &str, status: &Status, report: &mut Report) {
+/// Adds the warnings that the verdict lacks, such as those about the certificate of a client.
+fn report_warnings(server: &str, status: &Status, known: &[Finding], report: &mut Report) {
     for warning in &status.warnings {
-        let (level, check, remedy) = match warning.code {
-            Some(ErrorCode::CertificateExpired) => (Level::Problem, Check::Certificates, RENEW),
-            Some(ErrorCode::CertificateExpiring) => (Level::Warning, Check::Certificates, RENEW),
-            Some(ErrorCode::MemberStalled) => (
-                Level::Problem,
-                Check::Cluster,
-                "check that member's disk, and the MTU and bandwidth of its links to the others",
-            ),
-            Some(ErrorCode::AuthDisabled) => (Level::Problem, Check::Cluster, INIT_AUTH),
-            Some(ErrorCode::SecretsLocked) => (Level::Problem, Check::Cluster, "see docs/secrets.md"),
-            Some(ErrorCode::RecoveryKeyUnsaved) => (Level::Warning, Check::Cluster, "see docs/secrets.md"),
-            Some(ErrorCode::BackupProblem) => (Level::Problem, Check::Cluster, "see docs/backup.md"),
-            _ => (
-                Level::Warning,
-                Check::Cluster,
-                "change the settings of that server",
-            ),
-        };
-        report.add(level, check, format!("{server}: {}", warning.message), remedy);
+        let found = health::of_warning(warning.code, format!("{server}: {}", warning.message));
+        let is_stall = |it: &Finding| it.topic == Topic::Stall.name();
+        let repeats =
+            |it: &Finding| it.message.contains(&warning.message) || is_stall(it) && is_stall(&found);
+        if !known.iter().any(repeats) {
+            show(server, found, report);
+        }
     }
+}
+
+fn show(store: &str, finding: Finding, report: &mut Report) {
+    let level = match health::Level::of(&finding.level) {
+        Some(health::Level::Problem) => Level::Problem,
+        Some(health::Level::Warning) => Level::Warning,
+        _ => return,
+    };
+    let (check, message) = match Topic::of(&finding.topic) {
+        Some(Topic::Certificate) => (Check::Certificates, finding.message),
+        Some(Topic::Mirror) => (Check::Mirror, finding.message),
+        Some(Topic::Leader) => (Check::Cluster, format!("{store} has no leader, so writes fail")),
+        _ => (Check::Cluster, finding.message),
+    };
+    let remedy = Some(&*finding.remedy).filter(|it| !it.is_empty());
+    report.add(
+        level,
+        check,
+        message,
+        remedy.unwrap_or("see `cfgctl cluster status`"),
+    );
 }

@@ -6,16 +6,17 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
-use cfgstore_client::seal::Source;
-use cfgstore_client::{Options, Password, TlsOptions};
+use cfgstore_client::health::RENEW;
+use cfgstore_client::seal::{Source, is_managed, key_id_of};
+use cfgstore_client::{Client, Options, Password, TlsOptions};
+use cfgstore_mirror::Reader;
 use cfgstore_os::effective_user_id;
 use cfgstore_tls::Connector;
 
 use super::finding::{Check, Level, Report};
+use super::program::Program;
 use crate::sys::host::Account;
 use crate::value::quoted;
-
-pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init --renew --dir DIR` with --member or --client; no restart is needed";
 
 pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Report) {
     let Some(setting) = setting.filter(|setting| !setting.is_empty()) else {
@@ -42,6 +43,43 @@ pub fn examine_keyring(program: &str, setting: Option<&OsStr>, report: &mut Repo
             "correct the keyring",
         ),
     }
+}
+
+/// Warns of sealed values that a program can read but not decrypt. Only this host knows its programs' keyrings.
+pub async fn examine_sealed(
+    program: &Program,
+    setting: Option<&OsStr>,
+    options: &Options,
+    report: &mut Report,
+) -> Option<()> {
+    const USUAL: &str = "/etc/cfgstore/keys.json";
+    let keyring = match setting.filter(|it| !it.is_empty()).map(Source::parse) {
+        Some(Ok(Source::File(file))) if file.is_file() => Some(Source::File(file).load().ok()?),
+        // Programs other than PHP get their keyring as an argument, so it is enough that the host has one.
+        None if !program.settings.is_empty() || !Path::new(USUAL).exists() => None,
+        _ => return None,
+    };
+    let client = Client::new(Options {
+        autostart: false,
+        ..options.clone()
+    });
+    let agent = client.ok()?.agent_status().await.ok()??;
+    let mirror = Reader::open(&agent.mirror_dir).ok()?.snapshot().ok()?;
+    // A keyring need not open the secrets of other applications.
+    let lacks = |key, id| keyring.as_ref().is_none_or(|it| it.covers(key) && !it.has(id));
+    let mut entries = mirror
+        .iter()
+        .map_while(Result::ok)
+        .filter(|it| !is_managed(it.value));
+    let closed = entries.find(|it| key_id_of(it.value).is_some_and(|id| lacks(it.key, id)))?;
+    let (name, key) = (&program.name, String::from_utf8_lossy(closed.key));
+    let remedy = format!(
+        "if it needs them, copy the current keyring here, run `sudo install -D -g www-data -m 0640 keys.json {USUAL}`, \
+         set `cfgstore.keyring={USUAL}` in php.ini, and reload php-fpm"
+    );
+    let message = format!("{name} has no keyring that decrypts sealed values such as {key}");
+    report.warning(Check::Permissions, message, &remedy);
+    Some(())
 }
 
 /// Returns whether the files for TLS and the login are usable.

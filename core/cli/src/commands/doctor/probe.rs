@@ -102,6 +102,9 @@ pub async fn examine(
             } else if is_running || matches!(options.address, Address::Members(_) | Address::Agent(_)) {
                 cluster_id = cluster::examine(name, &store, options.clone(), &mut report).await;
             }
+            if is_running {
+                files::examine_sealed(&program, keyring, &options, &mut report).await;
+            }
         }
     }
     environment::examine(&program, cluster_id.map(|_| options), &mut report).await;

@@ -168,6 +168,7 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("Hosts/Check", "'key':<a/k>", OWNER, OK),
     ("Keys/List", "", ANY_USER, OK),
     ("Keys/Search", "'text':'k'", ANY_USER, OK),
+    ("Nodes/OwnStatus", "", ANY_USER, OK),
     ("Nodes/Status", "", ROOT, OK),
     ("Notifications/Set", "'notification':{'name':'n','key':<a/n>,'webhook':{'url':'http://127.0.0.1:1/'}}", ROOT, OK),
     ("Notifications/List", "", ROOT, OK),

@@ -20,6 +20,7 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use tokio::sync::watch;
 use tonic::{Response, Status};
 
+use super::status::processes::Processes;
 use crate::admission::Guard;
 use crate::auth;
 use crate::context::Context;
@@ -45,7 +46,7 @@ const PROMPT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Hosts {
     ctx: Arc<Context>,
     mirror: Mirror,
-    own: HostIdentity,
+    pub(super) own: HostIdentity,
     table: Mutex<Table>,
     traffic: Mutex<Traffic>,
     urgent: Urgent,
@@ -104,7 +105,8 @@ impl Hosts {
             self.count(&own);
         }
         let traffic = self.traffic.lock().ignore_poison().sums(last_step());
-        self.respond(traffic, |entry| Some(entry.report.clone())).await
+        self.respond(traffic, true, |entry| Some(entry.report.clone()))
+            .await
     }
 
     pub async fn check(&self, request: Request<pb::CheckHostsRequest>) -> Reply<pb::HostsResponse> {
@@ -126,7 +128,7 @@ impl Hosts {
             self.urgent.checked.notify_one();
         }
         let mut readers = HashMap::new();
-        self.respond(None, move |entry| {
+        self.respond(None, false, move |entry| {
             let is_reader = readers
                 .entry(entry.user.clone())
                 .or_insert_with(|| may_read_any(&state, entry.user.clone(), KeyRange::new(&key, &range_end)));
@@ -150,6 +152,16 @@ impl Hosts {
         }
         entries.extend(self.own_entry(now).map(Arc::new));
         entries
+    }
+
+    /// Returns whether several machines may report as the user of one host or member, or did so until one died.
+    #[allow(dead_code)]
+    pub(super) fn is_shared(&self, user: &str) -> bool {
+        let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();
+        Processes::new(&self.ctx, &self.entries(Instant::now()))
+            .of_node(name)
+            .len()
+            > 1
     }
 
     /// Returns whether all agents have had the time to report.
@@ -205,9 +217,10 @@ impl Hosts {
     async fn respond(
         &self,
         traffic: Option<pb::Traffic>,
+        with_states: bool,
         mut select: impl FnMut(&Entry) -> Option<pb::HostReport> + Send + 'static,
     ) -> Reply<pb::HostsResponse> {
-        let (ctx, now) = (&self.ctx, Instant::now());
+        let (ctx, now) = (self.ctx.clone(), Instant::now());
         let (entries, is_settled) = (self.entries(now), self.is_settled(now));
         let missing = self.table.lock().ignore_poison().missing(now);
         let (cluster_id, member_id, relays) = (ctx.cluster_id(), ctx.member_id, self.relays());
@@ -218,9 +231,13 @@ impl Hosts {
                 () if !is_settled => "it has just started, or it has been unavailable",
                 () => "",
             };
-            let hosts = entries
-                .iter()
-                .filter_map(|entry| Some(entry.to_wire(select(entry)?, now)));
+            let processes = with_states.then(|| Processes::new(&ctx, &entries));
+            let hosts = entries.iter().filter_map(|entry| {
+                let mut host = entry.to_wire(select(entry)?, now);
+                host.state
+                    .extend(processes.as_ref().map(|it| it.state(entry).name()));
+                Some(host)
+            });
             let response = pb::HostsResponse {
                 cluster_id,
                 member_id,
@@ -232,7 +249,7 @@ impl Hosts {
             };
             bounded(response, true)
         };
-        ctx.short_work.run(build).await?
+        self.ctx.short_work.run(build).await?
     }
 }
 

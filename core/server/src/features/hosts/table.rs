@@ -60,12 +60,13 @@ impl Entry {
         }
     }
 
-    /// Returns the parts of the report that have a small bound: no pools, traffic, labels or releases.
+    /// Returns the parts of the report that have a small bound: no pools, traffic, links, labels or releases.
     pub fn summary(&self) -> HostReport {
         HostReport {
             name: self.report.name.clone(),
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
+            keyless_links: String::new(),
             pools: Vec::new(),
             traffic: None,
             labels: Vec::new(),
@@ -80,6 +81,7 @@ impl Entry {
             report: Some(report),
             user: self.user.clone().unwrap_or_default(),
             silent_ms: (now - self.received).as_millis() as u64,
+            state: String::new(),
         }
     }
 }

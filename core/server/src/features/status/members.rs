@@ -1,13 +1,15 @@
 //! The state of each member, and of their majority.
 
+use cfgstore_client::health::NodeState::{Down, Joining, Stalled, Unknown, Up};
+use cfgstore_client::health::{Level, Topic, UNSTALL};
 use cfgstore_join::{Address, pb};
 use cfgstore_replica::MemberInfo;
 
-use super::{ADVICE, PROBLEM, WARNING, finding};
+use super::processes::{Processes, is_reporting};
 use crate::context::Context;
 use crate::features::join::records::Records;
 
-const CHECK: &str = "read its log, and check its disk and its links to the others";
+const MOVE: &str = "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on the moved one";
 const START: &str = "start its cfgstored, or check the network";
 const UPGRADE: &str = "upgrade it if it is older, or read its log";
 
@@ -28,7 +30,7 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
             true => format!("{start} run `cfgctl backup create` and `cfgctl backup restore` on one survivor"),
             false => format!("{start} restart one survivor with --force-new-cluster"),
         };
-        status.findings.push(finding(PROBLEM, message, &remedy));
+        status.findings.push(Topic::Leader.problem(message, &remedy));
     } else if members.len() < 3 {
         let too_few = "it takes three members to survive the loss of any one";
         let (message, remedy) = match (status.has_tokens, ctx.config.listen.is_empty()) {
@@ -42,18 +44,42 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
             ),
             (false, false) => (too_few, "see docs/manual-cluster.md"),
         };
-        status.findings.push(finding(ADVICE, message, remedy));
+        status.findings.push(Topic::Member.advice(message, remedy));
     }
     (leader, total / 2 + 1)
 }
 
-pub(super) fn judge(ctx: &Context, records: &Records, members: Reports, status: &mut pb::ClusterStatus) {
+pub(super) fn judge(
+    ctx: &Context,
+    records: &Records,
+    processes: &Processes,
+    members: Reports,
+    status: &mut pb::ClusterStatus,
+) {
     let reports = || members.iter().filter_map(|(_, report)| report.as_ref());
     let revision = reports().map(|it| it.revision).max().unwrap_or(0);
     status.last_backup = reports().map(|it| it.last_backup).max().unwrap_or(0);
     let ca_ends = reports().map(|it| it.ca_expires).filter(|at| *at > 0);
     status.ca_expires = ca_ends.min().unwrap_or(0);
     let ((leader, majority), mut working) = (judge_majority(ctx, &members, status), 0_usize);
+    let has_moved = |name: &str| {
+        processes
+            .of_node(name)
+            .iter()
+            .any(|it| is_reporting(it) && it.report.has_moved)
+    };
+    // Answers come on the others' connections, so a member that they cannot reach must not blame them.
+    let (answered, reached) = (
+        reports().filter(|it| !it.version.is_empty()).count(),
+        reports().count(),
+    );
+    let is_unreachable = answered == 1
+        && reached > 1
+        && (ctx.is_cut_off() || ctx.config.node.iter().any(|it| has_moved(&it.name)));
+    if is_unreachable && reached >= majority {
+        status.findings.clear();
+    }
+    let mut advice = Vec::new();
     for (member, report) in members {
         let is_its = |at: &Address| member.peer_urls.contains(&at.peer_url());
         let identity = records.nodes().find(|it| it.1.address.iter().any(is_its));
@@ -64,24 +90,70 @@ pub(super) fn judge(ctx: &Context, records: &Records, members: Reports, status: 
             Some(_) => format!("{first}; if it is lost, run `cfgctl cluster remove {name}` and join another"),
             None => format!("{first}; if it is lost, run `cfgctl member remove {id}`"),
         };
-        let mut note = |state: &'static str, what: &str, remedy: &str| {
-            let level = if state == "unknown" { WARNING } else { PROBLEM };
-            let message = format!("member {name} {what}");
-            status.findings.push(finding(level, message, remedy));
+        let mut note = |state, topic: Topic, what: &str, remedy: &str| {
+            let level = if state == Unknown {
+                Level::Warning
+            } else {
+                Level::Problem
+            };
+            status
+                .findings
+                .push(topic.finding(level, format!("member {name} {what}"), remedy));
             state
         };
+        let at = member.peer_urls.join(", ");
         let finish = identity.map_or(START, |_| "repeat `cfgctl join` on it");
         let state = match &report {
-            _ if !member.started => note("joining", "has not finished joining", &or_remove(finish)),
-            None => note("down", "is down", &or_remove(START)),
-            Some(it) if it.version.is_empty() => note("unknown", "runs, but reports nothing", UPGRADE),
-            Some(it) if !it.stall.is_empty() => note("stalled", &format!("is stalled: {}", it.stall), CHECK),
-            Some(it) if it.is_cut_off && leader.is_some() => note("stalled", "has lost the leader", CHECK),
-            Some(_) => "up",
+            _ if !member.started => note(
+                Joining,
+                Topic::Member,
+                "has not finished joining",
+                &or_remove(finish),
+            ),
+            _ if has_moved(name) && (report.is_none() || member.id == ctx.member_id && answered == 1) => {
+                note(
+                    Down,
+                    Topic::Address,
+                    &format!("no longer has its address {at}"),
+                    MOVE,
+                )
+            }
+            _ if is_unreachable && member.id == ctx.member_id => {
+                let update = format!("run `cfgctl member update {id} --peer-urls URL` on another member");
+                let remedy = format!(
+                    "open that port. If the address has changed, {}",
+                    identity.map_or(&*update, |_| MOVE)
+                );
+                note(
+                    Down,
+                    Topic::Address,
+                    &format!("reaches the others, but they cannot reach it at {at}"),
+                    &remedy,
+                )
+            }
+            None => note(Down, Topic::Member, "is down", &or_remove(START)),
+            Some(_) if is_unreachable => Unknown,
+            Some(it) if it.version.is_empty() => {
+                note(Unknown, Topic::Member, "runs, but reports nothing", UPGRADE)
+            }
+            Some(it) if !it.stall.is_empty() => note(
+                Stalled,
+                Topic::Stall,
+                &format!("is stalled: {}", it.stall),
+                UNSTALL,
+            ),
+            Some(it) if it.is_cut_off && leader.is_some() => {
+                note(Stalled, Topic::Stall, "has lost the leader", UNSTALL)
+            }
+            Some(_) => Up,
         };
-        working += usize::from(!member.is_learner && leader.is_some() && ["up", "unknown"].contains(&state));
+        working += usize::from(!member.is_learner && leader.is_some() && matches!(state, Up | Unknown));
         let report = report.unwrap_or_default();
         for mut it in report.findings {
+            if Level::of(&it.level) == Some(Level::Advice) {
+                advice.push(it);
+                continue;
+            }
             it.message = format!("member {name}: {}", it.message);
             status.findings.push(it);
         }
@@ -90,12 +162,19 @@ pub(super) fn judge(ctx: &Context, records: &Records, members: Reports, status: 
         status.members.push(pb::NodeStatus {
             name: name.clone(),
             role: if leader == Some(member.id) { "leader" } else { role }.to_owned(),
-            state: state.to_owned(),
+            state: state.name(),
             lag: shown.map_or(0, |shown| revision - shown),
             certificate_expires: report.certificate_expires,
             version: report.version,
+            retired: false,
         });
     }
+    // It is enough that one member follows a piece of advice.
+    advice.sort_by_key(|it| it.topic.clone());
+    let shared = advice
+        .chunk_by(|a, b| a.topic == b.topic)
+        .filter(|it| it.len() >= answered);
+    status.findings.extend(shared.map(|it| it[0].clone()));
     status.members.sort_by_key(|it| it.name.clone());
     status.failures_tolerated = working.saturating_sub(majority) as u32;
 }

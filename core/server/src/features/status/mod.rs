@@ -1,14 +1,21 @@
 //! Decides whether the cluster is healthy, and what its operator should do. It needs no leader.
 
+mod address;
 mod hosts;
 mod members;
 pub(super) mod probe;
+pub(super) mod processes;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use cfgstore_join::{now, pb};
+use cfgstore_client::health::{Finding, Level, Topic, conclude};
+use cfgstore_common::IgnorePoison;
+use cfgstore_join::{HOST_USER_PREFIX, now, pb};
 use cfgstore_store::AlarmKind;
 use futures_util::future::join_all;
+use tokio::sync::Notify;
 use tonic::Response;
 
 use super::hosts::Hosts;
@@ -16,17 +23,23 @@ use super::join::records::Records;
 use crate::context::Context;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
+use crate::metrics::{Collector, Samples, catalog};
 use crate::tasks::Tasks;
+use processes::Processes;
 
-const PROBLEM: &str = "problem";
-const WARNING: &str = "warning";
-const ADVICE: &str = "advice";
-const CA_WARNING_SECS: u64 = 180 * 24 * 3_600;
+const DAY_SECS: u64 = 24 * 3_600;
+const CA_WARNING_SECS: u64 = 180 * DAY_SECS;
+const TOKEN_WARNING_SECS: u64 = 14 * DAY_SECS;
+/// Limits the questions to other members that scrapes can cause.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
 
 pub(crate) struct StatusService {
     ctx: Arc<Context>,
     hosts: Arc<Hosts>,
     mirror: Mirror,
+    /// The last answer of each other member. A scrape cannot wait for new ones, so it asks for the next scrape.
+    answers: Mutex<HashMap<u64, Option<pb::MemberReport>>>,
+    scraped: Notify,
 }
 
 pub(super) fn start(
@@ -34,74 +47,161 @@ pub(super) fn start(
     mirror: &Mirror,
     hosts: &Arc<Hosts>,
     tasks: &mut Tasks,
-) -> StatusService {
+) -> Arc<StatusService> {
     tasks.spawn(probe::respond(ctx.clone(), mirror.clone()));
-    let (ctx, hosts, mirror) = (ctx.clone(), hosts.clone(), mirror.clone());
-    StatusService { ctx, hosts, mirror }
-}
-
-fn finding(level: &str, message: impl Into<String>, remedy: &str) -> pb::ClusterFinding {
-    pb::ClusterFinding {
-        level: level.to_owned(),
-        message: message.into(),
-        remedy: remedy.to_owned(),
+    if let Some(address) = ctx.config.node.as_ref().and_then(|it| it.address.clone()) {
+        tasks.spawn(address::watch(ctx.clone(), hosts.clone(), address));
     }
+    let service = Arc::new(StatusService {
+        ctx: ctx.clone(),
+        hosts: hosts.clone(),
+        mirror: mirror.clone(),
+        answers: Mutex::default(),
+        scraped: Notify::new(),
+    });
+    ctx.metrics.registry.register(&service);
+    tasks.spawn(service.clone().follow_scrapes());
+    service
 }
 
 impl StatusService {
-    pub async fn status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {
-        let (ctx, known) = (self.ctx.clone(), self.hosts.clone());
-        let state = ctx.serializable_as_root(&request.caller()).await?;
-        let members = ctx.member.members();
-        let reports = join_all(members.iter().map(|it| probe::ask(&ctx, &self.mirror, it.id))).await;
+    pub async fn status(
+        self: &Arc<Self>,
+        request: Request<pb::ClusterStatusRequest>,
+    ) -> Reply<pb::ClusterStatus> {
+        self.ctx.serializable_as_root(&request.caller()).await?;
+        let (this, own) = (self.clone(), probe::own_report(&self.ctx, &self.mirror));
+        self.ask_others().await;
+        self.ctx
+            .short_work
+            .run(move || Response::new(this.judge(own)))
+            .await
+    }
+
+    pub async fn own_status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {
+        let (ctx, entries) = (self.ctx.clone(), self.hosts.entries(Instant::now()));
+        let user = request.caller().user.clone().unwrap_or_default();
         let judge = move || {
-            let mut status = pb::ClusterStatus {
-                has_tokens: ctx.config.node.is_some(),
-                ..Default::default()
-            };
-            // A cluster that is set up by hand may have the records of a restored snapshot.
-            let records = ctx.config.node.as_ref().map(|_| Records::of(&state));
-            let records = records.unwrap_or_default();
-            members::judge(&ctx, &records, members.iter().zip(reports).collect(), &mut status);
-            hosts::judge(&ctx, &records, &known, &mut status);
-            for alarm in state.alarms() {
-                let is_corrupt = alarm.kind == AlarmKind::Corrupt;
-                let (member_id, kind) = (alarm.member_id, if is_corrupt { "CORRUPT" } else { "NOSPACE" });
-                let member = members.iter().find(|it| it.id == member_id);
-                let name = member.map_or(format!("{member_id:x}"), |it| it.name.clone());
-                let message = format!("the alarm {kind} of member {name} stops writes");
-                let remedy = cfgstore_client::Alarm { member_id, kind }.remedy();
-                status.findings.push(finding(PROBLEM, message, remedy));
-            }
-            status.findings.extend(judge_ca(&records, &status));
-            status.findings.extend(judge_tokens(&records));
-            status.findings.extend(
-                ctx.secrets
-                    .unsaved_warning(&state)
-                    .map(|it| finding(WARNING, it, "")),
+            let (name, mut status) = (
+                user.strip_prefix(HOST_USER_PREFIX).or(Some("")),
+                pb::ClusterStatus::default(),
             );
-            let rank = |it: &pb::ClusterFinding| (it.level != PROBLEM, it.level != WARNING);
-            status.findings.sort_by_key(rank);
-            status.healthy = status.findings.iter().all(|it| it.level != PROBLEM);
-            Response::new(status)
+            status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
+            Response::new(conclude(status))
         };
         self.ctx.short_work.run(judge).await
     }
+
+    async fn follow_scrapes(self: Arc<Self>) {
+        loop {
+            self.scraped.notified().await;
+            self.ask_others().await;
+            tokio::time::sleep(PROBE_PAUSE).await;
+        }
+    }
+
+    async fn ask_others(&self) {
+        let mut others = Vec::from_iter(self.ctx.member.members().iter().map(|it| it.id));
+        others.retain(|id| *id != self.ctx.member_id);
+        let answers = join_all(others.iter().map(|id| probe::ask_other(&self.ctx, *id))).await;
+        *self.answers.lock().ignore_poison() = others.into_iter().zip(answers).collect();
+    }
+
+    fn judge(&self, own: pb::MemberReport) -> pb::ClusterStatus {
+        let (ctx, entries) = (&*self.ctx, self.hosts.entries(Instant::now()));
+        let (state, members) = (ctx.member.state(), ctx.member.members());
+        let mut answers = self.answers.lock().ignore_poison().clone();
+        // Nothing is known against a member that has not been asked yet.
+        let unasked = pb::MemberReport {
+            version: own.version.clone(),
+            ..Default::default()
+        };
+        answers.insert(ctx.member_id, Some(own));
+        let reports = members
+            .iter()
+            .map(|it| (it, answers.remove(&it.id).unwrap_or(Some(unasked.clone()))));
+        let mut status = pb::ClusterStatus {
+            has_tokens: ctx.config.node.is_some(),
+            ..Default::default()
+        };
+        // A cluster that is set up by hand may have the records of a restored snapshot.
+        let records = ctx.config.node.as_ref().map(|_| Records::of(&state));
+        let (records, processes) = (records.unwrap_or_default(), Processes::new(ctx, &entries));
+        members::judge(ctx, &records, &processes, reports.collect(), &mut status);
+        hosts::judge(&records, &self.hosts, &processes, &mut status);
+        status.findings.extend(hosts::faults(&state, &processes, None));
+        for alarm in state.alarms() {
+            let is_corrupt = alarm.kind == AlarmKind::Corrupt;
+            let (member_id, kind) = (alarm.member_id, if is_corrupt { "CORRUPT" } else { "NOSPACE" });
+            let member = members.iter().find(|it| it.id == member_id);
+            let name = member.map_or(format!("{member_id:x}"), |it| it.name.clone());
+            let message = format!("the alarm {kind} of member {name} stops writes");
+            let remedy = cfgstore_client::Alarm { member_id, kind }.remedy();
+            status.findings.push(Topic::Alarm.problem(message, remedy));
+        }
+        status.findings.extend(judge_ca(&records, &status));
+        status.findings.extend(judge_tokens(&records));
+        status.findings.extend(expiring_tokens(&records));
+        let unsaved = ctx.secrets.unsaved_warning(&state);
+        status
+            .findings
+            .extend(unsaved.map(|it| Topic::Secrets.warning(it, "")));
+        conclude(status)
+    }
 }
 
-fn judge_ca(records: &Records, status: &pb::ClusterStatus) -> Option<pb::ClusterFinding> {
+impl Collector for StatusService {
+    fn collect(&self, samples: &mut Samples) {
+        self.scraped.notify_one();
+        let findings = self.judge(probe::own_report(&self.ctx, &self.mirror)).findings;
+        for topic in Topic::ALL {
+            let is_about = |it: &&Finding| Topic::of(&it.topic).unwrap_or(Topic::Member) == *topic;
+            let worst = findings.iter().find(is_about).and_then(|it| Level::of(&it.level));
+            samples.add(
+                &catalog::HEALTH,
+                &[&topic.name()],
+                worst.map_or(0, |it| it as u64),
+            );
+        }
+    }
+}
+
+/// New machines and CI jobs fail once their reusable token has expired.
+fn expiring_tokens(records: &Records) -> impl Iterator<Item = Finding> {
+    records.tokens.iter().filter_map(|(id, it)| {
+        let when = match it.expires.saturating_sub(now()) {
+            _ if it.max_uses.is_some() => return None,
+            0 if it.uses > 0 => "has expired".to_owned(),
+            0 | TOKEN_WARNING_SECS.. => return None,
+            1..=DAY_SECS => "expires within a day".to_owned(),
+            secs => format!("expires within {} days", secs.div_ceil(DAY_SECS)),
+        };
+        let level = if it.uses > 0 {
+            Level::Warning
+        } else {
+            Level::Advice
+        };
+        let message = format!("the reusable {} token {id} {when}", it.kind.name());
+        let remedy = format!(
+            "run `cfgctl token extend {id} --ttl 365d`, or `cfgctl token revoke {id}` if nothing needs it"
+        );
+        Some(Topic::Token.finding(level, message, &remedy))
+    })
+}
+
+fn judge_ca(records: &Records, status: &pb::ClusterStatus) -> Option<Finding> {
     let awaited = records.awaited_members().join(", ");
     if !awaited.is_empty() {
         let message = format!("the old CA is still trusted, because its rotation waits for {awaited}");
         let remedy = "start each, or run `cfgctl cluster remove NAME`";
-        return Some(finding(WARNING, message, remedy));
+        return Some(Topic::Certificate.warning(message, remedy));
     }
     (status.has_tokens && status.ca_expires < now() + CA_WARNING_SECS)
-        .then(|| finding(WARNING, "the CA expires soon", "run `cfgctl cluster rotate-ca`"))
+        .then(|| Topic::Certificate.warning("the CA expires soon", "run `cfgctl cluster rotate-ca`"))
 }
 
 /// A token leads only to the members that existed when it was created.
-fn judge_tokens(records: &Records) -> Option<pb::ClusterFinding> {
+fn judge_tokens(records: &Records) -> Option<Finding> {
     let members = records
         .nodes()
         .filter_map(|it| Some(it.1.address.as_ref()?.endpoint()));
@@ -113,5 +213,5 @@ fn judge_tokens(records: &Records) -> Option<pb::ClusterFinding> {
     let ids = Vec::from_iter(outdated.map(|it| it.0.as_str())).join(", ");
     let message = format!("these reusable tokens have the addresses of too few of today's members: {ids}");
     let remedy = "replace each with `cfgctl token create`, and then revoke it";
-    (!ids.is_empty()).then(|| finding(WARNING, message, remedy))
+    (!ids.is_empty()).then(|| Topic::Token.warning(message, remedy))
 }

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cfgstore_client::ErrorCode;
+use cfgstore_client::health::{Topic, of_warning};
 use cfgstore_client::seal::master::{CHECKS_KEY, lines};
 use cfgstore_join::pb;
 use cfgstore_tls::Expiry;
 use prost::Message;
 use tokio::time::sleep;
 
-use super::{PROBLEM, WARNING, finding};
 use crate::context::Context;
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
@@ -27,32 +26,27 @@ struct Notice {
     report: Option<pb::MemberReport>,
 }
 
-fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
+pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let (status, certificates) = (ctx.member.status(), &ctx.certificates);
     let backups = ctx.config.supervisor.as_ref().map(|it| &it.backups);
     let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
-    let mut findings = Vec::from_iter(backups.problems.iter().map(|it| finding(PROBLEM, it, "")));
-    findings.extend(certificates.warnings(false).into_iter().map(|it| match it.code {
-        Some(ErrorCode::CertificateExpired) => finding(PROBLEM, it.message, ""),
-        _ => finding(WARNING, it.message, ""),
-    }));
+    let mut findings = Vec::from_iter(backups.problems.iter().map(|it| Topic::Backup.problem(it, "")));
+    let mut warnings = certificates.warnings(false);
+    warnings.extend(ctx.transport_warnings.iter().cloned().map(Into::into));
     let shown = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
     if shown.publish_failed {
-        findings.push(finding(PROBLEM, shown.last_error, "run `cfgctl doctor` there"));
-    }
-    if ctx.is_closed() {
-        findings.push(finding(
-            PROBLEM,
-            "it is locked until authentication is enabled",
-            "run `cfgctl auth init`",
-        ));
+        findings.push(Topic::Mirror.problem(shown.last_error, "run `cfgctl doctor` there"));
     }
     let state = ctx.member.state();
-    findings.extend(
-        ctx.secrets
-            .locked_warning(&state)
-            .map(|it| finding(PROBLEM, it, "")),
-    );
+    if ctx.is_closed() {
+        let message = "it is locked until authentication is enabled";
+        findings.push(Topic::Member.problem(message, "run `cfgctl auth init`"));
+    } else {
+        warnings.extend(ctx.config.users_warning(state.auth().is_enabled()));
+    }
+    findings.extend(warnings.into_iter().map(|it| of_warning(it.code, it.message)));
+    let locked = ctx.secrets.locked_warning(&state);
+    findings.extend(locked.map(|it| Topic::Secrets.problem(it, "")));
     let held = lines(secrets::value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());
     let tls = certificates.peer.as_ref().or(certificates.client.as_ref());
     let expiries = tls.map(|tls| tls.expiries()).unwrap_or_default();

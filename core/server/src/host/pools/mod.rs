@@ -12,8 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_local::links;
 use cfgstore_mirror::PublisherOptions;
-use cfgstore_mirror::workers::Page;
+use cfgstore_mirror::workers::{EXCEPTIONS, Page, counter};
 use cfgstore_proto::cfgstore::v1::Traffic;
 
 pub(super) use self::metrics::collect;
@@ -128,11 +129,15 @@ pub(super) fn traffic(layout: &Layout) -> Option<Traffic> {
 fn end_step(layout: &Layout, mut series: Series, step: u64) -> Series {
     let first = step.saturating_sub(REPORTED_STEPS - 1);
     series.retain(first, step);
+    let (sealed, mut failures) = (EXCEPTIONS.iter().position(|it| *it == "Sealed"), 0_u64);
     for scope in Scope::all(layout) {
         for (name, pool) in &mut scope.scan().pools {
             series.add(&scope.full_name(name), step, pool.end_step());
+            failures = failures.wrapping_add(sealed.map_or(0, |at| pool.counters[counter::EXCEPTIONS][at]));
         }
     }
+    let links = links::parse(&links::read(&layout.links_file).unwrap_or_default());
+    layout.decryption.lock().ignore_poison().observe(&links, failures);
     *layout.main.pools.traffic.lock().ignore_poison() = series.to_wire(first, step);
     series
 }

@@ -1,4 +1,4 @@
-import { call, type NodeStatus } from "../../api";
+import { type ClusterFinding, call, type NodeStatus } from "../../api";
 import { useLoad } from "../../state/load";
 import { Badge, Card, Loaded, Notice, Table, Time, type Tone, withCode } from "../../ui";
 import { JoinCommand } from "./commands";
@@ -6,11 +6,24 @@ import { Figure, Pager, POLLED, pageOf } from "./parts";
 
 const TONES: Record<string, Tone> = { up: "good", advice: "info", warning: "warn", gone: "warn", unknown: "neutral" };
 const day = (secs: bigint) => (secs ? new Date(Number(secs) * 1000).toISOString().slice(0, 10) : "None");
-const isUp = ({ state }: NodeStatus) => state === "up";
+const rank = ({ state, retired }: NodeStatus) => (retired ? 2 : Number(state === "up"));
+const useStatus = () => useLoad((signal) => call("nodes/status", {}, { signal }), [], POLLED);
+
+const notice = ({ level, message, remedy }: ClusterFinding) => (
+  <Notice key={message} tone={TONES[level] ?? "bad"}>
+    <strong>{withCode(message.charAt(0).toUpperCase() + message.slice(1))}</strong>
+    {remedy && <div>Next: {withCode(remedy)}</div>}
+  </Notice>
+);
+
+export function Troubles() {
+  const findings = useStatus().data?.findings ?? [];
+  return <>{findings.filter(({ level }) => level !== "advice").map(notice)}</>;
+}
 
 export function Health() {
   return (
-    <Loaded load={useLoad((signal) => call("nodes/status", {}, { signal }), [], POLLED)}>
+    <Loaded load={useStatus()}>
       {({ healthy, failures_tolerated, members, hosts, findings, has_tokens, ca_expires, last_backup }) => (
         <>
           <dl class="cluster-figures">
@@ -24,16 +37,11 @@ export function Health() {
               {last_backup > 0 && <Time unixMs={last_backup * 1000n} />}
             </Figure>
           </dl>
-          {findings.map(({ level, message, remedy }) => (
-            <Notice key={message} tone={TONES[level] ?? "bad"}>
-              <strong>{withCode(message.charAt(0).toUpperCase() + message.slice(1))}</strong>
-              {remedy && <div>Next: {withCode(remedy)}</div>}
-            </Notice>
-          ))}
+          {findings.map(notice)}
           <Card flush title="Members and hosts" actions={<Pager total={members.length + hosts.length} />}>
             <Table
               label="Members and hosts"
-              rows={pageOf([...members, ...hosts.filter((host) => !isUp(host)), ...hosts.filter(isUp)])}
+              rows={pageOf([...members, ...[...hosts].sort((a, b) => rank(a) - rank(b))])}
               rowKey={(node) => `${members.indexOf(node)} ${hosts.indexOf(node)}`}
               columns={[
                 { title: "Name", cell: ({ name }) => <strong>{name}</strong> },

@@ -2,6 +2,7 @@ import { count } from "../../lib/format";
 import { useLoad } from "../../state/load";
 import { Badge, Card, type Column, Empty, Loaded, Notice, Table } from "../../ui";
 import { type Host, loadFleet } from "./fleet";
+import { Troubles } from "./health";
 import { formatSeconds, Pager, POLLED, pageOf } from "./parts";
 
 const BADGES = {
@@ -9,6 +10,7 @@ const BADGES = {
   updating: ["info", "Updating"],
   behind: ["warn", "Behind"],
   silent: ["bad", "Not responding"],
+  unknown: ["neutral", "See Health"],
   stopped: ["neutral", "Stopped"],
 } as const;
 
@@ -60,6 +62,7 @@ export function Hosts() {
     <Loaded load={useLoad(loadFleet, [], POLLED)}>
       {({ hosts, revision, incomplete }) => (
         <>
+          <Troubles />
           {incomplete && <Notice tone="warn">Some hosts may be missing, because {incomplete}.</Notice>}
           <Card flush title={count(hosts.length, "host")} actions={<Pager total={hosts.length} />}>
             {hosts.length ? (

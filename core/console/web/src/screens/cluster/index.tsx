@@ -29,7 +29,7 @@ export default function Cluster() {
   return (
     <>
       <PageHeader title="Cluster">The servers that hold the configuration, and the hosts that read it.</PageHeader>
-      {shown.tab !== "health" && <Alarms />}
+      {shown.tab !== "health" && shown.tab !== "hosts" && <Alarms />}
       <Tabs label="Parts of the cluster" tabs={tabs} />
       {allowed.includes(shown) ? (
         <shown.Content />

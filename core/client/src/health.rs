@@ -1,0 +1,97 @@
+//! The terms of a verdict on health. The server's `features/status` decides, and sends their names.
+
+use cfgstore_proto::ErrorCode;
+pub use cfgstore_proto::cfgstore::v1::ClusterFinding as Finding;
+use cfgstore_proto::cfgstore::v1::ClusterStatus;
+
+/// What to do about a certificate that does not renew itself.
+pub const RENEW: &str = "install a valid one, for example from `cfgctl tls init --renew --dir DIR` with --member or --client; no restart is needed";
+/// Continues the message of a member that waits for `cfgctl auth init`.
+pub const INIT_AUTH: &str =
+    "run it there as root and without --endpoints, and then add the users of your programs";
+/// What to do about a stalled member.
+pub const UNSTALL: &str = "check that member's disk, and the MTU and bandwidth of its links to the others";
+
+macro_rules! named {
+    ($($(#[$doc:meta])* $name:ident { $($variant:ident),+ })+) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[allow(missing_docs)]
+        pub enum $name { $($variant),+ }
+
+        impl $name {
+            /// Every value.
+            pub const ALL: &[$name] = &[$($name::$variant),+];
+
+            /// Returns the name in responses and metrics, so a released variant cannot be renamed.
+            pub fn name(self) -> String {
+                format!("{self:?}").to_lowercase()
+            }
+
+            /// Returns `None` for a name that this version does not know.
+            pub fn of(name: &str) -> Option<$name> {
+                $name::ALL.iter().copied().find(|it| it.name() == name)
+            }
+        }
+    )+};
+}
+
+named! {
+    /// Only a problem makes a cluster unhealthy. Advice raises no alert.
+    Level { Advice, Warning, Problem }
+    /// What a finding is about.
+    Topic { Leader, Member, Address, Stall, Alarm, Mirror, Host, Clone, Secrets, Token, Certificate, Backup, Restore, Exposure }
+    /// The state of a member or an application host.
+    NodeState { Up, Joining, Unknown, Down, Stalled, Behind, Gone }
+    /// The state of a process that reports. It is updating if it follows the store, but has not reported the last write.
+    HostState { Current, Updating, Behind, Silent, Stopped, Replaced }
+}
+
+impl Topic {
+    /// Returns a finding. The remedy is empty if the message says what to do.
+    pub fn finding(self, level: Level, message: impl Into<String>, remedy: &str) -> Finding {
+        Finding {
+            level: level.name(),
+            topic: self.name(),
+            message: message.into(),
+            remedy: remedy.to_owned(),
+        }
+    }
+
+    /// Returns a finding about something that fails now.
+    pub fn problem(self, message: impl Into<String>, remedy: &str) -> Finding {
+        self.finding(Level::Problem, message, remedy)
+    }
+
+    /// Returns a finding that needs attention.
+    pub fn warning(self, message: impl Into<String>, remedy: &str) -> Finding {
+        self.finding(Level::Warning, message, remedy)
+    }
+
+    /// Returns a finding about something that may be intended.
+    pub fn advice(self, message: impl Into<String>, remedy: &str) -> Finding {
+        self.finding(Level::Advice, message, remedy)
+    }
+}
+
+/// Judges a warning in a server's status.
+pub fn of_warning(code: Option<ErrorCode>, message: String) -> Finding {
+    match code {
+        Some(ErrorCode::CertificateExpired) => Topic::Certificate.problem(message, RENEW),
+        Some(ErrorCode::CertificateExpiring) => Topic::Certificate.warning(message, RENEW),
+        Some(ErrorCode::MemberStalled) => Topic::Stall.problem(message, UNSTALL),
+        Some(ErrorCode::AuthDisabled) => Topic::Member.problem(message, INIT_AUTH),
+        Some(ErrorCode::SecretsLocked) => Topic::Secrets.problem(message, "see docs/secrets.md"),
+        Some(ErrorCode::RecoveryKeyUnsaved) => Topic::Secrets.warning(message, "see docs/secrets.md"),
+        Some(ErrorCode::BackupProblem) => Topic::Backup.problem(message, "see docs/backup.md"),
+        _ => Topic::Exposure.warning(message, "change the settings of that server"),
+    }
+}
+
+/// Puts the most urgent findings first, and sets the verdict.
+pub fn conclude(mut status: ClusterStatus) -> ClusterStatus {
+    let level = |it: &Finding| Level::of(&it.level);
+    status.findings.sort_by_key(|it| std::cmp::Reverse(level(it)));
+    status.healthy = status.findings.first().and_then(level) != Some(Level::Problem);
+    status
+}

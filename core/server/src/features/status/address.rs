@@ -1,0 +1,47 @@
+//! Notices that this member's machine has lost the address at which the others know it.
+
+use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use cfgstore_join::{Address, Folder, dial};
+
+use crate::context::Context;
+use crate::features::hosts::Hosts;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Holds the address once an interface has had it, which never happens behind NAT.
+const FILE_NAME: &str = "own-address";
+
+/// Never returns.
+pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
+    loop {
+        let (file, own) = (
+            Folder::of_host(&ctx.config.data_dir).0.join(FILE_NAME),
+            address.clone(),
+        );
+        let is_lost = tokio::task::spawn_blocking(move || {
+            let (had, has) = (
+                fs::read_to_string(&file).is_ok_and(|it| it == own.host),
+                own.is_local(),
+            );
+            if has && !had {
+                // A full disk has its own alarm.
+                let _ = cfgstore_os::replace_file(&file, own.host.as_bytes(), 0o600);
+            }
+            had && !has
+        });
+        // The address may be forwarded here by now. A follower knows that from its leader's calls.
+        let has_moved = is_lost.await.unwrap_or(false)
+            && (ctx.member.status().is_leader || !ctx.member.is_current())
+            && dial(&address.endpoint()).await.is_err();
+        if !hosts.own.has_moved.swap(has_moved, Relaxed) && has_moved {
+            tracing::warn!(
+                "this member no longer has its address {}; see `cfgctl cluster status`",
+                address.host
+            );
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

@@ -1,0 +1,34 @@
+//! Notices that the programs of this host cannot decrypt their secrets.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use cfgstore_local::links::Link;
+
+/// A keyring belongs to a program, so the host sees only its failures, and no repair.
+const FAILURE_MEMORY: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct Decryption {
+    /// The environments whose keys any mirror has. `None` until the grants are known.
+    pub offered: Option<BTreeSet<String>>,
+    pub keyless_links: String,
+    failures: u64,
+    failed: Option<Instant>,
+}
+
+impl Decryption {
+    /// `failures` is the total of all PHP pools.
+    pub fn observe(&mut self, links: &[Link], failures: u64) {
+        if std::mem::replace(&mut self.failures, failures) != failures {
+            self.failed = Some(Instant::now());
+        }
+        let is_keyless = |name: &&str| self.offered.as_ref().is_some_and(|it| !it.contains(*name));
+        let keyless = BTreeSet::from_iter(links.iter().map(Link::environment).filter(is_keyless));
+        self.keyless_links = format!("{:.256}", Vec::from_iter(keyless).join(" "));
+    }
+
+    pub fn is_failing(&self) -> bool {
+        self.failed.is_some_and(|at| at.elapsed() < FAILURE_MEMORY)
+    }
+}
