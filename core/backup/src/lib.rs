@@ -1,6 +1,9 @@
-//! The backups that `cfgstored` writes and `cfgctl` restores: their format, their names, and the local calls' messages.
+//! The backups that `cfgstored` writes and `cfgctl` restores: their format, their names, their [`Restore`], and
+//! the local calls' messages.
 
 mod archive;
+pub mod first_member;
+mod restore;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,9 +12,8 @@ use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
 pub use archive::{Manifest, pack, unpack};
+pub use restore::{Jump, Restore, own_master_keys, read_recovery_key};
 
-/// Where `cfgctl` prepares a store in the data directory. The local call `restore` switches to it.
-pub const STAGED: &str = "staged/restore";
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
 pub const WARNING_PREFIX: &str = "backups: ";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";

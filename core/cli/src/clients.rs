@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::seal::{Keyring, Source};
 use cfgstore_client::{Address, Client, LiveKeyring, Options, RequireEndpoints, Selection, cause};
+use cfgstore_os::data_dir::{AGENTS, role};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 
@@ -50,12 +51,12 @@ fn names_other_store(connection: &Connection, starts_agent: bool) -> bool {
     let may_exist = |path: &Path| !matches!(path.try_exists(), Ok(false));
     let socket = endpoints.strip_prefix("unix:").map(Path::new);
     let mut entries = dir.read_dir().into_iter().flatten().flatten();
-    let has_agents = entries.any(|it| it.file_name().as_encoded_bytes().starts_with(b"agents"));
+    let has_agents = entries.any(|it| it.file_name().as_encoded_bytes().starts_with(AGENTS.as_bytes()));
     if socket.is_some_and(|it| it.starts_with(dir)) || has_agents {
         return false;
     }
     // Every server leaves a lock file, but only a member has an identity.
-    dir.join("identity").exists()
+    role(dir).has_store
         || !(starts_agent || endpoints.starts_with("agent:") || may_exist(&HostPaths::new(dir).lock()))
 }
 

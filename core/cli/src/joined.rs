@@ -24,7 +24,7 @@ impl Joined {
     }
 
     pub fn is_member(&self) -> bool {
-        self.agent.data_dir.join("identity").exists()
+        cfgstore_os::data_dir::role(&self.agent.data_dir).has_store
     }
 
     /// Returns why an application host does not follow its cluster, and what to do.

@@ -275,6 +275,12 @@ impl From<cfgstore_environment::Error> for Error {
     }
 }
 
+impl From<cfgstore_os::data_dir::Error> for Error {
+    fn from(error: cfgstore_os::data_dir::Error) -> Error {
+        Error::new(ErrorKind::Internal, Message::new(error.to_string()))
+    }
+}
+
 impl From<cfgstore_seal::SealError> for Error {
     fn from(error: cfgstore_seal::SealError) -> Error {
         Error::new(ErrorKind::Sealed, error.to_string())

@@ -27,7 +27,7 @@ impl Saved {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let (device, inode) = fs::metadata(&settings.data_dir).map_or((0, 0), |dir| (dir.dev(), dir.ino()));
         Saved {
-            folder: settings.data_dir.join("registrations-1"),
+            folder: settings.data_dir.join(cfgstore_os::data_dir::REGISTRATIONS),
             owner: format!("{} {device} {inode} {}", boot.trim(), settings.host),
             ttl: settings.host_ttl,
             is_member: settings.is_member,

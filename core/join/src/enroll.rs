@@ -136,7 +136,7 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
                 ..TlsOptions::default()
             },
         )?;
-        let found = match stranger.discover(&pb::DiscoverRequest {}).await {
+        let found = match stranger.discover(&pb::DiscoverRequest::default()).await {
             Err(error) if !is_transient(&error) => return Err(mismatch()),
             found => found?,
         };
@@ -156,7 +156,7 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
 impl Cluster {
     /// Returns whether a member that the identity in `folder` trusts has the token's CA.
     pub async fn has_issued(&self, folder: &Folder) -> bool {
-        let request = &pb::DiscoverRequest {};
+        let request = &pb::DiscoverRequest::default();
         let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
         let found = ask_any(&self.token.endpoints, ask).await;
         found.is_ok_and(|found| found.authorities.contains(&self.authority))

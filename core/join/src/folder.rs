@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use cfgstore_client::seal::master::MasterKeys;
 use cfgstore_client::{Error, ErrorKind, Result, TlsOptions};
+use cfgstore_os::data_dir::{CLUSTER, NODE};
 use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -74,25 +75,22 @@ pub struct Folder(pub PathBuf);
 impl Folder {
     /// Returns the folder in a data directory, which exists only on a host that has joined.
     pub fn of_host(data_dir: &Path) -> Folder {
-        Folder(data_dir.join("cluster"))
+        Folder(data_dir.join(CLUSTER))
     }
 
     /// Returns whether the identity is complete.
     pub fn has_node(&self) -> bool {
-        self.0.join("node.json").exists()
+        self.0.join(NODE).exists()
     }
 
     /// Reads `node.json`.
     pub fn node(&self) -> Result<Node> {
-        self.read_json("node.json")
+        self.read_json(NODE)
     }
 
     /// Writes `node.json`.
     pub fn save_node(&self, node: &Node) -> Result<()> {
-        self.write(
-            "node.json",
-            &serde_json::to_string_pretty(node).map_err(internal)?,
-        )
+        self.write(NODE, &serde_json::to_string_pretty(node).map_err(internal)?)
     }
 
     /// Reads `keychain.json`.

@@ -1,8 +1,9 @@
-//! Safe wrappers for the system calls that several crates need and the standard library lacks.
+//! Safe wrappers for the system calls that several crates need and the standard library lacks, and the [`data_dir`].
 //!
 //! A call that only one crate makes stays in that crate's module `sys`.
 
 mod accounts;
+pub mod data_dir;
 mod durable;
 mod files;
 mod poll;

@@ -8,12 +8,12 @@ use std::io;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
+use cfgstore_os::data_dir::IDENTITY;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 use crate::error::{Damage, OpenError};
 use crate::wal::log::Owner;
 
-const FILE_NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"CFGSIDN\x1a";
 /// The only format that this program reads and writes.
 const FORMAT_VERSION: u32 = 3;
@@ -77,7 +77,7 @@ pub(crate) fn random_id() -> Result<u64, OpenError> {
 /// Reads the identity, or returns `None` if the file does not exist. A missing file is an error if the
 /// directory already contains a log (`has_log`).
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, has_log: bool) -> Result<Option<Identity>, OpenError> {
-    let path = data_dir.join(FILE_NAME);
+    let path = data_dir.join(IDENTITY);
     let bytes = match disk.open(&path) {
         Ok(file) => read_file(&*file).map_err(OpenError::io("read", &path))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound && has_log => {
@@ -91,8 +91,8 @@ pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, has_log: bool) -> Result<Op
 
 /// Writes the identity durably.
 pub(crate) fn write(disk: &dyn Disk, data_dir: &Path, identity: Identity) -> Result<(), OpenError> {
-    write_file_atomically(disk, data_dir, FILE_NAME, &encode(identity))
-        .map_err(OpenError::io("write", &data_dir.join(FILE_NAME)))
+    write_file_atomically(disk, data_dir, IDENTITY, &encode(identity))
+        .map_err(OpenError::io("write", &data_dir.join(IDENTITY)))
 }
 
 fn encode(identity: Identity) -> Vec<u8> {
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn identity_is_kept_and_damage_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(FILE_NAME);
+        let path = dir.path().join(IDENTITY);
         assert_eq!(read(&RealDisk, dir.path(), false).unwrap(), None);
         assert!(matches!(
             read(&RealDisk, dir.path(), true),
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn a_file_of_a_newer_format_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(FILE_NAME);
+        let path = dir.path().join(IDENTITY);
         let mut newer = encode(IDENTITY);
         newer[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
         // The rest of a newer file may have any layout.
@@ -222,7 +222,7 @@ mod tests {
             let mut bytes = encode(IDENTITY);
             bytes[8..12].copy_from_slice(&version.to_le_bytes());
             assert!(matches!(
-                decode(Path::new(FILE_NAME), &bytes),
+                decode(Path::new(IDENTITY), &bytes),
                 Err(OpenError::IdentityDamaged(_))
             ));
         }

@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use bytes::{Buf, BufMut, Bytes};
+use cfgstore_os::data_dir::PROGRESS;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 use crate::position::take_log_id;
 use crate::wal::format::{LogId, put_log_id};
 use crate::wal::log::Owner;
 
-const FILE_NAME: &str = "progress";
 const MAGIC: [u8; 8] = *b"CFGSPRG\x1a";
 const FORMAT_VERSION: u32 = 2;
 const FILE_BYTES: usize = 112;
@@ -31,13 +31,13 @@ pub(crate) struct Progress {
 
 /// Reads the file. The member can start without it, so an invalid file is treated as missing.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path, owner: Owner) -> Option<Progress> {
-    let file = disk.open(&data_dir.join(FILE_NAME)).ok()?;
+    let file = disk.open(&data_dir.join(PROGRESS)).ok()?;
     decode(&read_file(&*file).ok()?).filter(|progress| progress.owner == owner)
 }
 
 /// Writes the file durably.
 pub(crate) fn write(disk: &dyn Disk, data_dir: &Path, progress: &Progress) -> std::io::Result<()> {
-    write_file_atomically(disk, data_dir, FILE_NAME, &encode(progress))
+    write_file_atomically(disk, data_dir, PROGRESS, &encode(progress))
 }
 
 fn encode(progress: &Progress) -> Vec<u8> {
@@ -110,7 +110,7 @@ mod tests {
             ..owner
         };
         assert_eq!(read(&RealDisk, dir.path(), other), None);
-        let path = dir.path().join(FILE_NAME);
+        let path = dir.path().join(PROGRESS);
         let good = std::fs::read(&path).unwrap();
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();

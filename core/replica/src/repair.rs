@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::data_dir::REPAIR;
 use openraft::raft::VoteRequest;
 
 use crate::disk::{Disk, write_file_atomically};
@@ -25,7 +26,6 @@ use crate::wal::format::{self, Record};
 use crate::wal::log::Log;
 use crate::{failover, platform};
 
-const PREFIX: &str = "repair-";
 /// Pre-votes keep terms from growing without an election, so a member misses far fewer than this. The exception is a
 /// lost vote in the very election that another member's repair has caused.
 const SKIPPED_TERMS: u64 = 10_000;
@@ -50,7 +50,7 @@ pub(crate) fn enter_term(log: &mut Log, term: u64) -> io::Result<()> {
 
 /// Records the need for a repair. This must precede anything that erases the evidence.
 pub(crate) fn begin(log: &Log, data_dir: &Path) -> io::Result<()> {
-    let name = format!("{PREFIX}{}", safe_term(log));
+    let name = format!("{REPAIR}{}", safe_term(log));
     write_file_atomically(&*log.settings.disk, data_dir, &name, &[])
 }
 
@@ -69,7 +69,7 @@ impl Repair {
         let disk = log.settings.disk.clone();
         let (mut files, mut required) = (Vec::new(), None);
         for name in disk.list(data_dir)? {
-            if let Some(Ok(term)) = name.strip_prefix(PREFIX).map(str::parse) {
+            if let Some(Ok(term)) = name.strip_prefix(REPAIR).map(str::parse) {
                 enter_term(log, term)?;
                 required = required.max(Some(LogId::new(CommittedLeaderId { term, node_id: 0 }, 0)));
                 files.push(data_dir.join(name));

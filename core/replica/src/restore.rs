@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cfgstore_os::data_dir;
 use cfgstore_store::Store;
 
 use crate::bootstrap::{InitialCluster, single_member};
@@ -65,7 +66,7 @@ pub(crate) fn restore_on(
     let owner = identity.owner;
     let dir = &config.data_dir;
 
-    let wal_dir = dir.join("wal");
+    let wal_dir = dir.join(data_dir::WAL);
     disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     // The directory may be the root of a file system.
     let entries = disk.list(dir).map_err(OpenError::io("list", dir))?;
@@ -92,7 +93,7 @@ pub(crate) fn restore_on(
         membership: Arc::new(StoredMembership::new(Some(from_wal_id(RESTORED)), membership)),
         state: Arc::new(store.state()),
     };
-    SnapshotDir::open(disk.clone(), dir.join("snapshot"), owner.group_id)
+    SnapshotDir::open(disk.clone(), dir.join(data_dir::SNAPSHOT), owner.group_id)
         .and_then(|snapshots| snapshots.write(&position))
         .map_err(OpenError::snapshot)?;
     // The identity is written last, so that an incomplete restore is refused at startup.

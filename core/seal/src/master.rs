@@ -8,12 +8,11 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
 
+use cfgstore_os::data_dir::MASTER_KEYS;
 use zeroize::Zeroizing;
 
 use crate::{Keyring, MAX_KEYS, SealError, managed_id};
 
-/// The folder of the master keys in a data directory.
-pub const FOLDER: &str = "master-keys";
 /// The record with a [check](MasterKeys::check) of each master key on a line, the current one last.
 pub const CHECKS_KEY: &str = "/_cfgstore/env/master";
 /// Followed by an environment. The record has the envelope of each data key on a line, the current one last.
@@ -74,7 +73,7 @@ impl MasterKeys {
 
     /// Reads the keys in a data directory. A damaged file counts as missing, so that the key can be supplied again.
     pub fn load(data_dir: &Path) -> MasterKeys {
-        let (dir, mut all) = (data_dir.join(FOLDER), MasterKeys::default());
+        let (dir, mut all) = (data_dir.join(MASTER_KEYS), MasterKeys::default());
         let files = fs::read_dir(&dir)
             .into_iter()
             .flatten()
@@ -95,7 +94,7 @@ impl MasterKeys {
         if self.is_empty() {
             return Ok(());
         }
-        let dir = data_dir.join(FOLDER);
+        let dir = data_dir.join(MASTER_KEYS);
         cfgstore_os::create_dirs(&dir, 0o700)?;
         let file = dir.join(format!("{:016x}.key", random()?));
         cfgstore_os::replace_file(&file, self.to_text().as_bytes(), 0o600)

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::trust;
+use cfgstore_os::data_dir::{OLD_LOG, WAL, role};
 
 use crate::placed::Placed;
 use crate::start_error::StartError;
@@ -17,9 +18,6 @@ const DIR_MODE: u32 = 0o700;
 
 /// How long a start waits for a server that has lost its lock file to notice that and exit.
 const PREDECESSOR_EXIT: Duration = Duration::from_secs(3);
-
-/// A file that exists in a member's data directory after its first start.
-const IDENTITY: &str = "identity";
 
 /// Subdirectories that identify the data directories of other stores.
 const OTHER_STORES: [(&str, &str); 3] = [("member", "etcd"), ("version-2", "ZooKeeper"), ("serf", "Consul")];
@@ -80,7 +78,7 @@ fn make_private(paths: &HostPaths) -> Result<(), StartError> {
     for path in [
         paths.last_copy(),
         paths.log(),
-        paths.log().with_extension("log.old"),
+        paths.data_dir().join(OLD_LOG),
         paths.lock(),
     ] {
         let is_own_file =
@@ -105,7 +103,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
     let Some((_, program)) = other else {
         return Ok(());
     };
-    if data_dir.join(IDENTITY).exists() {
+    if role(data_dir).has_store {
         // The directory also contains a member, which must remain usable.
         tracing::warn!(data_dir = %data_dir.display(), program, "the data directory also holds another program's data, which is not served");
         return Ok(());
@@ -119,7 +117,7 @@ pub fn check_content(data_dir: &Path) -> Result<(), StartError> {
 /// Refuses to create a member above the directory of another, as after a restore into a subdirectory. It would
 /// serve an empty store without authentication.
 pub(crate) fn check_no_member_below(data_dir: &Path) -> Result<(), StartError> {
-    let is_member = |dir: &Path| dir.join(IDENTITY).is_file() && dir.join("wal").is_dir();
+    let is_member = |dir: &Path| role(dir).has_store && dir.join(WAL).is_dir();
     let entries = data_dir.read_dir().into_iter().flatten().flatten();
     let Some(below) = entries.map(|entry| entry.path()).find(|dir| is_member(dir)) else {
         return Ok(());
@@ -262,7 +260,7 @@ mod tests {
             assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 1);
 
             // An existing member in the same directory still starts.
-            std::fs::write(temp.path().join(IDENTITY), b"").unwrap();
+            std::fs::write(temp.path().join(cfgstore_os::data_dir::IDENTITY), b"").unwrap();
             open(&HostPaths::new(temp.path())).unwrap();
         }
     }

@@ -91,8 +91,8 @@ pub use agent::{Agent, AgentConfig};
 pub use auth::{AuthSettings, Jwt, TokenKind};
 pub use config::discovery::cluster_discovery;
 pub use config::{
-    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ETCD_API_VERSION, ListenAddress,
-    MirrorUse, ServicesConfig, TlsConfig, ZooKeeperConfig,
+    AutoCompaction, BOUNDED_REVISIONS, Config, DEFAULT_SECRETS_DIR, ETCD_API_VERSION, HostConfig,
+    ListenAddress, MirrorUse, ServicesConfig, TlsConfig, ZooKeeperConfig,
 };
 pub use context::Context;
 pub use data_dir::check_content;

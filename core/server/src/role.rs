@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::context::Context;
 use crate::host::mirrors::Rights;
 use crate::metrics::Registry;
@@ -16,7 +16,7 @@ pub(crate) enum Role {
 
 /// What the listeners know of an agent.
 pub(crate) trait AgentRole: Send + Sync {
-    fn config(&self) -> &Config;
+    fn config(&self) -> &HostConfig;
     fn stop(&self) -> &Stop;
     fn registry(&self) -> &Registry;
     /// Returns why the mirror is not up to date. Anybody may ask, so the text names no address, user or path.
@@ -31,7 +31,7 @@ pub(crate) trait AgentRole: Send + Sync {
 
 impl Role {
     /// Returns the settings that govern the listening sockets.
-    pub fn config(&self) -> &Config {
+    pub fn config(&self) -> &HostConfig {
         match self {
             Role::Member(ctx) => &ctx.config,
             Role::Agent(agent) => agent.config(),

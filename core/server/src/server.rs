@@ -265,7 +265,7 @@ impl Server {
     }
 
     /// Shuts down gracefully. Stops accepting connections, ends watches and waiting calls with `Unavailable`,
-    /// and waits up to [`Config::shutdown_grace`] for calls in flight. Then closes the mirror (readers keep
+    /// and waits up to `shutdown_grace` for calls in flight. Then closes the mirror (readers keep
     /// their data) and the member, and removes the sockets.
     pub async fn shutdown(mut self) {
         if let Some(running) = self.running.take() {

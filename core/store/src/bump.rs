@@ -5,6 +5,8 @@ use thiserror::Error;
 use crate::log::Log;
 use crate::store::Store;
 
+/// The revisions to skip if nothing says how far the lost store has come.
+pub const REVISION_BUMP: u64 = 1_000_000_000;
 /// The highest revision after a bump. It leaves room for later revisions, even with the offset of zxids.
 const MAX_BUMPED_REVISION: i64 = 1 << 60;
 

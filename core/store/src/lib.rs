@@ -74,7 +74,7 @@ pub use auth::{
     MAX_ROLE_PERMISSIONS, MAX_USER_ROLES, Permission, PermissionKind, ROOT, Role, Secret, User,
 };
 pub use budget::MAX_TXN_KEYS;
-pub use bump::BumpTooLarge;
+pub use bump::{BumpTooLarge, REVISION_BUMP};
 pub use caller::Caller;
 pub use change_log::{
     ChangeFilter, Commit, DEFAULT_RETENTION_COUNT, LoggedChange, MAX_CHANGE_LOG_BYTES, MAX_RETENTION_RULES,

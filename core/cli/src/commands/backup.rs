@@ -1,16 +1,15 @@
 //! `cfgctl backup`. A restore prepares the new store here, so that it also works if the server cannot start.
 
-mod first_member;
-
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use cfgstore_backup::{Backup, Overview, STAGED, default_dir, list, unpack};
-use cfgstore_client::seal::master::MasterKeys;
+use cfgstore_backup::{Backup, Overview, default_dir, list, unpack};
+use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
 use cfgstore_client::{Address, cause, host::HostPaths, trust};
 use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
 use serde_json::json;
 
@@ -20,7 +19,7 @@ use crate::output::Output;
 use crate::question;
 use crate::sys::host::Account;
 use crate::views::local::LocalServer;
-use crate::views::restore::{master_keys, read_recovery_key, warn_of_locked, write_store};
+use crate::views::restore::warn_of_locked;
 use crate::{clients, time};
 
 pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Output) -> Result<(), Failure> {
@@ -87,17 +86,6 @@ fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
     }
 }
 
-/// A fixed step would repeat fencing tokens when a backup is restored twice. So the revision follows the clock, at 100
-/// for each millisecond since 2025, and takes the step of --force-new-cluster only if the clock is behind.
-fn next_revision(known: i64) -> i64 {
-    let of_clock = (time::now() - 1_735_689_600_000) * 100;
-    if of_clock > known {
-        of_clock
-    } else {
-        known.saturating_add(1_000_000_000)
-    }
-}
-
 fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;
     let newest = list(dir).map_err(failed(dir))?.into_iter().next();
@@ -112,21 +100,6 @@ fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     file.ok_or_else(|| Failure::invalid(cause!("{} has no backups", dir.display()).hint("name a file")))
 }
 
-/// Each restore and each change of the host's role sets the keys aside with their store.
-fn own_master_keys(data_dir: &Path) -> MasterKeys {
-    let mut all = MasterKeys::load(data_dir);
-    for earlier in data_dir
-        .join("set-aside")
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten()
-    {
-        all.extend(MasterKeys::load(&earlier.path()));
-    }
-    all
-}
-
 async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Output) -> Result<(), Failure> {
     // Perhaps only root can read the file. A link is followed later, with the rights of the store's user.
     let mut no_link = File::options();
@@ -137,31 +110,34 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     let path = wish.file.clone().map_or_else(|| newest(&present), Ok)?;
     let file = opened.map_or_else(|| File::open(&path).map_err(failed(&path)), Ok)?;
 
-    let staged = present.data_dir.join(STAGED);
-    let (parent, snapshot) = (staged.with_file_name(""), staged.join("snapshot.db"));
+    let parent = present.data_dir.join(data_dir::STAGED);
     cfgstore_os::create_dirs(&parent, 0o700).map_err(failed(&parent))?;
-    let turn = lock(&parent, "another restore is in progress")?;
-    let _ = fs::remove_dir_all(&staged);
+    let _turn = lock(&parent, "another restore is in progress")?;
+    let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(|it| failed(&it.0)(it.1))?;
     let _cleanup = Cleanup(&staged);
-    let extracted = fs::create_dir(&staged).and_then(|()| File::create(&snapshot));
+    let snapshot = staged.join("snapshot.db");
+    let extracted = File::create(&snapshot);
     let manifest = unpack(file, Some(&extracted.map_err(failed(&staged))?)).map_err(|error| {
         failed(&path)(error).with_hint("try another backup; a snapshot needs `cfgctl snapshot restore`")
     })?;
-    let mut loaded = SnapshotFile::open(&snapshot, false)?.load()?;
+    let loaded = SnapshotFile::open(&snapshot, false)?.load()?;
     fs::remove_file(&snapshot).map_err(failed(&snapshot))?;
-    let revision = next_revision(loaded.store.revision().max(present.revision));
-    let bump = revision.abs_diff(loaded.store.revision());
-    let auth = loaded.store.state().auth().clone();
-    write_store(&mut loaded, bump, &MemberConfig::new(&staged))?;
-    let masters = master_keys(&loaded, recovery_key, own_master_keys(&present.data_dir))?;
-    masters.save(&staged).map_err(failed(&staged))?;
-    let member = first_member::prepare(&manifest, loaded.source.cluster_id, &present, wish.placement).await?;
+    let (auth, cluster_id) = (loaded.store.state().auth().clone(), loaded.source.cluster_id);
+    let mut restored = Restore::new(loaded, recovery_key, own_master_keys(&present.data_dir))?;
+    restored.write(Jump::Beyond(present.revision), &MemberConfig::new(&staged))?;
+    let revision = restored.loaded.store.revision();
+    let placement = first_member::Placement {
+        address: wish.placement.member_address(),
+        ports: [wish.placement.port, wish.placement.peer_port],
+        name: wish.placement.name,
+    };
+    let member = first_member::prepare(&manifest, cluster_id, &present, placement).await?;
     if member.is_some() && manifest.keychain.is_none() && !wish.keep_users {
         cfgstore_join::local::check_users(auth.users().map(|(name, it)| (name, it.password_hash.is_some())))?;
     }
 
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
-    warn_of_locked(&loaded, &masters, output);
+    warn_of_locked(&restored, output);
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {
         let effect = format!("this replaces all keys of this host with {backup}");
@@ -178,10 +154,7 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     } else {
         let hung = "the server runs but does not answer; stop it, and repeat the command";
         let _stopped = lock(&HostPaths::new(&present.data_dir).lock(), hung)?;
-        // The server switches to this folder when it starts. An earlier restore may still be waiting there.
-        let _ = fs::remove_dir_all(parent.join("ready"));
-        let committed = fs::rename(&staged, parent.join("ready")).and_then(|()| turn.sync_all());
-        committed.map_err(failed(&parent))?;
+        data_dir::commit(&staged, Replace::Store).map_err(|it| failed(&it.0)(it.1))?;
         text.push_str("\nThis takes effect when the server starts: `systemctl start cfgstored`.");
     }
     if let Some(member) = &member {

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
 
+use cfgstore_backup::{Jump, read_recovery_key};
 use cfgstore_client::{Client, cause};
 use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_os::StagedFile;
@@ -15,7 +16,7 @@ use crate::clients::connect_running;
 use crate::failure::Failure;
 use crate::output::{Output, human_bytes};
 use crate::progress::Progress;
-use crate::views::restore::{master_keys, read_recovery_key, warn_of_locked, write_store};
+use crate::views::restore::warn_of_locked;
 
 pub async fn run(
     connection: &Connection,
@@ -126,17 +127,14 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         };
     }
     let progress = Progress::spinner(output, "Reading the snapshot");
-    let mut loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
+    let loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
     drop(progress);
-    let masters = master_keys(&loaded, recovery_key, Default::default())?;
+    let mut restored = cfgstore_backup::Restore::new(loaded, recovery_key, Default::default())?;
     let progress = Progress::spinner(output, "Writing the data directory");
-    let member = write_store(&mut loaded, restore.bump_revision, &config)?;
+    let member = restored.write(Jump::By(restore.bump_revision), &config)?;
     drop(progress);
-    masters
-        .save(data_dir)
-        .map_err(io_failure("write the master key to", data_dir))?;
-    warn_of_locked(&loaded, &masters, output);
-    let state = loaded.store.state();
+    warn_of_locked(&restored, output);
+    let state = restored.loaded.store.state();
     let cluster_id = state.cluster_id(member.group_id);
     let text = format!(
         "Restored {} to {}: {} keys at revision {}, as member {:x} of cluster {:x}",

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use cfgstore_client::host::{self, HostPaths};
 use cfgstore_client::{Address, Client, Error, ErrorKind, Options, cause};
+use cfgstore_os::data_dir::AGENTS;
 use serde_json::json;
 
 use crate::arguments::{Connection, Stop};
@@ -63,7 +64,12 @@ fn agents_in(store: &Path) -> impl Iterator<Item = PathBuf> {
     host::agent_roots(store)
         .into_iter()
         .flat_map(move |root| list(&root))
-        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(b"agents"))
+        .filter(|entry| {
+            entry
+                .file_name()
+                .as_encoded_bytes()
+                .starts_with(AGENTS.as_bytes())
+        })
         .flat_map(move |entry| list(&entry.path()))
         .map(|entry| entry.path())
 }

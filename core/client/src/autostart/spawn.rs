@@ -286,7 +286,7 @@ fn is_serving_line(line: &[u8]) -> bool {
 fn open_log(path: &Path) -> io::Result<File> {
     if path.metadata().is_ok_and(|found| found.len() > LOG_MAX_BYTES) {
         // A failed rotation must not prevent the start.
-        let _ = std::fs::rename(path, path.with_extension("log.old"));
+        let _ = std::fs::rename(path, path.with_file_name(cfgstore_os::data_dir::OLD_LOG));
     }
     OpenOptions::new()
         .create(true)

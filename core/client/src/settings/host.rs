@@ -7,13 +7,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use cfgstore_os::data_dir::{self, RULE_MIRROR};
 use cfgstore_os::effective_user_id;
 
 use crate::settings::address::MemberAddress;
 pub use denial::explain_denial;
 pub use process::{Process, Subject};
-
-const RULE_LINK_PREFIX: &str = "mirror-for-";
 
 /// The usual place of mirrors.
 pub const SHARED_MEMORY: &str = "/dev/shm";
@@ -130,7 +129,7 @@ pub fn agent_dir(data_dir: &Path, members: &[MemberAddress]) -> PathBuf {
     names.dedup();
     // The name must be the same in every version and language.
     let hash = cfgstore_common::fnv1a(names.join(",").as_bytes());
-    data_dir.join("agents").join(format!("{hash:016x}"))
+    data_dir.join(data_dir::AGENTS).join(format!("{hash:016x}"))
 }
 
 /// Names the command that gives `user` a place for agents, on a host with a package.
@@ -165,38 +164,37 @@ impl HostPaths {
         self.data_dir == Path::new(SYSTEM_DATA_DIR) && Path::new(SERVICE_DIR).is_dir()
     }
 
-    /// Returns whether the host has created or joined a cluster. Only the server's user can look inside that folder.
+    /// Returns whether the host has created or joined a cluster.
     pub fn has_joined(&self) -> bool {
-        let folder = self.data_dir.join("cluster");
-        folder.is_dir() && folder.join("node.json").try_exists().unwrap_or(true)
+        data_dir::role(&self.data_dir).has_joined
     }
 
     /// Unix socket on which `cfgstored` serves this host.
     pub fn socket(&self) -> PathBuf {
-        self.data_dir.join("cfgstore.sock")
+        self.data_dir.join(data_dir::SOCKET)
     }
 
     /// File that `cfgstored` keeps locked while it runs.
     pub fn lock(&self) -> PathBuf {
-        self.data_dir.join("lock")
+        self.data_dir.join(data_dir::LOCK)
     }
 
     /// File that a client locks while it starts `cfgstored`.
     pub fn autostart_lock(&self) -> PathBuf {
-        self.data_dir.join("autostart.lock")
+        self.data_dir.join(data_dir::AUTOSTART_LOCK)
     }
 
     /// Symbolic link to the directory of the shared-memory mirror.
     pub fn mirror_link(&self) -> PathBuf {
-        self.data_dir.join("mirror")
+        self.data_dir.join(data_dir::MIRROR)
     }
 
     /// Symbolic link to the mirror of the access rule for `subject`.
     pub fn rule_link(&self, subject: &Subject) -> PathBuf {
         self.data_dir.join(match subject {
-            Subject::Pool { name, uid } => format!("{RULE_LINK_PREFIX}pool-{name}-{uid}"),
-            Subject::User(uid) => format!("{RULE_LINK_PREFIX}user-{uid}"),
-            Subject::Group(gid) => format!("{RULE_LINK_PREFIX}group-{gid}"),
+            Subject::Pool { name, uid } => format!("{RULE_MIRROR}pool-{name}-{uid}"),
+            Subject::User(uid) => format!("{RULE_MIRROR}user-{uid}"),
+            Subject::Group(gid) => format!("{RULE_MIRROR}group-{gid}"),
         })
     }
 
@@ -211,7 +209,7 @@ impl HostPaths {
 
     /// Returns whether a path has the name of an access rule's link. It need not exist.
     pub fn is_rule_link(path: &Path) -> bool {
-        (path.file_name()).is_some_and(|name| name.as_bytes().starts_with(RULE_LINK_PREFIX.as_bytes()))
+        (path.file_name()).is_some_and(|name| name.as_bytes().starts_with(RULE_MIRROR.as_bytes()))
     }
 
     /// Searches for the link of the access rule that applies to this process.
@@ -226,27 +224,27 @@ impl HostPaths {
 
     /// Optional file with access rules, one on each line.
     pub fn rules(&self) -> PathBuf {
-        self.data_dir.join("local-access")
+        self.data_dir.join(data_dir::RULES)
     }
 
     /// The permissions that an agent last received from the members.
     pub fn last_rights(&self) -> PathBuf {
-        self.data_dir.join("last.rights")
+        self.data_dir.join(data_dir::LAST_RIGHTS)
     }
 
     /// The addresses of the members that an agent last received.
     pub fn last_members(&self) -> PathBuf {
-        self.data_dir.join("last.members")
+        self.data_dir.join(data_dir::LAST_MEMBERS)
     }
 
     /// Log file that receives the stderr of an autostarted `cfgstored`.
     pub fn log(&self) -> PathBuf {
-        self.data_dir.join("cfgstored.log")
+        self.data_dir.join(data_dir::LOG)
     }
 
     /// The last copy of the mirror saved to disk.
     pub fn last_copy(&self) -> PathBuf {
-        self.data_dir.join("last.snap")
+        self.data_dir.join(data_dir::LAST_COPY)
     }
 }
 

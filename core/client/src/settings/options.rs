@@ -164,8 +164,8 @@ fn agent_dir_for(data_dir: &Path, options: &Options) -> PathBuf {
         identity.extend(file.unwrap_or_default().as_os_str().as_bytes());
     }
     let parent = match options.has_private_agent() {
-        true => format!("agents-{}", effective_user_id()),
-        false => "agents".to_owned(),
+        true => format!("{}{}", cfgstore_os::data_dir::AGENTS_OF_USER, effective_user_id()),
+        false => cfgstore_os::data_dir::AGENTS.to_owned(),
     };
     data_dir
         .join(parent)

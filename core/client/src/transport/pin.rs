@@ -53,6 +53,20 @@ struct Pinned {
     silent: watch::Sender<String>,
 }
 
+impl Pinned {
+    fn move_to(&mut self, id: u64) {
+        let known = std::mem::replace(&mut self.id, id);
+        if known != 0 {
+            self.left.push(known);
+            self.members.clear();
+            self.oldest_key = None;
+        }
+        for old in self.sockets.drain(..).filter_map(|old| old.upgrade()) {
+            old.shut_down();
+        }
+    }
+}
+
 impl ClusterPin {
     /// Returns the pinned cluster id, or 0 if no cluster is known yet.
     pub fn id(&self) -> u64 {
@@ -64,6 +78,14 @@ impl ClusterPin {
         let mut pinned = self.pinned();
         if pinned.id == 0 {
             pinned.id = id;
+        }
+    }
+
+    /// Moves to the restored cluster `id` although the pinned one still responds. It never moves back.
+    pub fn follow_restore(&self, id: u64) {
+        let mut pinned = self.pinned();
+        if id != pinned.id && !pinned.left.contains(&id) && !pinned.ancestors.contains(&id) {
+            pinned.move_to(id);
         }
     }
 
@@ -153,15 +175,7 @@ impl ClusterPin {
                      or stop the agent and remove its directory to switch to another store"
                 )));
             }
-            pinned.id = found;
-            if known != 0 {
-                pinned.left.push(known);
-                pinned.members.clear();
-                pinned.oldest_key = None;
-            }
-            for old in pinned.sockets.drain(..).filter_map(|old| old.upgrade()) {
-                old.shut_down();
-            }
+            pinned.move_to(found);
         }
         pinned.ancestors = ancestors.to_vec();
         let socket = Arc::downgrade(socket);

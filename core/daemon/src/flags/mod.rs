@@ -28,7 +28,10 @@ use std::path::{Path, PathBuf};
 pub(crate) use backups::BackupFlags;
 use cfgstore_client::{Address, Options, TlsOptions, host};
 use cfgstore_common::duration;
-use cfgstore_server::{AgentConfig, AutoCompaction, Config, ListenAddress, Listener, MirrorUse, StartError};
+use cfgstore_server::{
+    AgentConfig, AutoCompaction, Config, HostConfig, ListenAddress, Listener, MirrorUse, StartError,
+    TokenKind,
+};
 use clap::Parser;
 pub use logs::Logging;
 use values::{Switch, listed};
@@ -271,6 +274,10 @@ impl Flags {
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
         let identity = self.tls.for_console(&urls)?;
         let sso = self.oidc.read(!urls.is_empty())?;
+        if sso.is_some() && matches!(self.auth.read()?.tokens, TokenKind::Disabled) {
+            let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
+            return Err(StartError::config("--auth-token", reason));
+        }
         if !urls.is_empty() {
             listeners.push(Box::new(ConsoleListener::new(urls, identity, sso)?));
         }
@@ -380,24 +387,17 @@ impl Flags {
         mut config: AgentConfig,
         tls: TlsOptions,
     ) -> Result<AgentConfig, StartError> {
-        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        self.set_host(&mut config)?;
         let mut ports = self.consul_addresses()?;
         if !ports.is_empty() {
             config.max_connections = CONNECTIONS_WITH_CONSUL;
         }
         ports.extend(config.listen_metrics.clone());
-        config.metrics_tls = self.tls.for_agent(&ports)?;
-        config.host_whitelist = listed(&self.host_whitelist);
-        config.metrics = self.metrics.read()?;
-        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
-        config.local_access = self.local_access.clone();
-        config.labels = listed(&self.label);
+        config.client_tls = self.tls.for_agent(&ports)?;
         config.tls = tls;
         config.credentials = self.agent.credentials()?;
         config.services = self.services.read(&config.options())?;
         config.give_up_after = self.agent.give_up_after;
-        config.socket = self.socket.clone();
-        config.mirror_dir = self.mirror_dir.clone();
         let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
         config.seed = self.seed.clone().or_else(|| given().map(PathBuf::from));
         Ok(config)
@@ -421,17 +421,15 @@ impl Flags {
         self.agent.check_unused()?;
         let default_dir = self.data_dir.is_none();
         let mut config = Config::new(self.data_dir());
+        self.set_host(&mut config)?;
         config.name = self.name.clone();
         config.secure = self.secure;
         config.listen = addresses("--listen-client-urls", &self.listen_client_urls)?;
-        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
         config.listen_http = addresses("--listen-client-http-urls", &self.listen_client_http_urls)?;
         config.cors = listed(&self.cors);
-        config.host_whitelist = listed(&self.host_whitelist);
         config.client_tls = self.tls.for_clients()?;
         config.peer_tls = self.tls.for_peers()?;
         self.limits.set(&mut config)?;
-        config.metrics = self.metrics.read()?;
         // A server that is configured like etcd uses etcd's defaults.
         let is_etcd = cluster.is_some() || !config.listen.is_empty();
         if is_etcd && default_dir {
@@ -450,7 +448,6 @@ impl Flags {
             config.bootstrap = cluster.bootstrap;
             config.mirror_use = MirrorUse::OnDemand;
         }
-        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.force_new_cluster = self.force_new_cluster;
         // A wrapper script may have added the settings of the cluster.
         config.refuse_cluster = config.peer_urls.is_empty()
@@ -459,10 +456,6 @@ impl Flags {
         config.max_learners = self.max_learners;
         config.advertise_client_urls = self.advertise_client_urls.clone();
         config.advertise_client_urls.retain(|url| !url.is_empty());
-        config.socket = self.socket.clone();
-        config.local_access = self.local_access.clone();
-        config.labels = listed(&self.label);
-        config.mirror_dir = self.mirror_dir.clone();
         config.max_request_bytes = self.max_request_bytes;
         config.zookeeper = self.zookeeper.read(self.max_request_bytes)?;
         config.services = self.services.read(&Options::default())?;
@@ -494,6 +487,18 @@ impl Flags {
             duration::parse(&self.grpc_keepalive_timeout).map_err(refuse("--grpc-keepalive-timeout"))?;
         self.notifications.set(&mut config)?;
         Ok(config)
+    }
+
+    fn set_host(&self, config: &mut HostConfig) -> Result<(), StartError> {
+        config.listen_metrics = addresses("--listen-metrics-urls", &self.listen_metrics_urls)?;
+        config.host_whitelist = listed(&self.host_whitelist);
+        config.metrics = self.metrics.read()?;
+        config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
+        config.local_access = self.local_access.clone();
+        config.labels = listed(&self.label);
+        config.socket = self.socket.clone();
+        config.mirror_dir = self.mirror_dir.clone();
+        Ok(())
     }
 }
 

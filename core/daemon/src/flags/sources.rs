@@ -35,7 +35,7 @@ const AGENT_ONLY: [&str; 8] = [
 ];
 const CONFIG_FILE: &str = "config-file";
 /// The file with the flags of a server that a client starts.
-const AUTOSTART_FILE: &str = "cfgstored.yaml";
+const AUTOSTART_FILE: &str = cfgstore_os::data_dir::FLAGS;
 /// With another value of these flags, the client would not find its server.
 const CHOSEN_BY_CLIENT: [&str; 3] = ["data-dir", "endpoints", "socket"];
 /// etcd's section for its v3 discovery.

@@ -23,7 +23,7 @@ pub(super) fn path(data_dir: &Path, hook: &Hook) -> PathBuf {
         bytes.extend(part.as_bytes());
     }
     data_dir
-        .join("hooks")
+        .join(cfgstore_os::data_dir::HOOKS)
         .join(format!("{:016x}.json", cfgstore_common::fnv1a(&bytes)))
 }
 

@@ -1,26 +1,25 @@
 //! What a host does without a command: it joins with the token in its environment, and renews its certificate.
 
-use std::os::unix::fs::MetadataExt;
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result, Secret};
-use cfgstore_join::{Kind, Node, Token, enroll, is_half_over, local};
+use cfgstore_join::{Kind, Token, enroll, is_half_over, local};
+use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
-use cfgstore_server::{Agent, Server, remove_mirrors};
-use futures_util::future::join_all;
-use tokio::time::{Instant, sleep, timeout};
+use cfgstore_server::{Agent, remove_mirrors};
+use tokio::time::{Instant, sleep};
 
 use super::commands::{join, own_content, refused};
 use super::settings::is_autostarted;
-use super::{Host, LOG, Outcome, switch};
+use super::{Host, LOG, Outcome};
 
-const TICK: Duration = Duration::from_secs(1);
+pub(super) const TICK: Duration = Duration::from_secs(1);
 /// How often a healthy host asks for new members and CAs, and thereby shows that it still exists.
 const REPORT_PERIOD: Duration = Duration::from_secs(20);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
+pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 /// The token from the client that has started this server. It is read at once, so that it does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
@@ -54,7 +53,7 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
     };
     host.flags.check_for_joining()?;
     host.lock()?;
-    if host.data_dir.join("identity").exists() {
+    if data_dir::role(&host.data_dir).has_store {
         let mut config = MemberConfig::new(&host.data_dir);
         config.refuse_cluster = true;
         let member = Member::open(config).await?;
@@ -82,55 +81,8 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
     Ok(())
 }
 
-/// Returns when the log was last written, in Unix seconds, or 0 if there is none.
-fn last_write(host: &Host) -> u64 {
-    let files = host
-        .data_dir
-        .join("wal")
-        .read_dir()
-        .into_iter()
-        .flatten()
-        .flatten();
-    let segments = files.filter(|it| it.path().extension().is_some_and(|it| it == "wal"));
-    let times = segments.filter_map(|it| it.metadata().ok()?.mtime().try_into().ok());
-    times.max().unwrap_or(0)
-}
-
-/// Returns whether this member was removed while it was down, or a restore has replaced it. A restore replaces no
-/// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
-pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
-    let (folder, written) = (&host.folder(), last_write(host));
-    let others = node
-        .members
-        .iter()
-        .filter(|it| Some(*it) != node.address.as_ref());
-    let ask = |other| async move {
-        timeout(
-            TICK,
-            enroll::check_as_of(folder, &[other], node.cluster_id, written),
-        )
-        .await
-    };
-    let answers = join_all(others.map(|other| ask(other.endpoint()))).await;
-    let answers = || answers.iter().flatten();
-    answers().all(Result::is_err) && answers().any(is_denied)
-}
-
-fn is_denied<T>(result: &Result<T>) -> bool {
+pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|it| it.kind == ErrorKind::Denied)
-}
-
-/// Waits until a member without a leader [`was_removed`].
-pub(super) async fn replaced(host: &Host, server: &Server) {
-    loop {
-        sleep(MAX_RETRY_DELAY).await;
-        if server.context().is_some_and(|ctx| ctx.is_cut_off())
-            && let Ok(Some(node)) = host.node()
-            && was_removed(host, &node).await
-        {
-            return;
-        }
-    }
 }
 
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
@@ -157,7 +109,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         {
             agent.withdraw(error.message.clone());
         }
-        if switch::is_pending(&host.data_dir) {
+        if data_dir::is_pending(&host.data_dir) {
             return;
         }
         delay = if result.is_ok() && agent.is_following() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use cfgstore_client::{Error, ErrorKind, Result};
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::{Folder, Keychain, Kind, Node, check_name, enroll, local};
+use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::{LocalCall, host_name, status_of};
 use cfgstore_store::{Range, Record, State};
 use serde::de::DeserializeOwned;
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::{End, Host, Running, switch};
+use super::{End, Host, Running};
 use crate::backups::{Backups, overview};
 
 const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
@@ -43,7 +44,7 @@ pub(super) async fn serve(
         let answer = answer(host, running, backups, &call, &mut commit).await;
         // The caller may have left.
         let _ = call.reply.send(answer.map_err(status_of));
-        if commit.is_some() || switch::is_pending(running.data_dir()) {
+        if commit.is_some() || data_dir::is_pending(running.data_dir()) {
             break;
         }
     }
@@ -120,7 +121,7 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
         )
     };
     check_users()?;
-    let staged = switch::stage_empty(&host.data_dir)?;
+    let staged = data_dir::stage(&host.data_dir, Stage::New)?;
     let (folder, name) = (Folder::of_host(&staged), request.name.unwrap_or_else(host_name));
     folder.found(
         &name,
@@ -130,13 +131,13 @@ async fn create(host: &Host, running: &Running, request: local::Create) -> Resul
     host.settings(Some(&folder.node()?)).map_err(refused)?;
     enroll::bind(&request.address).await?;
     Ok(Some(Box::new(move || {
-        check_users().and_then(|()| switch::commit_addition(&staged))
+        check_users().and_then(|()| Ok(data_dir::commit(&staged, Replace::Staged)?))
     })))
 }
 
 /// Commits the switch to the store that `cfgctl` has prepared, if the server could start with it.
 async fn restore(host: &Host, running: &Running) -> Result<()> {
-    let (staged, present) = (host.data_dir.join(cfgstore_backup::STAGED), host.node()?);
+    let (staged, present) = (Stage::Restore.path(&host.data_dir), host.node()?);
     let is_single = running.context().is_some_and(|it| it.config.peer_urls.is_empty());
     if present.is_none() && !is_single {
         return Err(refused(
@@ -149,7 +150,7 @@ async fn restore(host: &Host, running: &Running) -> Result<()> {
     if let Some(address) = wanted.filter(|it| held.is_none_or(|held| held.ports() != it.ports())) {
         enroll::bind(&address).await?;
     }
-    switch::commit(&staged)
+    Ok(data_dir::commit(&staged, Replace::Store)?)
 }
 
 /// Fails if the store could not become a cluster.
@@ -285,11 +286,11 @@ pub(super) async fn join(
     host.settings(Some(&wish)).map_err(refused)?;
     // A member that the cluster no longer knows still has its ports, which therefore cannot be checked.
     let holds_ports = host.node()?.and_then(|node| node.address) == wish.address;
-    let staged = switch::stage_join(&host.data_dir);
+    let staged = data_dir::stage(&host.data_dir, Stage::Join)?;
     cluster
         .join(&Folder::of_host(&staged), wish, !holds_ports)
         .await?;
     Ok(Some(Box::new(move || {
-        check_store().and_then(|()| switch::commit(&staged))
+        check_store().and_then(|()| Ok(data_dir::commit(&staged, Replace::Store)?))
     })))
 }

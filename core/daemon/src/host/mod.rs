@@ -1,13 +1,13 @@
 //! Runs the server in the role that its data directory records: a single host, a member or an agent.
 //!
 //! The [`commands`] of `cfgctl` prepare another role beside the running server. The process then stops that server,
-//! makes the [`switch`], and starts the next one with the same socket and mirror.
+//! makes the switch in the [`data_dir`], and starts the next one with the same socket and mirror.
 
 mod automatic;
 mod commands;
 mod running;
 mod settings;
-mod switch;
+mod superseded;
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -15,6 +15,7 @@ use std::sync::{Arc, LazyLock};
 
 use cfgstore_client::host::HostPaths;
 use cfgstore_join::{Folder, Kind, Node};
+use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_process::{Termination, TerminationSignals};
 use cfgstore_replica::BootstrapError::{AlreadyBootstrapped, NotAdded};
 use cfgstore_replica::OpenError;
@@ -129,7 +130,7 @@ impl Host {
         if !self.flags.has_endpoints() {
             self.finish_switch()?;
             if self.node()?.is_none() {
-                switch::guard_against_older_versions(&self.data_dir, false);
+                data_dir::guard_against_older_versions(&self.data_dir, false);
                 automatic::join_at_start(self).await?;
                 self.finish_switch()?;
             }
@@ -141,7 +142,7 @@ impl Host {
         let settings = self.settings(node.as_ref())?;
         if node.as_ref().is_some_and(|node| node.kind == Kind::Host) {
             self.lock()?;
-            switch::guard_against_older_versions(&self.data_dir, true);
+            data_dir::guard_against_older_versions(&self.data_dir, true);
         }
         let Some(node) = node.filter(|node| node.kind == Kind::Member) else {
             return Ok(settings.start().await?);
@@ -151,7 +152,7 @@ impl Host {
         if let Err(error) = folder.save_keychain(&folder.keychain()?, &node) {
             tracing::warn!(target: LOG, %error, "cannot renew the certificate");
         }
-        if !automatic::was_removed(self, &node).await {
+        if !superseded::was_removed(self, &node).await {
             match settings.start().await {
                 Err(StartError::Member(OpenError::Bootstrap(
                     NotAdded { .. } | AlreadyBootstrapped { .. },
@@ -166,9 +167,9 @@ impl Host {
     /// As an agent, a former member starts no private store, and can take `cfgctl join`.
     fn become_agent(&self, node: Node) -> Outcome<()> {
         tracing::warn!(target: LOG, "this member was removed, or has lost its data; `cfgctl join` adds it again");
-        let staged = switch::stage_empty(&self.data_dir)?;
+        let staged = data_dir::stage(&self.data_dir, Stage::New)?;
         self.folder().copy_as_agent(node, &Folder::of_host(&staged))?;
-        Ok(switch::commit(&staged)?)
+        Ok(data_dir::commit(&staged, Replace::Store)?)
     }
 
     fn backups(&self, running: &Running) -> Option<Arc<Backups>> {
@@ -180,9 +181,11 @@ impl Host {
     }
 
     fn finish_switch(&self) -> Outcome<()> {
-        if switch::is_pending(&self.data_dir) {
+        if data_dir::is_pending(&self.data_dir) {
             self.lock()?;
-            switch::finish(&self.data_dir)?;
+            if let Some(aside) = data_dir::finish(&self.data_dir)? {
+                tracing::info!(target: LOG, directory = %aside.display(), "set the previous store aside; delete it when you no longer need it");
+            }
         }
         Ok(())
     }
@@ -200,7 +203,7 @@ impl Host {
         tokio::select! {
             reason = server.displaced() => return Err(reason.into()),
             () = server.removed() => {}
-            () = automatic::replaced(self, server), if node.is_some() => {}
+            () = superseded::replaced(self, server), if node.is_some() => {}
         }
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.

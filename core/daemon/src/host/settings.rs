@@ -46,18 +46,14 @@ impl Host {
             _ => flags.agent_config()?,
         };
         let mut listeners = flags.listeners()?;
-        if let Some(config) = agent {
+        if let Some(mut config) = agent {
+            config.supervisor = supervisor;
             // A member that was removed still has its flags.
             listeners.retain(|listener| listener.name() != "console");
-            return Ok(Settings::Agent(
-                AgentConfig { supervisor, ..config }.into(),
-                listeners,
-            ));
+            return Ok(Settings::Agent(config.into(), listeners));
         }
-        let mut config = Config {
-            supervisor,
-            ..flags.member_config()?
-        };
+        let mut config = flags.member_config()?;
+        config.supervisor = supervisor;
         if let Some(
             node @ Node {
                 address: Some(address),
@@ -80,7 +76,7 @@ fn make_member(config: &mut Config, node: &Node, address: &Address, folder: &Fol
     config.listen = vec![ListenAddress::TcpTls(clients)];
     config.advertise_client_urls = vec![format!("https://{}", address.endpoint())];
     (config.listen_peers_tls, config.peer_urls) = (vec![peers], vec![address.peer_url()]);
-    let (for_clients, for_peers) = (&mut config.client_tls, &mut config.peer_tls.settings);
+    let (for_clients, for_peers) = (&mut config.host.client_tls, &mut config.peer_tls.settings);
     for_clients.cert_auth = true;
     for_clients.settings.identity = Some(folder.identity());
     for_clients.settings.ca_file = Some(folder.client_authorities());

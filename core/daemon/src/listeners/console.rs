@@ -7,9 +7,7 @@ use std::sync::Arc;
 
 use cfgstore_console::{Console, Entrance, Login, Page, Transport};
 use cfgstore_gateway::{Gateway, response};
-use cfgstore_server::{
-    Channel, Config, Host, ListenAddress, Listener, Port, Socket, StartError, Stream, TokenKind,
-};
+use cfgstore_server::{Channel, Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError, Stream};
 use cfgstore_tls::{KeyFiles, ServerTls};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
@@ -66,12 +64,8 @@ impl Listener for ConsoleListener {
         "console"
     }
 
-    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
-            if self.sso.is_some() && matches!(config.auth.tokens, TokenKind::Disabled) {
-                let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
-                return Err(StartError::config("--auth-token", reason));
-            }
             self.tls = config.start_browser_tls(FLAG, &self.urls, self.identity.as_ref())?;
             let ports = Port::bind_all(&mut self.urls).await;
             ports.map_err(|error| error.caused_by(FLAG))

@@ -1,7 +1,7 @@
 //! Consul's HTTP API, at `--listen-consul-urls`.
 
 use cfgstore_consul::{Consul, Settings};
-use cfgstore_server::{Config, Host, ListenAddress, Listener, Port, Socket, StartError};
+use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
@@ -37,7 +37,7 @@ impl Listener for ConsulListener {
         "consul"
     }
 
-    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             if self.urls.iter().any(ListenAddress::is_tls) && !config.client_tls.is_set() {
                 return Err(StartError::config(

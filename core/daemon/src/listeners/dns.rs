@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use cfgstore_dns::{Dns, Settings};
-use cfgstore_server::{Config, Host, ListenAddress, Listener, Port, Socket, StartError};
+use cfgstore_server::{Host, HostConfig, ListenAddress, Listener, Port, Socket, StartError};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::net::UdpSocket;
 
@@ -63,7 +63,7 @@ impl Listener for DnsListener {
         address.to_string().replacen("http", "udp", 1)
     }
 
-    fn bind<'a>(&'a mut self, _: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, _: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             let mut ports = Vec::new();
             for address in &self.addresses {

@@ -2,7 +2,7 @@
 
 use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_server::{
-    Agent, AgentConfig, Channel, Config, Host, ListenAddress, Listener, Port, Server, Socket, StartError,
+    Agent, AgentConfig, Channel, Host, HostConfig, ListenAddress, Listener, Port, Server, Socket, StartError,
     Stream,
 };
 use futures_util::FutureExt;
@@ -25,7 +25,7 @@ impl Listener for Probe {
         "probe"
     }
 
-    fn bind<'a>(&'a mut self, _: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, _: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Port::bind_all(&mut self.0).boxed()
     }
 

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
+use cfgstore_os::data_dir::DEADLINES;
 use tokio::time::Instant;
 
 use crate::disk::{Disk, read_file};
@@ -22,7 +23,6 @@ use crate::platform;
 use crate::raft::state_machine::Published;
 use crate::snapshot::SnapshotDir;
 
-const FILE_NAME: &str = "deadlines";
 const RECORD_BYTES: usize = 16;
 /// The magic, and the format version 1.
 const HEADER: &[u8; RECORD_BYTES] = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0";
@@ -87,7 +87,7 @@ fn deadline((id, secs, from): Answer) -> (i64, Instant) {
 }
 
 fn write(disk: &dyn Disk, data_dir: &Path, answers: &[Answer]) -> io::Result<()> {
-    let path = data_dir.join(FILE_NAME);
+    let path = data_dir.join(DEADLINES);
     if answers.is_empty() {
         return disk.remove_if_exists(&path);
     }
@@ -105,7 +105,7 @@ fn write(disk: &dyn Disk, data_dir: &Path, answers: &[Answer]) -> io::Result<()>
 
 /// Reads the saved deadlines. A key whose record is missing or damaged begins its time again.
 pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> HashMap<i64, Instant> {
-    let file = disk.open(&data_dir.join(FILE_NAME));
+    let file = disk.open(&data_dir.join(DEADLINES));
     let bytes = file.and_then(|file| read_file(&*file)).unwrap_or_default();
     let records = bytes.strip_prefix(HEADER).unwrap_or_default();
     let now = Instant::now();
@@ -145,21 +145,21 @@ mod tests {
         write(&RealDisk, dir, &[(2, 15, now), (3, 25, now)]).unwrap();
         assert_eq!(remaining(dir), [(2, 15), (3, 25)]);
 
-        let mut bytes = std::fs::read(dir.join(FILE_NAME)).unwrap();
+        let mut bytes = std::fs::read(dir.join(DEADLINES)).unwrap();
         bytes[RECORD_BYTES + 8] = 0;
         bytes.pop();
-        std::fs::write(dir.join(FILE_NAME), bytes).unwrap();
+        std::fs::write(dir.join(DEADLINES), bytes).unwrap();
         assert_eq!(remaining(dir), [(3, 25)]);
 
         write(&RealDisk, dir, &[]).unwrap();
-        assert!(!dir.join(FILE_NAME).exists());
+        assert!(!dir.join(DEADLINES).exists());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_file_of_version_1_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let file = b"CFGSEND\x1a\x01\0\0\0\0\0\0\0\x07\0\0\0\0\0\xc0\x7e\x80\x3a\x09\0\x05\xd9\x2c\x63";
-        std::fs::write(dir.path().join(FILE_NAME), file).unwrap();
+        std::fs::write(dir.path().join(DEADLINES), file).unwrap();
         assert_eq!(remaining(dir.path()), [(0x7ec0_0000_0000_0007, 604_800)]);
     }
 }

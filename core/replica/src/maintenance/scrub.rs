@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cfgstore_os::data_dir::{SCRUBBED, WAL};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -14,8 +15,6 @@ use crate::disk::{read_file, write_file_atomically};
 use crate::platform;
 use crate::raft::types::Raft;
 use crate::wal::log::segment_name;
-
-const FILE_NAME: &str = "scrubbed";
 
 /// The work for one redaction.
 pub(super) struct Scrub {
@@ -28,7 +27,7 @@ pub(super) struct Scrub {
 impl Shared {
     /// An unreadable file only repeats the work.
     pub(super) fn read_scrubbed(&self) -> Option<i64> {
-        let file = self.snapshots.disk().open(&self.data_dir.join(FILE_NAME)).ok()?;
+        let file = self.snapshots.disk().open(&self.data_dir.join(SCRUBBED)).ok()?;
         Some(i64::from_le_bytes(read_file(&*file).ok()?.try_into().ok()?))
     }
 }
@@ -88,12 +87,11 @@ impl Maintenance {
         raft.trigger().snapshot().await.ok()?;
         raft_has(raft, |metrics| is_from(&metrics.snapshot, index)).await;
         self.purge(raft, true).await;
-        let segment = shared.data_dir.join("wal").join(segment_name(scrub.segment));
+        let segment = shared.data_dir.join(WAL).join(segment_name(scrub.segment));
         soon(|| self.disk().is_missing(&segment)).await?;
 
         let (shared, bytes) = (shared.clone(), scrub.revision.to_le_bytes());
-        let note =
-            move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, FILE_NAME, &bytes);
+        let note = move || write_file_atomically(shared.snapshots.disk(), &shared.data_dir, SCRUBBED, &bytes);
         platform::blocking(note).await.ok()?.ok()
     }
 }

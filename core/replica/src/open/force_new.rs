@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cfgstore_store::Ancestor;
+use cfgstore_store::{Ancestor, REVISION_BUMP};
 
 use crate::MemberConfig;
 use crate::bootstrap::single_member;
@@ -23,9 +23,6 @@ use crate::position::Position;
 use crate::raft::types::{Membership, StoredMembership, from_wal_id};
 use crate::wal::format::{LogId, Record, Vote};
 use crate::wal::index::next_index;
-
-/// The number of skipped revisions.
-const REVISION_BUMP: u64 = 1_000_000_000;
 
 /// Durably rewrites the log and identity of a member that is not running.
 ///

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cfgstore_os::data_dir;
 use cfgstore_store::Store;
 
 use crate::disk::Disk;
@@ -32,11 +33,11 @@ pub(super) struct Recovered {
 
 /// Creates the directories and reads the identity. Returns `None` for a new member.
 pub(super) fn prepare(disk: &dyn Disk, config: &MemberConfig) -> Result<Option<Identity>, OpenError> {
-    let wal_dir = config.data_dir.join("wal");
+    let wal_dir = config.data_dir.join(data_dir::WAL);
     for dir in [&config.data_dir, &wal_dir] {
         disk.create_dir(dir).map_err(OpenError::io("create", dir))?;
     }
-    checkpoint::make_private(&config.data_dir.join("checkpoint"));
+    checkpoint::make_private(&config.data_dir.join(data_dir::CHECKPOINT));
     let has_log = wal::recover::has_segments(disk, &wal_dir)?;
     identity::read(disk, &config.data_dir, has_log)
 }
@@ -48,7 +49,7 @@ pub(super) fn recover(
     identity: Identity,
     is_new: bool,
 ) -> Result<Recovered, OpenError> {
-    let wal_dir = config.data_dir.join("wal");
+    let wal_dir = config.data_dir.join(data_dir::WAL);
     // This detects another member in the directory before the log is changed. Not every file system can lock a
     // directory, so reliable locking is the caller's responsibility.
     let lock = disk.lock_path(&wal_dir);
@@ -62,7 +63,7 @@ pub(super) fn recover(
     };
     let (mut log, mut defects) = wal::recover::read(settings.clone())?;
     disk.anchor(&settings.dir.join(wal::log::segment_name(log.active.id)));
-    let snapshots = SnapshotDir::open(disk, config.data_dir.join("snapshot"), owner.group_id)
+    let snapshots = SnapshotDir::open(disk, config.data_dir.join(data_dir::SNAPSHOT), owner.group_id)
         .map_err(OpenError::snapshot)?;
     let (store, position, maintenance) = restart::load(config, owner, &snapshots, &log, lock)
         .map_err(|error| defects.gap.take().unwrap_or(error))?;

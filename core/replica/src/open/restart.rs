@@ -49,7 +49,7 @@ pub(crate) fn load(
     let start = Start {
         skipped_checkpoint: false,
         _lock: lock,
-        dir: config.data_dir.join("checkpoint"),
+        dir: config.data_dir.join(cfgstore_os::data_dir::CHECKPOINT),
         owner,
         progress: progress.unwrap_or(Progress {
             owner,

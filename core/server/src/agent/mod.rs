@@ -17,16 +17,6 @@
 //! at the same revision. So it refuses an empty etcd and a backup from before that key, but accepts an unrelated
 //! etcd that began with the same write. A refusal of the agent's login by another cluster, even a restored one,
 //! leaves the data in place.
-//!
-//! The data directory has these files:
-//!
-//! - `cfgstore.sock`, with mode 0660, and the links `mirror` and `mirror-for-*` to the mirrors' directories.
-//! - `last.snap`, the last copy. Saving it takes at most 5% of the time, so it is older on a slow disk.
-//! - `last.rights`, the permissions that the members last reported. They apply to the last copy and to a seed.
-//! - `last.keys`, the data [`keys`] of the environments that the host was granted.
-//! - `last.members`, the members that the cluster last listed.
-//! - `lock` and `autostart.lock`, which the running agent and the client that starts it lock.
-//! - `local-access`, `cfgstored.yaml` and `cfgstored.log`: the rules, and the flags and log after an autostart.
 
 mod backlog;
 mod callers;
@@ -133,7 +123,7 @@ impl Agent {
         let lock = crate::supervisor::lock(config.supervisor.as_ref(), &config.paths())?;
         config.check_data_dir()?;
         let rules = Rules::load(&config.local_access, &config.paths())?;
-        let mut listening = config.listening();
+        let mut listening = config.host.clone();
         let mut listeners = Listeners::bind(&mut listening, &rules, listeners).await?;
         let certificates = Certificates {
             client: listeners.tls.clone(),
@@ -304,7 +294,7 @@ impl Agent {
     }
 
     /// Shuts down gracefully. Stops accepting connections, leaves held locks to their holders, ends streams with
-    /// `Unavailable`, and waits up to [`AgentConfig::shutdown_grace`] for calls in flight. Then closes the
+    /// `Unavailable`, and waits up to `shutdown_grace` for calls in flight. Then closes the
     /// mirror (readers keep their data) and removes the socket.
     pub async fn shutdown(mut self) {
         if let Some(running) = self.running.take() {

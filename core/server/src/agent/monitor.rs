@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use super::remote_source::{Shared, SyncState};
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::host::mirror::Mirror;
 use crate::host::mirrors::Rights;
 use crate::metrics::{self, Calls, Collector, Page, Registry, Samples, catalog};
@@ -20,8 +20,7 @@ pub(super) struct Upstream {
 }
 
 pub(crate) struct Monitor {
-    /// See [`AgentConfig::listening`](super::AgentConfig::listening).
-    pub listening: Config,
+    pub listening: HostConfig,
     pub stop: Arc<Stop>,
     pub registry: Registry,
     pub(super) calls: Arc<Calls>,
@@ -31,7 +30,12 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(super) fn new(listening: Config, mirror: &Mirror, shared: Shared, has_login: bool) -> Arc<Monitor> {
+    pub(super) fn new(
+        listening: HostConfig,
+        mirror: &Mirror,
+        shared: Shared,
+        has_login: bool,
+    ) -> Arc<Monitor> {
         let monitor = Arc::new(Monitor {
             listening,
             stop: Arc::default(),
@@ -48,7 +52,7 @@ impl Monitor {
 }
 
 impl AgentRole for Monitor {
-    fn config(&self) -> &Config {
+    fn config(&self) -> &HostConfig {
         &self.listening
     }
 

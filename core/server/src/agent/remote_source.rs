@@ -119,7 +119,7 @@ pub(super) async fn start(
     let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
     roles.extend(config.services.role.clone());
     let client = config.client(&shared.cluster)?;
-    let keys_path = config.data_dir.join("last.keys");
+    let keys_path = config.data_dir.join(cfgstore_os::data_dir::LAST_KEYS);
     let members = MemberList::load(config, &shared.cluster);
     let for_reports = (client.clone(), shared.clone());
     // The mirror of a host that has just joined is still that of its own store.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use cfgstore_client::{ErrorCode, Warning};
 use cfgstore_tls::{AllowedNames, share_an_authority};
 
-use super::{Config, ListenAddress};
+use super::{Config, HostConfig, ListenAddress};
 use crate::errors::CLOSED;
 use crate::start_error::StartError;
 
@@ -19,6 +19,14 @@ const SHARED_AUTHORITY: &str = "accepts the certificates of clients as those of 
     --peer-trusted-ca-file, or set --peer-cert-allowed-cn";
 const NO_USERS: &str = "serves clients without users, so every client can read and change all data: add \
     users and run `cfgctl auth enable`";
+
+impl HostConfig {
+    /// With `--secure`, fails if one of a listener's addresses serves other hosts without TLS.
+    pub fn require_tls(&self, addresses: &[ListenAddress]) -> Result<(), StartError> {
+        let addresses = addresses.iter().filter(|_| self.secure);
+        refuse(addresses.filter_map(plain_text_warning).collect())
+    }
+}
 
 impl Config {
     /// Describes the addresses beyond loopback that lack TLS, or that accept anybody as a member. Reads the
@@ -40,12 +48,6 @@ impl Config {
             true => refuse(self.transport_warnings()),
             false => Ok(()),
         }
-    }
-
-    /// With `--secure`, fails if one of a listener's addresses serves other hosts without TLS.
-    pub fn require_tls(&self, addresses: &[ListenAddress]) -> Result<(), StartError> {
-        let addresses = addresses.iter().filter(|_| self.secure);
-        refuse(addresses.filter_map(plain_text_warning).collect())
     }
 
     fn peer_verification_gap(&self) -> Option<&'static str> {

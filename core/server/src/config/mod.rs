@@ -8,6 +8,7 @@ mod address;
 pub(crate) mod compaction;
 pub(crate) mod discovery;
 mod exposure;
+mod host;
 mod labels;
 mod services;
 mod tls;
@@ -17,17 +18,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cfgstore_client::host::HostPaths;
 use cfgstore_replica::{Bootstrap, MemberConfig};
-use tokio::sync::Semaphore;
 
 use crate::auth::AuthSettings;
-use crate::metrics::MetricsConfig;
-use crate::otlp::OtlpConfig;
-use crate::start_error::{StartError, check_socket_path};
+use crate::start_error::StartError;
 pub use address::ListenAddress;
 pub(crate) use address::{host_of, without_port};
 pub use compaction::{AutoCompaction, BOUNDED_REVISIONS};
+pub use host::HostConfig;
+pub(crate) use host::deref_to_host;
 pub(crate) use labels::MAX_LABELS;
 pub use services::ServicesConfig;
 pub use tls::TlsConfig;
@@ -61,47 +60,12 @@ pub enum MirrorUse {
 /// Every limit bounds a resource that would otherwise grow with load or time.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The data directory. It is created with mode 0700 if missing. Only one process may use it at a time.
-    pub data_dir: PathBuf,
+    /// What a member has in common with an agent.
+    pub host: HostConfig,
     /// Human-readable name of the member.
     pub name: String,
-    /// Addresses to serve on besides `socket`; none by default.
-    pub listen: Vec<ListenAddress>,
-    /// URLs that the member list gives to clients; those of `listen` when empty.
-    pub advertise_client_urls: Vec<String>,
-    /// The host's unix socket; `<data_dir>/cfgstore.sock` when `None`.
-    pub socket: Option<PathBuf>,
-    /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
-    /// `<data_dir>/mirror`.
-    pub mirror_dir: Option<PathBuf>,
-    /// The export of metrics and spans to an OpenTelemetry collector.
-    pub otlp: OtlpConfig,
     /// When to start publishing the mirror. If `mirror_dir` is set, the mirror is always published.
     pub mirror_use: MirrorUse,
-    /// Rules that give roles to local processes, in the syntax of `--local-access`.
-    pub local_access: Vec<String>,
-    /// The labels by which releases choose this host: at most 32, each `NAME=VALUE`.
-    pub labels: Vec<String>,
-
-    /// Additional addresses that serve only metrics and health checks. Empty by default.
-    pub listen_metrics: Vec<ListenAddress>,
-    /// Addresses that serve only HTTP. If set, the addresses in `listen` serve only gRPC. Empty by default.
-    pub listen_http: Vec<ListenAddress>,
-    /// Origins whose web pages may send requests; `*` allows all. Empty by default.
-    pub cors: Vec<String>,
-    /// Host names accepted in HTTP requests without TLS; `*` allows all. If it is empty, as by default, a
-    /// loopback address refuses foreign domain names and other addresses accept every name.
-    pub host_whitelist: Vec<String>,
-    /// Optional metrics, and where metrics are pushed.
-    pub metrics: MetricsConfig,
-    /// ZooKeeper's wire protocol, which is off by default.
-    pub zookeeper: ZooKeeperConfig,
-    /// Service discovery.
-    pub services: ServicesConfig,
-    /// TLS for `listen`, `listen_http`, `listen_metrics` and `zookeeper`.
-    pub client_tls: TlsConfig,
-    /// The console's own certificate, once [`Config::start_browser_tls`] has loaded it. Its expiry is monitored.
-    pub console_tls: Option<cfgstore_tls::ServerTls>,
 
     /// Addresses to listen on for other members; none by default.
     pub listen_peers: Vec<SocketAddr>,
@@ -125,12 +89,6 @@ pub struct Config {
     /// Maximum number of learners. Default 1.
     pub max_learners: usize,
 
-    /// Require TLS and verified members, and serve only the host's socket while authentication is off.
-    pub secure: bool,
-    /// Set for a member from `cfgctl cluster create` or `cfgctl join`, whose TLS settings must name its files.
-    pub node: Option<cfgstore_join::Node>,
-    /// Set by a program that can change the role of its host.
-    pub supervisor: Option<crate::supervisor::Supervisor>,
     /// Tokens and password hashing.
     pub auth: AuthSettings,
 
@@ -139,31 +97,10 @@ pub struct Config {
     /// Maximum total size of the requests in progress; further requests are rejected. Default 256 MiB. The
     /// effective limit always fits eight requests of the maximum size. One connection may use half of it.
     pub max_pending_request_bytes: usize,
-    /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
-    /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
-    /// have a separate budget of this size. Streams that are not read are reset while HTTP/2 connections hold more.
-    pub max_pending_response_bytes: usize,
     /// Maximum number of comparisons in a transaction, and of operations in each branch. Default 128.
     pub max_txn_ops: usize,
     /// Bytes of live data above which puts are refused. Default 2 GiB.
     pub quota_backend_bytes: u64,
-    /// Maximum number of connections, counted separately for TCP and unix sockets. Default 65,536, or fewer
-    /// if the limit on open files is low. Further connections wait a few seconds for a slot and are then
-    /// rejected.
-    pub max_connections: usize,
-    /// Maximum number of concurrent calls and streams per connection; further ones wait. Default 16,384.
-    pub max_concurrent_streams: u32,
-    /// Maximum number of connections from one IP address; further ones are closed. `None` means 8,192, at
-    /// most half of all connections, and no limit for loopback.
-    pub max_connections_per_address: Option<u32>,
-    /// Maximum number of concurrent HTTP/2 calls and streams from one IP address; further ones are rejected.
-    /// `None` means 65,536, and no limit for loopback.
-    pub max_streams_per_address: Option<u32>,
-    /// Time limit for a client's TLS handshake. Default 10 s.
-    pub handshake_timeout: Duration,
-    /// Time limit for the first bytes of a connection and for the headers of each request. It also closes
-    /// idle HTTP/1 connections. Default 30 s.
-    pub header_timeout: Duration,
     /// Maximum number of watches per stream. Default 10,000.
     pub max_watches_per_stream: usize,
     /// Maximum number of watches on this member (about 500 bytes each). Default 1,000,000.
@@ -171,13 +108,6 @@ pub struct Config {
     /// Interval of progress notifications for idle watches that requested them. Default 10 minutes, minimum
     /// 100 ms.
     pub watch_progress_notify_interval: Duration,
-    /// Interval at which idle TCP clients are pinged. Default 30 s.
-    pub grpc_keepalive_interval: Duration,
-    /// Time that a client has to acknowledge a ping before its connection is closed. Default 20 s.
-    pub grpc_keepalive_timeout: Duration,
-    /// Time after which a large response, a snapshot or a streamed range is abandoned if the client reads
-    /// nothing. Default 30 s.
-    pub unread_response_timeout: Duration,
 
     /// Interval of a leader's heartbeats, in milliseconds. Default 200.
     pub heartbeat_interval_ms: u64,
@@ -189,8 +119,6 @@ pub struct Config {
     /// The policy for automatic compaction. The default, [`AutoCompaction::Bounded`], suits an unattended
     /// store.
     pub auto_compaction: AutoCompaction,
-    /// How long a clean shutdown waits for calls in flight. Default 5 s.
-    pub shutdown_grace: Duration,
     /// Directory in which notification rules find secrets (`file:PATH`). Default [`DEFAULT_SECRETS_DIR`]; it
     /// need not exist.
     pub notify_secrets_dir: PathBuf,
@@ -200,29 +128,15 @@ pub struct Config {
     pub notify_give_up_after: Duration,
 }
 
+deref_to_host!(Config);
+
 impl Config {
     /// Returns the default settings, with which the server listens only on the unix socket in `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Config {
         Config {
-            data_dir: data_dir.into(),
+            host: HostConfig::new(data_dir),
             name: "default".to_owned(),
-            listen: Vec::new(),
-            advertise_client_urls: Vec::new(),
-            socket: None,
-            mirror_dir: None,
-            otlp: OtlpConfig::default(),
-            local_access: Vec::new(),
-            labels: Vec::new(),
             mirror_use: MirrorUse::Always,
-            listen_metrics: Vec::new(),
-            listen_http: Vec::new(),
-            cors: Vec::new(),
-            host_whitelist: Vec::new(),
-            metrics: MetricsConfig::default(),
-            zookeeper: ZooKeeperConfig::default(),
-            services: ServicesConfig::default(),
-            client_tls: TlsConfig::default(),
-            console_tls: None,
             listen_peers: Vec::new(),
             listen_peer_sockets: Vec::new(),
             listen_peers_tls: Vec::new(),
@@ -233,32 +147,18 @@ impl Config {
             refuse_cluster: false,
             strict_reconfig_check: true,
             max_learners: 1,
-            secure: false,
-            node: None,
-            supervisor: None,
             auth: AuthSettings::default(),
             max_request_bytes: 3 << 19,
             max_pending_request_bytes: 256 << 20,
-            max_pending_response_bytes: 512 << 20,
             max_txn_ops: 128,
             quota_backend_bytes: 2 << 30,
-            max_connections: 65_536,
-            max_concurrent_streams: 16_384,
-            max_connections_per_address: None,
-            max_streams_per_address: None,
-            handshake_timeout: Duration::from_secs(10),
-            header_timeout: Duration::from_secs(30),
             max_watches_per_stream: 10_000,
             max_watches: 1_000_000,
             watch_progress_notify_interval: Duration::from_secs(600),
-            grpc_keepalive_interval: Duration::from_secs(30),
-            grpc_keepalive_timeout: Duration::from_secs(20),
-            unread_response_timeout: Duration::from_secs(30),
             heartbeat_interval_ms: 200,
             election_timeout_ms: 1_000,
             snapshot_count: 20_000,
             auto_compaction: AutoCompaction::Bounded,
-            shutdown_grace: Duration::from_secs(5),
             notify_secrets_dir: DEFAULT_SECRETS_DIR.into(),
             notify_allowed_targets: Default::default(),
             notify_give_up_after: Duration::from_secs(24 * 3600),
@@ -267,7 +167,7 @@ impl Config {
 
     /// Refuses settings that are out of range or contradict each other.
     pub fn validate(&self) -> Result<(), StartError> {
-        self.metrics.validate()?;
+        self.host.validate()?;
         let refuse = |setting, reason: String| Err(StartError::Config { setting, reason });
         if self.max_request_bytes == 0 || self.max_request_bytes > 256 << 20 {
             return refuse(
@@ -276,7 +176,6 @@ impl Config {
             );
         }
         self.auth.validate()?;
-        labels::validate(&self.labels)?;
         self.zookeeper.validate(self.max_request_bytes)?;
         if self.max_txn_ops == 0 {
             return refuse("--max-txn-ops", "must be at least 1".into());
@@ -290,38 +189,10 @@ impl Config {
                 ),
             );
         }
-        if self.grpc_keepalive_interval.is_zero() || self.grpc_keepalive_timeout.is_zero() {
-            return refuse(
-                "--grpc-keepalive-interval and --grpc-keepalive-timeout",
-                "must be greater than 0, because only pings detect dead clients; omit them to use the defaults".into(),
-            );
-        }
-        if self.max_connections == 0 || self.max_connections > Semaphore::MAX_PERMITS {
-            return refuse("--max-connections", "must be at least 1".into());
-        }
-        if self.max_concurrent_streams == 0 {
-            return refuse("--max-concurrent-streams", "must be at least 1".into());
-        }
         if self.quota_backend_bytes == 0 {
             return refuse("--quota-backend-bytes", "must be at least 1".into());
         }
-        for (setting, is_zero) in [
-            (
-                "--max-connections-per-address",
-                self.max_connections_per_address == Some(0),
-            ),
-            (
-                "--max-streams-per-address",
-                self.max_streams_per_address == Some(0),
-            ),
-            ("--handshake-timeout", self.handshake_timeout.is_zero()),
-            ("--header-timeout", self.header_timeout.is_zero()),
-        ] {
-            if is_zero {
-                return refuse(setting, "must be greater than 0".into());
-            }
-        }
-        self.validate_tls()?;
+        self.validate_peer_tls()?;
         self.validate_secure()?;
         if self.election_timeout_ms > 50_000 {
             return refuse(
@@ -340,25 +211,7 @@ impl Config {
         }
         self.member_config()
             .validate()
-            .map_err(|error| StartError::config(error.setting, error.reason))?;
-        let addresses = self.listen.iter().chain(&self.zookeeper.listen);
-        let sockets = addresses.filter_map(|address| match address {
-            ListenAddress::Unix(path) | ListenAddress::UnixTls(path) => Some(path.clone()),
-            ListenAddress::Tcp(_) | ListenAddress::TcpTls(_) => None,
-        });
-        sockets
-            .chain([self.socket_path()])
-            .try_for_each(check_socket_path)
-    }
-
-    /// Returns the paths of the files in the data directory.
-    pub fn paths(&self) -> HostPaths {
-        HostPaths::new(&self.data_dir)
-    }
-
-    /// The host's unix socket.
-    pub fn socket_path(&self) -> PathBuf {
-        self.socket.clone().unwrap_or_else(|| self.paths().socket())
+            .map_err(|error| StartError::config(error.setting, error.reason))
     }
 
     /// Returns the minimum lease TTL, which is long enough to outlast an election.
@@ -409,15 +262,6 @@ impl Config {
         member.election_timeout_max_ms = self.election_timeout_ms * 2;
         member.checkpoint_log_entries = self.snapshot_count;
         member
-    }
-
-    /// URLs that the member list gives to clients.
-    pub(crate) fn client_urls(&self) -> Vec<String> {
-        if self.advertise_client_urls.is_empty() {
-            self.listen.iter().map(ToString::to_string).collect()
-        } else {
-            self.advertise_client_urls.clone()
-        }
     }
 }
 

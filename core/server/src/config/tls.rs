@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cfgstore_tls::{AllowedNames, KeyFiles, ServerSettings, ServerTls, Subject};
 
-use super::{Config, ListenAddress, host_of};
+use super::{Config, HostConfig, ListenAddress, host_of};
 use crate::start_error::StartError;
 
 /// TLS towards either the clients or the other members. It applies only to `https` and `unixs` URLs.
@@ -49,7 +49,7 @@ impl TlsConfig {
         if let (None, Some(years)) = (&settings.identity, self.self_signed_years) {
             // Scripts expect the files where etcd puts them.
             settings.identity = Some(self_signed(
-                &data_dir.join("fixtures").join(endpoint),
+                &data_dir.join(cfgstore_os::data_dir::SELF_SIGNED).join(endpoint),
                 urls,
                 years,
             )?);
@@ -62,8 +62,8 @@ impl TlsConfig {
 const NO_AUTHORITY: &str = "is missing, but other flags require that certificates are verified: set it to the \
                             certificate of the authority that issues them";
 
-impl Config {
-    fn client_addresses(&self) -> impl Iterator<Item = &ListenAddress> {
+impl HostConfig {
+    pub(super) fn client_addresses(&self) -> impl Iterator<Item = &ListenAddress> {
         self.listen
             .iter()
             .chain(&self.listen_http)
@@ -71,7 +71,7 @@ impl Config {
             .chain(&self.zookeeper.listen)
     }
 
-    fn validate_client_tls<'a>(
+    pub(super) fn validate_client_tls<'a>(
         &self,
         mut urls: impl Iterator<Item = &'a ListenAddress>,
     ) -> Result<(), StartError> {
@@ -92,33 +92,6 @@ impl Config {
         // etcd would accept every certificate of a public authority.
         if self.client_tls.lacks_authority() {
             return Err(StartError::config("--trusted-ca-file", NO_AUTHORITY));
-        }
-        Ok(())
-    }
-
-    pub(super) fn validate_tls(&self) -> Result<(), StartError> {
-        self.validate_client_tls(self.client_addresses())?;
-        let refuse = |setting, reason: &str| Err(StartError::config(setting, reason));
-        let peers = &self.peer_tls;
-        let listens = !self.listen_peers_tls.is_empty();
-        let advertises = self.peer_urls.iter().any(|url| url.starts_with("https://"));
-        if (listens && !peers.has_certificate()) || (advertises && !peers.is_set()) {
-            return refuse(
-                "--peer-cert-file",
-                "is missing, but a peer URL uses TLS: set it and --peer-key-file, or --peer-auto-tls",
-            );
-        }
-        if listens && peers.lacks_authority() {
-            return refuse("--peer-trusted-ca-file", NO_AUTHORITY);
-        }
-        if peers.settings.identity.is_none()
-            && peers.self_signed_years.is_some()
-            && peers.settings.ca_file.is_some()
-        {
-            return refuse(
-                "--peer-auto-tls",
-                "creates a certificate that --peer-trusted-ca-file cannot verify: remove one of the flags",
-            );
         }
         Ok(())
     }
@@ -169,6 +142,34 @@ impl Config {
         let tls = ServerTls::start("console", settings).map_err(|error| StartError::Tls(error.into()))?;
         self.console_tls = identity.map(|_| tls.clone());
         Ok(Some(tls))
+    }
+}
+
+impl Config {
+    pub(super) fn validate_peer_tls(&self) -> Result<(), StartError> {
+        let refuse = |setting, reason: &str| Err(StartError::config(setting, reason));
+        let peers = &self.peer_tls;
+        let listens = !self.listen_peers_tls.is_empty();
+        let advertises = self.peer_urls.iter().any(|url| url.starts_with("https://"));
+        if (listens && !peers.has_certificate()) || (advertises && !peers.is_set()) {
+            return refuse(
+                "--peer-cert-file",
+                "is missing, but a peer URL uses TLS: set it and --peer-key-file, or --peer-auto-tls",
+            );
+        }
+        if listens && peers.lacks_authority() {
+            return refuse("--peer-trusted-ca-file", NO_AUTHORITY);
+        }
+        if peers.settings.identity.is_none()
+            && peers.self_signed_years.is_some()
+            && peers.settings.ca_file.is_some()
+        {
+            return refuse(
+                "--peer-auto-tls",
+                "creates a certificate that --peer-trusted-ca-file cannot verify: remove one of the flags",
+            );
+        }
+        Ok(())
     }
 
     /// Loads the certificates for other members. During a change to TLS, a member needs them to connect even

@@ -22,7 +22,7 @@ pub(crate) use calls::{PREFIX as CALLS, not_local};
 use permissions::Permissions;
 use visitors::{Logins, Port, RoleKeys};
 
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::grpc;
 use crate::host::mirror::Mirror;
 use crate::host::report::host_name;
@@ -47,7 +47,7 @@ pub(crate) struct HostServices {
 impl HostServices {
     /// Resumes the saved registrations. An agent passes a client of its members and their URLs.
     pub fn discovery(
-        config: &Config,
+        config: &HostConfig,
         mirror: &Mirror,
         members: Option<(Client, Vec<String>)>,
     ) -> Result<Arc<Discovery>, StartError> {

@@ -8,6 +8,7 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::host::HostPaths;
+use cfgstore_os::data_dir::{CHECKPOINT, SNAPSHOT, WAL};
 
 use crate::sys;
 
@@ -36,7 +37,7 @@ impl Inherited {
                 .iter()
                 .map(|link| real(link)),
         );
-        files.extend(["wal", "checkpoint", "snapshot"].map(|part| data_dir.join(part)));
+        files.extend([WAL, CHECKPOINT, SNAPSHOT].map(|part| data_dir.join(part)));
         Inherited {
             files,
             data_dir,

@@ -12,7 +12,7 @@ use tonic::codegen::http::{
 };
 
 use super::response;
-use crate::config::{Config, host_of, without_port};
+use crate::config::{HostConfig, host_of, without_port};
 use crate::net::caller::Peer;
 use crate::rpc::NATIVE_HEADER;
 
@@ -40,7 +40,7 @@ pub(super) fn is_native(head: &request::Parts) -> bool {
 
 /// Returns an error response if the request's host name is not allowed. This prevents DNS rebinding, in which
 /// the owner of a web page points its domain at this server. With TLS, the certificate prevents it.
-pub(super) fn refuse_host(head: &request::Parts, config: &Config) -> Option<Response<Body>> {
+pub(super) fn refuse_host(head: &request::Parts, config: &HostConfig) -> Option<Response<Body>> {
     let peer = head.extensions.get::<Peer>();
     if peer.is_some_and(|peer| peer.is_tls) || is_native(head) {
         return None;
@@ -68,7 +68,7 @@ pub(super) fn refuse_host(head: &request::Parts, config: &Config) -> Option<Resp
 }
 
 /// Returns whether a name is advertised, or is one that a stranger cannot register.
-fn is_own_name(name: &str, config: &Config) -> bool {
+fn is_own_name(name: &str, config: &HostConfig) -> bool {
     let mut advertised = config.advertise_client_urls.iter().filter_map(|url| host_of(url));
     !name.contains('.')
         || name.ends_with(".localhost")
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn hosts_are_compared_without_their_port() {
-        let mut config = Config::new("/d");
+        let mut config = HostConfig::new("/d");
         assert!(refuse_host(&head("evil.example", None), &config).is_none());
         config.host_whitelist = vec!["etcd.example".to_owned(), "[::1]".to_owned()];
         for host in ["etcd.example", "etcd.example:2379", "[::1]:2379", "[::1]"] {

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 
 use super::{Entrance, Host, Listener, Socket};
-use crate::config::{Config, ListenAddress};
+use crate::config::{HostConfig, ListenAddress};
 use crate::host::rules::Rules;
 use crate::http::{self, HttpService};
 use crate::net::LINGER;
@@ -69,7 +69,7 @@ impl Listener for Http {
         }
     }
 
-    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Box::pin(async move {
             let mut socket = vec![ListenAddress::Unix(config.socket_path())];
             let mut ports = Port::bind_all(match self {

@@ -15,7 +15,7 @@ use cfgstore_tls::ServerTls;
 use futures_util::future::BoxFuture;
 use tokio::task::JoinSet;
 
-use crate::config::{Config, ListenAddress};
+use crate::config::{HostConfig, ListenAddress};
 use crate::discovery::HostServices;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
@@ -44,14 +44,14 @@ pub trait Listener: Send {
 
     /// Binds the addresses with [`Port::bind_all`], and any other socket. This precedes the opening of the store, so
     /// that an address in use is reported immediately.
-    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
+    fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>>;
 
     /// Returns work that runs from before [`Listener::serve`] until the server has pushed its last metrics.
     fn start(&mut self, _: &Host) -> Option<BoxFuture<'static, ()>> {
         None
     }
 
-    /// Serves the bound ports until [`Host::stopped`]. The future is dropped after [`Config::shutdown_grace`].
+    /// Serves the bound ports until [`Host::stopped`]. The future is dropped after [`HostConfig::shutdown_grace`].
     fn serve(self: Box<Self>, sockets: Vec<Socket>, host: Host) -> BoxFuture<'static, ()>;
 }
 
@@ -77,7 +77,7 @@ impl Listeners {
     /// Binds the addresses for gRPC and HTTP, those of `others`, and the host's socket. The data directory must be
     /// locked.
     pub async fn bind(
-        config: &mut Config,
+        config: &mut HostConfig,
         rules: &Rules,
         others: Vec<Box<dyn Listener>>,
     ) -> Result<Listeners, StartError> {

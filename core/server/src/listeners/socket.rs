@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::Endpoint;
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::context::Context;
 use crate::discovery::HostServices;
 use crate::grpc::Channel;
@@ -49,7 +49,7 @@ impl Host {
     }
 
     /// Returns the settings that govern the listening sockets.
-    pub fn config(&self) -> &Config {
+    pub fn config(&self) -> &HostConfig {
         self.role.config()
     }
 

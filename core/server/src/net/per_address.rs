@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use cfgstore_common::IgnorePoison;
 use tokio::sync::Semaphore;
 
-use crate::config::Config;
+use crate::config::HostConfig;
 
 /// The defaults do not apply to loopback, where a proxy may represent all clients.
 const DEFAULT_CONNECTIONS: usize = 8_192;
@@ -48,7 +48,7 @@ pub(crate) struct Admitted {
 }
 
 impl AddressLimits {
-    pub fn new(config: &Config, slots: usize) -> Arc<AddressLimits> {
+    pub fn new(config: &HostConfig, slots: usize) -> Arc<AddressLimits> {
         Arc::new(AddressLimits {
             max_connections: config.max_connections_per_address,
             max_streams: config.max_streams_per_address,
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn by_default_a_remote_address_gets_half_of_the_slots() {
-        let limits = AddressLimits::new(&Config::new("/d"), 8);
+        let limits = AddressLimits::new(&HostConfig::new("/d"), 8);
         let connect = |address: &str| -> Vec<Admitted> {
             (0..8)
                 .filter_map(|_| limits.admit(address.parse().unwrap()))

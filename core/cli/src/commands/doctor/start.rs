@@ -105,7 +105,7 @@ fn examine_last_start(absent: &str, paths: &HostPaths, report: &mut Report) {
     // Each server writes the lock file at its start, and one that a client has started then writes the log.
     let logged = modified(&paths.log());
     let is_started_by_client = logged.is_some() && logged >= modified(&paths.lock());
-    if !is_started_by_client && paths.data_dir().join("identity").exists() {
+    if !is_started_by_client && cfgstore_os::data_dir::role(paths.data_dir()).has_store {
         report.warning(
             Check::Server,
             format!("{absent}, and its last one was not started by a client"),

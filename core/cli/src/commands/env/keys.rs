@@ -3,6 +3,7 @@
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
+use cfgstore_backup::read_recovery_key;
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, cause};
 use cfgstore_join::{HOST_USER_PREFIX, pb};
@@ -13,7 +14,6 @@ use crate::arguments::env::{Grants, SecretsCommand};
 use crate::failure::Failure;
 use crate::joined::Joined;
 use crate::output::Output;
-use crate::views::restore::read_recovery_key;
 
 pub async fn run(client: &Client, command: SecretsCommand, output: &mut Output) -> Result<(), Failure> {
     match command {

@@ -71,7 +71,7 @@ mod writes;
 use std::sync::Arc;
 
 use cfgstore_server::zookeeper::{Arrival, accept};
-use cfgstore_server::{Config, Context, Host, Listener, MemoryBudget, Port, Socket, StartError};
+use cfgstore_server::{Context, Host, HostConfig, Listener, MemoryBudget, Port, Socket, StartError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
@@ -97,7 +97,7 @@ impl Listener for ZooKeeperListener {
         "zookeeper"
     }
 
-    fn bind<'a>(&'a mut self, config: &'a mut Config) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
+    fn bind<'a>(&'a mut self, config: &'a mut HostConfig) -> BoxFuture<'a, Result<Vec<Port>, StartError>> {
         Port::bind_all(&mut config.zookeeper.listen).boxed()
     }
 

@@ -164,7 +164,7 @@ async fn a_process_with_a_rule_gets_metrics_only_at_the_addresses_for_them() {
         config.local_access = vec![format!("user:{NOBODY}=shop")];
         config.listen_metrics = ListenAddress::parse("https://127.0.0.1:0").unwrap();
         config.listen_metrics.push(ListenAddress::Unix(socket.clone()));
-        config.metrics_tls.self_signed_years = Some(1);
+        config.client_tls.self_signed_years = Some(1);
     })
     .await;
     host.client().metrics().await.unwrap();

@@ -21,6 +21,7 @@ use std::{fs, io};
 
 use cfgstore_client::fleet::REPORT_INTERVAL;
 use cfgstore_common::IgnorePoison;
+use cfgstore_os::data_dir::HOSTS;
 use cfgstore_proto::cfgstore::v1 as pb;
 use prost::Message;
 use tokio::sync::Notify;
@@ -32,7 +33,6 @@ use super::table::{Entry, MAX_AWAITED_AGE, MAX_HOSTS};
 use crate::runtime::ticks;
 use crate::workers::Workers;
 
-const FILE_NAME: &str = "hosts";
 /// Limits the reports of a roster that include their pools and traffic, so that it fits into a notice.
 const MAX_DETAILED_BYTES: usize = 4 << 20;
 /// Likewise for the labels and the counts of the other reports.
@@ -212,7 +212,7 @@ impl Roster {
 
     /// The file is not synced, because that would delay the log.
     fn save(&self, roster: &pb::HostsResponse) -> io::Result<()> {
-        let path = self.hosts.ctx.config.data_dir.join(FILE_NAME);
+        let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         let new = path.with_extension("new");
         let _ = fs::remove_file(&new);
         // Only the root role may list hosts, and other unix users may have access to the directory.
@@ -226,7 +226,7 @@ impl Roster {
     }
 
     fn restore(&self) {
-        let path = self.hosts.ctx.config.data_dir.join(FILE_NAME);
+        let path = self.hosts.ctx.config.data_dir.join(HOSTS);
         match fs::read(&path).and_then(|bytes| Ok((bytes, path.metadata()?.modified()?))) {
             Ok((bytes, saved)) => self.merge(&bytes, saved.elapsed().unwrap_or_default()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

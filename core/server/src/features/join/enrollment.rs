@@ -151,6 +151,7 @@ impl Join {
         Ok(Response::new(pb::DiscoverResponse {
             authorities,
             time: now(),
+            ..Default::default()
         }))
     }
 

@@ -7,7 +7,7 @@ use cfgstore_common::IgnorePoison;
 use h2::{Ping, PingPong};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::config::Config;
+use crate::config::HostConfig;
 
 /// The time at which a connection last received bytes. Clones share it.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ impl LastRead {
 
 /// Pings the client whenever it has been silent for the configured interval. Returns when a ping is not
 /// acknowledged in time.
-pub(super) async fn unresponsive(last_read: LastRead, mut pings: PingPong, config: &Config) {
+pub(super) async fn unresponsive(last_read: LastRead, mut pings: PingPong, config: &HostConfig) {
     loop {
         while let Some(remaining) = config.grpc_keepalive_interval.checked_sub(last_read.elapsed()) {
             sleep(remaining).await;

@@ -28,7 +28,7 @@ use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response, request};
 
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::net::LINGER;
 use crate::net::caller::Peer;
 use crate::net::connection::Connection;
@@ -72,7 +72,7 @@ pub(crate) async fn serve(
     mut connection: Connection,
     endpoint: &impl Responder,
     unsent: Arc<UnsentBytes>,
-    config: &Config,
+    config: &HostConfig,
     stop: &Stop,
 ) -> Result<(), h2::Error> {
     let peer = &Arc::new(connection.peer());

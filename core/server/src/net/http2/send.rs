@@ -183,7 +183,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::config::Config;
+    use crate::config::HostConfig;
 
     /// The preface, settings with the largest window, the largest update of the connection's window, and a request.
     const REQUEST: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
@@ -199,7 +199,7 @@ mod tests {
         let (_, mut sender) = connection.accept().await.unwrap().unwrap();
         tokio::spawn(async move { connection.accept().await.map(drop) });
 
-        let mut config = Config::new("");
+        let mut config = HostConfig::new("");
         config.max_pending_response_bytes = 1 << 20;
         let unsent = Unsent::new(Arc::default(), &config);
         let message: Arc<[u8]> = vec![7; 8 << 20].into();

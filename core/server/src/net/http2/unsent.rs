@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::config::Config;
+use crate::config::HostConfig;
 use crate::net::time_to_read;
 
 /// While the connections hold too much, data may wait for `1 / GRACE_SHARE` of the idle timeout.
@@ -48,7 +48,7 @@ struct Tracked {
 }
 
 impl Unsent {
-    pub fn new(total: Arc<UnsentBytes>, config: &Config) -> Unsent {
+    pub fn new(total: Arc<UnsentBytes>, config: &HostConfig) -> Unsent {
         let connection = AtomicUsize::new(0);
         Unsent {
             counters: Arc::new(Counters { connection, total }),
@@ -126,7 +126,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_response_has_more_time_behind_later_ones() {
-        let (unsent, started) = (Unsent::new(Arc::default(), &Config::new("")), Instant::now());
+        let (unsent, started) = (Unsent::new(Arc::default(), &HostConfig::new("")), Instant::now());
         let (_first, freed) = unsent.track(vec![0; 1 << 10].into());
         let later = async { unsent.track(vec![0; 10 << 20].into()) };
         let (in_time, (later, freed)) = tokio::join!(biased; unsent.leaves_in_time(freed), later);
@@ -138,7 +138,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn data_may_wait_until_all_connections_together_hold_too_much() {
-        let (total, mut config) = (Arc::<UnsentBytes>::default(), Config::new(""));
+        let (total, mut config) = (Arc::<UnsentBytes>::default(), HostConfig::new(""));
         config.max_pending_response_bytes = 100;
         let [paused, other] = [(); 2].map(|()| Unsent::new(total.clone(), &config));
         let (_data, mut leaving) = paused.track(vec![0; 60].into());

@@ -1,0 +1,104 @@
+//! Turns a snapshot into the data directory of its successor.
+
+use std::path::Path;
+
+use cfgstore_client::environment::describe_locked;
+use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys};
+use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
+use cfgstore_etcd_snapshot::Loaded;
+use cfgstore_os::data_dir::{self, MASTER_KEYS, SET_ASIDE};
+use cfgstore_replica::{MemberConfig, RestoredMember};
+use cfgstore_store::REVISION_BUMP;
+
+/// How many revisions a restored store skips.
+pub enum Jump {
+    /// Exactly this many, so that members which are restored one by one agree.
+    By(u64),
+    /// Enough to pass this revision. A fixed step would repeat fencing tokens when a backup is restored twice, so the
+    /// revision follows the clock, at 100 for each millisecond since 2025, unless the clock is behind.
+    Beyond(i64),
+}
+
+impl Jump {
+    fn amount(self, revision: i64) -> u64 {
+        let of_clock = (cfgstore_os::now_unix_ms() as i64 - 1_735_689_600_000) * 100;
+        match self {
+            Jump::By(amount) => amount,
+            Jump::Beyond(known) if of_clock > known.max(revision) => of_clock.abs_diff(revision),
+            Jump::Beyond(known) => known.max(revision).abs_diff(revision) + REVISION_BUMP,
+        }
+    }
+}
+
+/// A store that is being restored.
+pub struct Restore {
+    /// Its content.
+    pub loaded: Loaded,
+    /// Those of its master keys that are available.
+    pub masters: MasterKeys,
+}
+
+impl Restore {
+    /// Takes the master keys from the recovery key, which must be this store's, and from those that the machine has.
+    pub fn new(loaded: Loaded, recovery_key: Option<MasterKeys>, mut present: MasterKeys) -> Result<Restore> {
+        let state = loaded.store.state();
+        let checks = state.get(CHECKS_KEY.as_bytes()).map_or(&[][..], |it| it.value());
+        let is_foreign = |key: &MasterKeys| !checks.is_empty() && key.matching(checks).is_empty();
+        if recovery_key.as_ref().is_some_and(is_foreign) {
+            let message = cause!("the recovery key belongs to another store, and nothing was changed");
+            return Err(invalid(message.hint("name the right one, or restore without it")));
+        }
+        present.extend(recovery_key.unwrap_or_default());
+        let masters = present.matching(checks);
+        Ok(Restore { loaded, masters })
+    }
+
+    /// Writes the store and its master keys to `config.data_dir`, which must be missing or empty.
+    pub fn write(&mut self, jump: Jump, config: &MemberConfig) -> Result<RestoredMember> {
+        let (store, mut source) = (&mut self.loaded.store, self.loaded.source);
+        let bump = jump.amount(store.revision());
+        let bumped = store.bump_revision(bump);
+        bumped.map_err(|error| invalid(format!("--bump-revision is too large: {error}")))?;
+        // Members with different amounts have different states, so they must refuse each other. The file's digest
+        // has 32 bits.
+        source.backup ^= bump.rotate_left(32);
+        store.succeed(source);
+        let member = cfgstore_replica::restore(config, store).map_err(|error| invalid(cause!("{error}")))?;
+        let saved = self.masters.save(&config.data_dir);
+        saved.map_err(|error| data_dir::Error(config.data_dir.join(MASTER_KEYS), error))?;
+        Ok(member)
+    }
+
+    /// Describes the secrets that the store cannot decrypt, with one entry for each environment.
+    pub fn locked_secrets(&self) -> Vec<String> {
+        let state = self.loaded.store.state();
+        Vec::from_iter(state.environments().filter_map(|environment| {
+            let record = state.get(format!("{DATA_KEYS_PREFIX}{environment}").as_bytes())?;
+            let keys = self.masters.data_keys(record.key(), record.value());
+            let records = state.variables(environment).into_iter();
+            let variables = records.map(|it| (it.key(), it.value()));
+            describe_locked(environment, variables, keys.as_ref())
+        }))
+    }
+}
+
+/// Reads the file of `--recovery-key`.
+pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
+    MasterKeys::read(file).map_err(|error| {
+        let hint = "name the file that `cfgctl env recovery-key` wrote";
+        invalid(cause!("cannot use {} as the recovery key: {error}", file.display()).hint(hint))
+    })
+}
+
+/// Returns a machine's master keys, including those that were set aside with their store.
+pub fn own_master_keys(data_dir: &Path) -> MasterKeys {
+    let (mut all, aside) = (MasterKeys::load(data_dir), data_dir.join(SET_ASIDE));
+    for earlier in aside.read_dir().into_iter().flatten().flatten() {
+        all.extend(MasterKeys::load(&earlier.path()));
+    }
+    all
+}
+
+pub(crate) fn invalid(message: impl Into<Message>) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
+}

@@ -1,0 +1,53 @@
+//! Finds out whether a member's cluster has gone on without it.
+
+use std::os::unix::fs::MetadataExt;
+
+use cfgstore_join::{Node, enroll};
+use cfgstore_os::data_dir::WAL;
+use cfgstore_server::Server;
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::Host;
+use super::automatic::{MAX_RETRY_DELAY, TICK, is_denied};
+
+/// Returns when the log was last written, in Unix seconds, or 0 if there is none.
+fn last_write(host: &Host) -> u64 {
+    let files = host.data_dir.join(WAL).read_dir().into_iter().flatten().flatten();
+    let segments = files.filter(|it| it.path().extension().is_some_and(|it| it == "wal"));
+    let times = segments.filter_map(|it| it.metadata().ok()?.mtime().try_into().ok());
+    times.max().unwrap_or(0)
+}
+
+/// Returns whether this member was removed while it was down, or a restore has replaced it. A restore replaces no
+/// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
+pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
+    let (folder, written) = (&host.folder(), last_write(host));
+    let others = node
+        .members
+        .iter()
+        .filter(|it| Some(*it) != node.address.as_ref());
+    let ask = |other| async move {
+        timeout(
+            TICK,
+            enroll::check_as_of(folder, &[other], node.cluster_id, written),
+        )
+        .await
+    };
+    let answers = join_all(others.map(|other| ask(other.endpoint()))).await;
+    let answers = || answers.iter().flatten();
+    answers().all(Result::is_err) && answers().any(is_denied)
+}
+
+/// Waits until a member without a leader [`was_removed`].
+pub(super) async fn replaced(host: &Host, server: &Server) {
+    loop {
+        sleep(MAX_RETRY_DELAY).await;
+        if server.context().is_some_and(|ctx| ctx.is_cut_off())
+            && let Ok(Some(node)) = host.node()
+            && was_removed(host, &node).await
+        {
+            return;
+        }
+    }
+}

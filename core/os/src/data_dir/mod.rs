@@ -1,0 +1,110 @@
+//! The files of a data directory, and the [`commit`] that replaces some of them.
+//!
+//! A restore or a move to another cluster sets aside what the store owns, and keeps what the host owns. So every file
+//! needs a line in the table below, which `tests/join/test_data_directory.py` compares with directories in use.
+
+mod switch;
+
+use std::fs::{self, File};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+pub use switch::{Error, Replace, Stage, commit, finish, is_pending, stage};
+
+macro_rules! files {
+    ($($owner:ident $constant:ident $name:literal $content:literal;)*) => {
+        $(#[doc = $content] pub const $constant: &str = $name;)*
+        const FILES: &[(Owner, &str)] = &[$((Owner::$owner, $name)),*];
+    };
+}
+
+// A name that ends with a hyphen is a prefix.
+files! {
+    Store IDENTITY "identity" "The ids of a member. It exists from the member's first start.";
+    Store WAL "wal" "The write-ahead log, or the file of [`guard_against_older_versions`].";
+    Store SNAPSHOT "snapshot" "The snapshots up to which the log is purged.";
+    Store CHECKPOINT "checkpoint" "A copy of a small state, which speeds up a restart.";
+    Store PROGRESS "progress" "How far the member has applied its log.";
+    Store DEADLINES "deadlines" "The deadlines of leases.";
+    Store SCRUBBED "scrubbed" "The last redaction that has left the files.";
+    Store REPAIR "repair-" "Restricts the vote of a member whose log was damaged.";
+    Store HOSTS "hosts" "The hosts that have reported to the members.";
+    Store MASTER_KEYS "master-keys" "The keys that protect the secrets of environments.";
+    Store CLUSTER "cluster" "The role, key and certificates of a host that has joined.";
+    Store LAST_COPY "last.snap" "The last copy of the mirror.";
+    Store LAST_KEYS "last.keys" "The data keys that an agent was granted.";
+    Store LAST_MEMBERS "last.members" "The members that the cluster last listed to an agent.";
+    Store LAST_RIGHTS "last.rights" "The permissions that apply to an agent's last copy and to a seed.";
+    Store LEFT "left" "Marks a host that has left its cluster.";
+    Store LOST_BACKUP_HOOK "lost-backup-hook" "Marks a store that was restored from a member with `--on-backup`.";
+    Host SOCKET "cfgstore.sock" "The socket for local programs.";
+    Host LOCK "lock" "Locked by the running server.";
+    Host AUTOSTART_LOCK "autostart.lock" "Locked by a client that starts the server.";
+    Host LOCK_HOLDERS "lock-holders" "Each holder of a lock locks a part of this file, to show that it lives.";
+    Host HELD_LOCKS "held-locks" "The locks that a stopping server hands over.";
+    Host CONSOLE "console" "The settings of `cfgctl console enable`.";
+    Host MIRROR "mirror" "The link to the mirror.";
+    Host RULE_MIRROR "mirror-for-" "The link to the mirror of an access rule.";
+    Host RULES "local-access" "The access rules.";
+    Host FLAGS "cfgstored.yaml" "The flags of a server that a client starts.";
+    Host LOG "cfgstored.log" "The log of such a server.";
+    Host OLD_LOG "cfgstored.log.old" "Its previous log.";
+    Host HOOKS "hooks" "The last change that each hook has handled.";
+    Host REGISTRATIONS "registrations-1" "The host's instances of services.";
+    Host SELF_SIGNED "fixtures" "Self-signed certificates, where etcd puts them.";
+    Host AGENTS "agents" "The data directories of the agents that clients start.";
+    Host AGENTS_OF_USER "agents-" "The same for another user.";
+    Host STAGED "staged" "The folders of [`stage`].";
+    Host SET_ASIDE "set-aside" "Earlier stores, in numbered folders.";
+}
+
+/// The file in [`CLUSTER`] that is written last.
+pub const NODE: &str = "node.json";
+
+#[derive(Clone, Copy, PartialEq)]
+enum Owner {
+    Store,
+    Host,
+}
+
+/// A temporary file that a crash has left has the owner of its target.
+fn owner(name: &str) -> Option<Owner> {
+    let name = name.trim_end_matches(".tmp").trim_end_matches(".new");
+    let matches = |known: &str| name == known || known.ends_with('-') && name.starts_with(known);
+    FILES.iter().find(|it| matches(it.1)).map(|it| it.0)
+}
+
+/// What a directory says about its host. A member that has joined has both properties.
+#[derive(Clone, Copy, Debug)]
+pub struct Role {
+    /// Whether a member or a single host has started here.
+    pub has_store: bool,
+    /// Whether the host has created a cluster, or joined one with a token.
+    pub has_joined: bool,
+}
+
+/// Works for every user who may enter the directory, although only the server's user can look inside [`CLUSTER`].
+pub fn role(data_dir: &Path) -> Role {
+    let cluster = data_dir.join(CLUSTER);
+    Role {
+        has_store: data_dir.join(IDENTITY).exists(),
+        has_joined: cluster.is_dir() && cluster.join(NODE).try_exists().unwrap_or(true),
+    }
+}
+
+/// Versions without join tokens would start a private store on an application host. An empty file in the place of the
+/// log stops them. It goes once the host has left its cluster.
+pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
+    let wal = data_dir.join(WAL);
+    // A full disk must not stop the agent, and removing a file never removes a log.
+    let _ = match is_application_host {
+        true => File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(wal)
+            .map(drop),
+        false if wal.is_file() => fs::remove_file(wal),
+        false => Ok(()),
+    };
+}
