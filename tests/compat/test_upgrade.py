@@ -21,6 +21,7 @@ from compat.workspace import HERE, RELEASES, Workspace, b64
 from compat.writes import NUMBERS, Writes, change_members, require, wait_for_instances
 from compat.zookeeper import ZooKeeper
 from harness import FOREIGN, ROOT, eventually, fetch, run
+from harness.jobs import Job, leases, locks_held
 
 OLD = os.environ.get("CFGSTORE_OLD_COMMIT") or list(RELEASES)[-1]
 # The kinds of write for which a release has no command. While it runs, a new member must either do without that
@@ -259,3 +260,20 @@ def old_build(old_commit):
 def test_a_rolling_upgrade_loses_nothing(world, old_commit, old_build):
     lacks = next((kinds for commit, kinds in LACKS.items() if old_commit.startswith(commit)), set())
     Upgrade(Workspace(world, old_build), Workspace(world), lacks).run()
+
+
+@pytest.mark.long
+def test_a_sleeping_job_keeps_its_lock_once_its_agent_and_extension_are_upgraded(world, old_commit, old_build):
+    if not old_commit.startswith("f9d479b4"):
+        pytest.skip("this describes the upgrade from f9d479b4, whose agent hands no lock over")
+    host = world.host("store", build=old_build).start()
+    sleeping, checking = Job(world, host).lock("a", ttl=10), Job(world, host).lock("b")
+    host.build = world.build
+    host.restart()
+    assert checking("$b->isHeld()")
+    upgraded = Job(world, host).lock("d", ttl=10)
+    host.restart()
+    host.call("lease/grant", {"TTL": 12})
+    eventually(lambda: leases(host) == 2, "the leases that nobody renews to expire")
+    assert locks_held(host) == 1
+    assert [sleeping("$a->isHeld()"), checking("$b->isHeld()"), upgraded("$d->isHeld()")] == [False, True, True]

@@ -83,8 +83,7 @@ namespace Cfgstore {
         /**
          * Returns whether the lock is still held. It turns false before the lock's lease can expire, and stays false.
          *
-         * If the agent was restarted, this call hands the lock over to the new agent, so call it at least once per `ttl`.
-         * After a restart or a long pause between calls, it waits for the agent, for at most the client's timeout.
+         * After a restart of the agent or a long pause between calls, it waits for at most the client's timeout.
          */
         public function isHeld(): bool {}
 

@@ -2,8 +2,8 @@
 
 mod attempts;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use cfgstore_proto::etcdserverpb as pb;
@@ -12,6 +12,7 @@ use tonic::codegen::http::HeaderMap;
 
 use crate::data::keyspace::Keyspace;
 use crate::error::{Error, Result};
+use crate::fork::SocketFd;
 use crate::settings::options::{LONGEST_WAIT, Options};
 use crate::transport::connection::Connection;
 use crate::transport::connections::Connections;
@@ -40,6 +41,8 @@ struct Shared {
     revision_key_is_denied: AtomicBool,
     /// Whether the runtime keeps running between calls, which lease renewal requires.
     always_driven: bool,
+    /// The file in which all held locks are marked, so that they need only one descriptor for it.
+    lock_holders: Mutex<Weak<SocketFd>>,
 }
 
 impl Client {
@@ -77,6 +80,7 @@ impl Client {
                 cluster_id: AtomicU64::new(0),
                 revision_key_is_denied: AtomicBool::new(false),
                 always_driven,
+                lock_holders: Mutex::default(),
             }),
             metadata: None,
             keyspace: Arc::new(keyspace),
@@ -153,6 +157,10 @@ impl Client {
     pub(crate) async fn spare_connection(&self, deadline: Instant) -> Option<Connection> {
         let connection = self.connections().take_spare(deadline).await?;
         Some(connection.with_metadata(self.metadata.clone()))
+    }
+
+    pub(crate) fn lock_holders(&self) -> &Mutex<Weak<SocketFd>> {
+        &self.shared.lock_holders
     }
 
     pub(crate) fn always_driven(&self) -> bool {

@@ -91,7 +91,7 @@ impl Drop for Registration {
     }
 }
 
-/// A duplicate descriptor of a connection's socket, used for polling and shutdown.
+/// A duplicate descriptor of a connection's socket, or of a locked file, that a forked child does not keep.
 #[derive(Debug)]
 pub(crate) struct SocketFd {
     registration: Registration,

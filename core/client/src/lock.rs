@@ -4,6 +4,7 @@ mod agent;
 mod dependent;
 mod keeper;
 mod lease;
+mod mark;
 mod take;
 
 use std::any::Any;

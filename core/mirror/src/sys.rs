@@ -14,6 +14,7 @@ use std::ptr::NonNull;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+pub(crate) use cfgstore_os::{ByteLock as Lock, is_byte_locked};
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::{Errno, retry_on_intr};
 
@@ -213,26 +214,12 @@ impl<const N: usize> SharedWords<N> {
 /// Locks one byte without blocking, until `file` and all its mappings are closed. Unlike a classic record
 /// lock, this also excludes other threads, and survives when the process closes another descriptor.
 pub(crate) fn lock_byte(file: &File, offset: u64) -> io::Result<()> {
-    byte_lock_call(file, libc::F_OFD_SETLK, Lock::Exclusive, offset).map(drop)
-}
-
-/// Returns whether [`lock_byte`] would find the byte locked.
-pub(crate) fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
-    byte_lock_call(file, libc::F_OFD_GETLK, Lock::Exclusive, offset)
-        .map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum Lock {
-    None = libc::F_UNLCK as isize,
-    Shared = libc::F_RDLCK as isize,
-    /// Unlike `flock`, this needs a file that is open for writing, so no reader can lock out the others.
-    Exclusive = libc::F_WRLCK as isize,
+    cfgstore_os::set_byte_lock(file, Lock::Exclusive, offset)
 }
 
 /// Sets the lock of a generation file without blocking. It lasts like that of [`lock_byte`].
 pub(crate) fn lock_file(file: &File, lock: Lock) -> io::Result<()> {
-    byte_lock_call(file, libc::F_OFD_SETLK, lock, 0).map(drop)
+    cfgstore_os::set_byte_lock(file, lock, 0)
 }
 
 static FORKS: AtomicU64 = AtomicU64::new(0);
@@ -255,21 +242,6 @@ pub(crate) fn count_forks() -> bool {
 /// Returns a number that each fork changes. Unlike [`cfgstore_os::forks`], it changes in the parent too.
 pub(crate) fn forks() -> u64 {
     FORKS.load(Ordering::SeqCst)
-}
-
-fn byte_lock_call(file: &File, command: libc::c_int, kind: Lock, offset: u64) -> io::Result<libc::flock> {
-    let mut lock = libc::flock {
-        l_type: kind as libc::c_short,
-        l_whence: libc::SEEK_SET as libc::c_short,
-        l_start: offset.cast_signed(),
-        l_len: 1,
-        l_pid: 0,
-    };
-    // SAFETY: the descriptor is open, and both commands take a writable `flock`.
-    match unsafe { libc::fcntl(file.as_raw_fd(), command, &raw mut lock) } {
-        0 => Ok(lock),
-        _ => Err(io::Error::last_os_error()),
-    }
 }
 
 /// Sleeps until `word` is woken, the timeout expires or a signal arrives. Returns immediately if the low 32

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::{AsFd, AsRawFd};
 
 use rustix::fs::{FlockOperation, StatVfs, flock};
 use rustix::io::{Errno, retry_on_intr};
@@ -20,6 +21,43 @@ pub fn try_lock(file: &File) -> io::Result<bool> {
 pub fn unlock(file: &File) {
     // Unlocking an open file cannot fail.
     let _ = flock(file, FlockOperation::Unlock);
+}
+
+/// The lock of an open file description on one byte.
+#[derive(Clone, Copy, Debug)]
+pub enum ByteLock {
+    /// Unlocks the byte.
+    None = libc::F_UNLCK as isize,
+    /// Needs a file that is open for reading.
+    Shared = libc::F_RDLCK as isize,
+    /// Unlike `flock`, this needs a file that is open for writing, so no reader can lock out the others.
+    Exclusive = libc::F_WRLCK as isize,
+}
+
+/// Sets a lock without blocking. It lasts until the last descriptor and mapping of the description are closed.
+pub fn set_byte_lock(file: impl AsFd, kind: ByteLock, offset: u64) -> io::Result<()> {
+    byte_lock_call(file, libc::F_OFD_SETLK, kind, offset).map(drop)
+}
+
+/// Returns whether another open file description has locked the byte.
+pub fn is_byte_locked(file: &File, offset: u64) -> io::Result<bool> {
+    byte_lock_call(file, libc::F_OFD_GETLK, ByteLock::Exclusive, offset)
+        .map(|lock| lock.l_type != libc::F_UNLCK as libc::c_short)
+}
+
+fn byte_lock_call(file: impl AsFd, command: i32, kind: ByteLock, offset: u64) -> io::Result<libc::flock> {
+    let mut lock = libc::flock {
+        l_type: kind as libc::c_short,
+        l_whence: libc::SEEK_SET as libc::c_short,
+        l_start: offset.cast_signed(),
+        l_len: 1,
+        l_pid: 0,
+    };
+    // SAFETY: the descriptor is open, and both commands take a writable `flock`.
+    match unsafe { libc::fcntl(file.as_fd().as_raw_fd(), command, &raw mut lock) } {
+        0 => Ok(lock),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 /// Returns the bytes that an ordinary user can still write to a file system, or `None` if it has no limit.

@@ -11,7 +11,7 @@ mod process;
 
 pub use accounts::{User, effective_user_id, group_id, group_name};
 pub use durable::{StagedFile, create_dirs, replace_file, write_files};
-pub use files::{free_bytes, is_out_of_space, try_lock, unlock};
+pub use files::{ByteLock, free_bytes, is_byte_locked, is_out_of_space, set_byte_lock, try_lock, unlock};
 pub use poll::{Epoll, Event, is_readable};
 pub use process::{block_all_signals, clock_ticks_per_sec, close, count_forks, forks, on_fork_in_child};
 

@@ -404,7 +404,7 @@ fn agent_hold() {
         lease: 3,
         valid_ms: 4,
         cluster_id: 0,
-        revision: 0,
+        ..Default::default()
     };
     let response = agent::HoldResponse {
         response: Some(hold_response::Response::Acquired(acquired)),

@@ -25,6 +25,7 @@ use crate::auth::{self, Authenticator};
 use crate::certificates::Certificates;
 use crate::config::Config;
 use crate::errors;
+use crate::host::handover::Handover;
 use crate::metrics::Metrics;
 use crate::net::budget::MemoryBudget;
 use crate::secrets::Secrets;
@@ -62,6 +63,7 @@ pub struct Context {
     pub(crate) auth: Authenticator,
     pub(crate) audit: AuditLog,
     pub(crate) hub: Hub,
+    pub(crate) handover: Arc<Handover>,
     pub(crate) tracer: Tracer,
     pub(crate) stop: Stop,
     pub(crate) metrics: Metrics,
@@ -113,6 +115,7 @@ impl Context {
             Bootstrap::Alone if config.node.is_none() => "embedded",
             _ => "member",
         };
+        let is_standalone = config.peer_urls.is_empty() && member.members().len() == 1;
         Context {
             transport_warnings: config.transport_warnings(),
             certificates,
@@ -121,6 +124,7 @@ impl Context {
             auth: Authenticator::new(&config.auth, &member),
             audit: AuditLog::default(),
             hub,
+            handover: Handover::open(&config.data_dir, is_standalone).into(),
             tracer: Tracer::start(&config.otlp, SpanKind::Server),
             stop: Stop::default(),
             metrics: Metrics::new(role, &config.metrics),

@@ -186,7 +186,8 @@ impl Server {
         let role = Role::Member(ctx.clone());
         let services = HostServices::new(discovery, role.clone(), local, rules);
         let [remote, local] = [Arc::new(remote), services.server()].map(|grpc| Endpoint::new(&role, grpc));
-        let serving = listeners.serve(mirror, &services, remote, local);
+        let mut serving = listeners.serve(mirror, &services, remote, local.clone());
+        serving.adopt_locks(ctx.handover.clone(), rules, &local);
         let guarded = ctx.clone();
         tasks.spawn(async move {
             let member = Some(guarded.member.clone());

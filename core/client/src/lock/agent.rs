@@ -12,6 +12,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::keeper::{End, Keeper, Knowledge, NO_SUCCESSOR, Stream};
+use super::mark::Mark;
 use super::{Hold, LockOptions, Taken, millis};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, lock_lost};
@@ -36,6 +37,7 @@ pub(super) struct AgentHold {
     patience: Duration,
     knowledge: Arc<watch::Sender<Knowledge>>,
     keeper: AbortHandle,
+    mark: Mark,
 }
 
 impl AgentHold {
@@ -133,6 +135,7 @@ impl AgentHold {
             },
             cluster_id: held.cluster_id,
             can_check,
+            mark: Mark::set(client, held),
             knowledge: knowledge.clone(),
         };
         AgentHold {
@@ -140,6 +143,7 @@ impl AgentHold {
             client: client.clone(),
             patience: ttl.min(client.options().call_timeout),
             knowledge,
+            mark: keeper.mark.clone(),
             keeper: tokio::spawn(Box::pin(keeper.run(stream))).abort_handle(),
         }
     }
@@ -248,6 +252,7 @@ impl AgentHold {
 
     /// Closes the connection, at which the agent releases the lock.
     pub fn give_up(&self) {
+        self.mark.clear();
         self.keeper.abort();
         if let Some(link) = &self.knowledge.borrow().link {
             link.shut_down();

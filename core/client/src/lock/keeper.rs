@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::mark::Mark;
 use crate::client::Client;
 use crate::error::ErrorKind;
 use crate::settings::options::LONGEST_WAIT;
@@ -148,6 +149,7 @@ pub(super) struct Keeper {
     pub cluster_id: u64,
     /// Whether the agent answers checks. One of an earlier release ignores them.
     pub can_check: bool,
+    pub mark: Mark,
     pub knowledge: Arc<watch::Sender<Knowledge>>,
 }
 
@@ -174,6 +176,7 @@ impl Keeper {
             stream.finish(&self.client);
         }
         self.knowledge.send_modify(|known| known.end = Some(end));
+        self.mark.clear();
     }
 
     /// Returns when a quarter of the remaining validity will have passed.

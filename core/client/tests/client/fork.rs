@@ -208,7 +208,7 @@ fn a_child_neither_frees_nor_keeps_its_parents_lock() {
                 lease: 1,
                 valid_ms: 3_600_000,
                 cluster_id: 1,
-                revision: 0,
+                ..Default::default()
             }));
             let path = agent.path().to_str().unwrap();
             let mut holder = worker::start(

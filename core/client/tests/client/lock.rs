@@ -244,7 +244,7 @@ fn acquired(token: i64) -> Response {
         lease: 1,
         valid_ms: 3_600_000,
         cluster_id: 1,
-        revision: 0,
+        ..Default::default()
     })
 }
 

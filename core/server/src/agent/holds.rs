@@ -2,7 +2,7 @@
 //! stream.
 //!
 //! The agent tells the holder how long the lease is valid, and the holder trusts its lock no longer than that.
-//! After a clean stop, the holder hands the lock to the next agent, and starts one if autostart is on. A member
+//! After a clean stop, the next agent takes the lock over. The holder starts one if autostart is on. A member
 //! inside a C or Python program instead releases that program's own locks when it stops.
 
 use std::path::PathBuf;
@@ -21,6 +21,7 @@ use super::remote_source::{Shared, SyncState};
 use super::rights::Standing;
 use crate::errors;
 use crate::grpc::Streaming;
+use crate::host::handover::Handover;
 use crate::host::hold::{self, Abandoned, Claim, HoldEnd, HoldResponses, HoldStream, Holder};
 use crate::host::mirror::Mirror;
 use crate::host::rules::LocalAccess;
@@ -40,6 +41,7 @@ pub(super) struct Holds {
     pub mirror: Mirror,
     pub shared: Shared,
     pub abandoned: Abandoned,
+    pub handover: Arc<Handover>,
 }
 
 /// The gRPC methods.
@@ -90,7 +92,8 @@ impl Holds {
             lock: None,
         };
         let (metrics, abandoned) = (self.mirror.metrics().clone(), self.abandoned.clone());
-        Ok(hold::serve(requests, holder, metrics, abandoned).into_inner())
+        let origin = peer.as_holder(&self.handover, admission == Admission::WhileAuthIsEnabled);
+        Ok(hold::serve(requests, holder, metrics, abandoned, origin).into_inner())
     }
 }
 

@@ -52,6 +52,7 @@ use crate::data_dir::DataDirLock;
 use crate::discovery::HostServices;
 use crate::grpc;
 use crate::host::guard;
+use crate::host::handover::Handover;
 use crate::host::mirror::MirrorThread;
 use crate::host::rules::Rules;
 use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
@@ -159,6 +160,7 @@ impl Agent {
             }
         };
         let tracer = Tracer::start(&config.otlp, SpanKind::Client);
+        let handover = services.holds.handover.clone();
         let grpc = grpc::Server {
             calls: monitor.calls.clone(),
             tracer: tracer.clone(),
@@ -167,7 +169,8 @@ impl Agent {
         let role = Role::Agent(monitor.clone());
         let services = HostServices::new(discovery, role.clone(), grpc, &rules);
         let endpoint = Endpoint::new(&role, services.server());
-        let serving = listeners.serve(&monitor.mirror, &services, endpoint.clone(), endpoint);
+        let mut serving = listeners.serve(&monitor.mirror, &services, endpoint.clone(), endpoint.clone());
+        serving.adopt_locks(handover, &rules, &endpoint);
         let (paths, placed, stop) = (config.paths(), lock.placed.clone(), monitor.stop.clone());
         let guard = tokio::spawn(async move { guard::run(paths, placed, None, &stop).await });
         Ok(Agent {
@@ -214,6 +217,7 @@ impl Agent {
             mirror: mirror.clone(),
             shared: shared.clone(),
             abandoned: Default::default(),
+            handover: Handover::open(&config.data_dir, false).into(),
         };
         let proxy = Proxy {
             forwarder: Forwarder::new(&config.options(), &shared.cluster),

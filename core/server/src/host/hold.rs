@@ -2,7 +2,7 @@
 //! connected.
 //!
 //! A server that stops does not end the lock, because its holder is still at work. It leaves the lease alone,
-//! and the holder resumes the lock at the next server.
+//! and the next server keeps the lock until the holder resumes it there.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status};
 
+use super::handover::{Handover, HeldLock};
 use super::metrics::HostMetrics;
 use crate::errors;
 use crate::framing::Streaming;
@@ -107,11 +108,21 @@ impl Abandoned {
     }
 }
 
+/// What the handover needs to know about the client of a stream.
+#[derive(Default)]
+pub(crate) struct Origin {
+    pub handover: Arc<Handover>,
+    pub rule: Option<String>,
+    pub is_adopter: bool,
+}
+
 /// One stream that holds, or waits for, one lock.
 pub(crate) struct HoldStream {
     requests: Streaming<pb::HoldRequest>,
     responses: mpsc::Sender<Result<pb::HoldResponse, Status>>,
     metrics: Arc<HostMetrics>,
+    origin: Origin,
+    name: Bytes,
     opened: Instant,
     /// When the latest answered request arrived. The validity of the lock is counted from this time.
     asked_at: Instant,
@@ -125,6 +136,7 @@ pub(crate) fn serve(
     holder: impl Holder,
     metrics: Arc<HostMetrics>,
     abandoned: Abandoned,
+    origin: Origin,
 ) -> Response<HoldResponses> {
     // There is always space for the final responses, so the holder never waits for the channel.
     let (responses, stream) = mpsc::channel(FINAL_RESPONSES + 2);
@@ -132,6 +144,8 @@ pub(crate) fn serve(
         requests,
         responses,
         metrics,
+        origin,
+        name: Bytes::new(),
         opened: Instant::now(),
         asked_at: Instant::now(),
         is_resumed: false,
@@ -149,6 +163,7 @@ impl HoldStream {
         };
         if matches!(&claim, Claim::Acquire(acquire) if acquire.wait_ms == 0) {
             abandoned.released(&name).await;
+            let _ = timeout(ABANDONED_TIMEOUT, self.origin.handover.released(&name)).await;
         }
         let end = holder.hold(claim, &mut self).await;
         self.count(&end);
@@ -157,8 +172,9 @@ impl HoldStream {
             let valid_until = renewed.ok().flatten().unwrap_or(valid_until);
             return self.end(HoldEnd::Detached(valid_until)).await;
         }
-        if self.is_resumed && !self.is_held && matches!(end, HoldEnd::Failed(_) | HoldEnd::Disconnected) {
-            // The client still relies on its lease, and will try again.
+        let is_provisional = self.origin.is_adopter || (self.is_resumed && !self.is_held);
+        if is_provisional && matches!(end, HoldEnd::Failed(_) | HoldEnd::Disconnected) {
+            // The holder still relies on its lease.
             let _ = timeout(LAST_RENEWAL_TIMEOUT, holder.leave()).await;
             return self.end(end).await;
         }
@@ -237,12 +253,21 @@ impl HoldStream {
             self.metrics.lock_wait.record(self.opened.elapsed());
         }
         acquired.valid_ms = self.validity(valid_until()).valid_ms.max(1);
+        acquired.data_dir.clone_from(&self.origin.handover.data_dir);
+        let (lease, token, cluster_id) = (acquired.lease, acquired.token, acquired.cluster_id);
+        if !self.origin.is_adopter {
+            self.origin.handover.forget(lease);
+        }
         self.respond(Ok(HoldResponse::Acquired(acquired))).await;
         let stopped = stop.stopped().then(|()| tokio::time::sleep(LINGER));
         tokio::select! {
             biased;
             end = self.answer_checks(&valid_until) => end,
-            () = stopped => HoldEnd::Detached(valid_until()),
+            () = stopped => {
+                let (name, rule) = (self.name.to_vec(), self.origin.rule.clone());
+                self.origin.handover.leave(lease, HeldLock { name, token, cluster_id, rule });
+                HoldEnd::Detached(valid_until())
+            }
         }
     }
 
@@ -280,6 +305,7 @@ impl HoldStream {
             return Err(HoldEnd::Failed(errors::empty_key()));
         }
         self.is_resumed = matches!(claim, Claim::Resume(_));
+        self.name = name.clone();
         Ok((name, claim))
     }
 
@@ -356,7 +382,14 @@ mod tests {
         let requests = stream::iter([Ok(message)]).boxed();
         let (release, on_release) = oneshot::channel();
         (
-            serve(requests, FakeHolder(end, on_release), Arc::default(), abandoned).into_inner(),
+            serve(
+                requests,
+                FakeHolder(end, on_release),
+                Arc::default(),
+                abandoned,
+                Origin::default(),
+            )
+            .into_inner(),
             release,
         )
     }

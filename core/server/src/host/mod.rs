@@ -8,13 +8,15 @@
 //! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
 //! - [`last_copy`] saves an agent's mirror to disk, so that the host can start without the members.
-//! - [`hold`] serves the streams that tie a lock to the lifetime of a client process.
+//! - [`hold`] serves the streams that tie a lock to the lifetime of a client process, and [`handover`] records
+//!   those locks for the next server.
 //!
 //! A write over the local socket returns once the host's mirror shows it (bounded wait, and no wait while the
 //! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
 
 mod decryption;
 pub(crate) mod guard;
+pub(crate) mod handover;
 pub(crate) mod hold;
 pub(crate) mod last_copy;
 pub(crate) mod member_source;

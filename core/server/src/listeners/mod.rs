@@ -4,6 +4,7 @@
 //! listeners to the server, so that the libraries which embed a member do not contain them.
 
 mod accept;
+mod adoption;
 mod endpoint;
 mod socket;
 
@@ -17,6 +18,7 @@ use tokio::task::JoinSet;
 
 use crate::config::{HostConfig, ListenAddress};
 use crate::discovery::HostServices;
+use crate::host::handover::Handover;
 use crate::host::mirror::Mirror;
 use crate::host::rules::Rules;
 use crate::net::dropped::Dropped;
@@ -170,15 +172,32 @@ pub(crate) struct Serving {
     pub background: JoinSet<()>,
     files: Vec<UnixSocket>,
     dropped: Arc<Dropped>,
+    handover: Arc<Handover>,
 }
 
 impl Serving {
+    /// Takes over the locks of the previous server. [`Serving::finish`] leaves them to the next.
+    pub fn adopt_locks(&mut self, handover: Arc<Handover>, rules: &Rules, local: &Arc<Endpoint>) {
+        for (&lease, lock) in handover.locks.borrow().iter() {
+            let adopted = adoption::run(
+                lease,
+                lock.clone(),
+                handover.clone(),
+                rules.clone(),
+                local.clone(),
+            );
+            self.tasks.spawn(adopted);
+        }
+        self.handover = handover;
+    }
+
     /// Waits up to `grace` for the calls in flight, and then aborts them.
     pub async fn finish(&mut self, grace: Duration) {
         if tokio::time::timeout(grace, self.ended()).await.is_err() {
             tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
+        self.handover.save();
     }
 
     async fn ended(&mut self) {

@@ -10,6 +10,8 @@ use cfgstore_store::Caller;
 use tokio::sync::Semaphore;
 use tonic::codegen::http::{HeaderMap, HeaderName};
 
+use crate::host::handover::Handover;
+use crate::host::hold::Origin;
 use crate::host::rules::LocalAccess;
 use crate::net::budget::ConnectionBytes;
 
@@ -42,6 +44,8 @@ pub(crate) struct Peer {
     pub local: Option<LocalAccess>,
     /// Whether the client runs in the process that embeds this member.
     pub is_own_process: bool,
+    /// Whether the server itself calls, to keep a lock of its predecessor.
+    pub is_adopter: bool,
     /// Size of the watch events that the client has not read yet.
     pub waiting: Arc<WaitingBytes>,
     /// Memory used by the connection's requests.
@@ -50,6 +54,20 @@ pub(crate) struct Peer {
     pub responses: Arc<ConnectionBytes>,
     /// The pages of `/metrics` that the client has not read yet.
     pub pages: UnreadPages,
+}
+
+impl Peer {
+    /// Describes the client of a lock's stream. A token takes the place of its rule.
+    pub fn as_holder(&self, handover: &Arc<Handover>, has_token: bool) -> Origin {
+        Origin {
+            handover: handover.clone(),
+            is_adopter: self.is_adopter,
+            rule: match &self.local {
+                Some(LocalAccess::Rule(rule)) if !has_token => Some(rule.name.clone()),
+                _ => None,
+            },
+        }
+    }
 }
 
 /// The size of the queued watch events of one connection or one member.

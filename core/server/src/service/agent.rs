@@ -67,11 +67,14 @@ impl AgentService {
             ends_with_server: request.peer.is_own_process,
             lease: None,
         };
+        let has_token = holder.call.caller.user.is_some();
+        let origin = request.peer.as_holder(&self.ctx.handover, has_token);
         Ok(hold::serve(
             request.into_inner(),
             holder,
             self.mirror.metrics().clone(),
             self.abandoned.clone(),
+            origin,
         ))
     }
 }

@@ -1,0 +1,115 @@
+//! The locks that a stopping server leaves to the next one, in whichever role that starts.
+//!
+//! [`HELD_LOCKS`] lists them as JSON. It counts only while their holders run, so it is not synced, and it is not
+//! cleared at the start, in case this server crashes. A holder *marks* its lock as in use by locking the byte of
+//! [`LOCK_HOLDERS`] whose offset is the lease id.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+use cfgstore_os::data_dir::{HELD_LOCKS, LOCK_HOLDERS};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+/// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
+const RESERVED_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct HeldLock {
+    pub name: Vec<u8>,
+    pub token: i64,
+    pub cluster_id: u64,
+    /// The name of the access rule whose roles limit the holder.
+    pub rule: Option<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Saved {
+    /// The boot id, and the device and inode of [`LOCK_HOLDERS`].
+    place: (String, u64, u64),
+    locks: BTreeMap<i64, HeldLock>,
+}
+
+#[derive(Default)]
+pub(crate) struct Handover {
+    pub data_dir: String,
+    /// By lease, the locks whose holders have no stream to this server.
+    pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
+    place: (String, u64, u64),
+    holders: Option<File>,
+    list: Option<File>,
+}
+
+impl Handover {
+    /// The directory must be locked. `is_standalone` says that no other machine shares the store.
+    pub fn open(data_dir: &Path, is_standalone: bool) -> Handover {
+        Handover::load(data_dir, is_standalone)
+            .inspect_err(|error| tracing::warn!(%error, "cannot open {HELD_LOCKS} or {LOCK_HOLDERS}; a restart may end locks"))
+            .unwrap_or_default()
+    }
+
+    fn load(data_dir: &Path, is_standalone: bool) -> io::Result<Handover> {
+        let mut options = File::options();
+        options.write(true).create(true).mode(0o600);
+        options.custom_flags(libc::O_NOFOLLOW);
+        let holders = options.open(data_dir.join(LOCK_HOLDERS))?;
+        // The file stays empty, and the directory decides who reaches it.
+        holders.set_permissions(PermissionsExt::from_mode(0o644))?;
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let (boot, found) = (boot.trim(), holders.metadata()?);
+        let handover = Handover {
+            data_dir: std::path::absolute(data_dir)?.display().to_string(),
+            locks: Default::default(),
+            place: (boot.to_owned(), found.dev(), found.ino()),
+            holders: Some(holders),
+            list: Some(options.open(data_dir.join(HELD_LOCKS))?),
+        };
+        let Saved { place, mut locks } =
+            serde_json::from_slice(&fs::read(data_dir.join(HELD_LOCKS))?).unwrap_or_default();
+        // A copy of the disk sees no marks, and must not release the original's locks. It looks like a reboot.
+        let may_release = !boot.is_empty() && (place == handover.place || (is_standalone && place.0 != boot));
+        locks.retain(|&lease, _| may_release || handover.is_marked(lease));
+        handover.locks.send_replace(locks);
+        handover.save();
+        Ok(handover)
+    }
+
+    pub fn is_marked(&self, lease: i64) -> bool {
+        let is_locked = |file| cfgstore_os::is_byte_locked(file, lease.cast_unsigned()).unwrap_or(false);
+        self.holders.as_ref().is_some_and(is_locked)
+    }
+
+    /// Records a lock for the next server. Without a mark, as from an older client, that could not tell when it ends.
+    pub fn leave(&self, lease: i64, lock: HeldLock) {
+        if self.is_marked(lease) {
+            self.locks.send_modify(|locks| drop(locks.insert(lease, lock)));
+        }
+    }
+
+    pub fn forget(&self, lease: i64) {
+        (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
+    }
+
+    /// Waits for the release of an adopted lock that its holder has given up.
+    pub async fn released(&self, name: &[u8]) {
+        let is_ending = |(&lease, lock): (&i64, &HeldLock)| lock.name == name && !self.is_marked(lease);
+        let mut locks = self.locks.subscribe();
+        let _ = locks.wait_for(|locks| !locks.iter().any(is_ending)).await;
+    }
+
+    pub fn save(&self) {
+        let Some(list) = &self.list else { return };
+        let (place, locks) = (self.place.clone(), self.locks.borrow().clone());
+        let mut json = serde_json::to_vec(&Saved { place, locks }).expect("JSON takes integers as keys");
+        json.resize(json.len().max(RESERVED_BYTES), b' ');
+        if let Err(error) = list
+            .write_all_at(&json, 0)
+            .and_then(|()| list.set_len(json.len() as u64))
+        {
+            tracing::warn!(%error, "cannot write {HELD_LOCKS}; a restart may end locks");
+        }
+    }
+}
