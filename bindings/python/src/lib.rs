@@ -141,6 +141,7 @@ fn open(
         key_file,
         server_name,
     };
+    cfgstore_local::warn_of_unused_token(|| true);
     let own = Selection {
         endpoints: address.to_owned(),
         data_dir,

@@ -97,7 +97,7 @@ fn is_switched(position: &str) -> bool {
 }
 
 /// A test may start a program with an empty environment, so the switch does not suffice.
-fn is_in_test_run() -> bool {
+pub fn is_in_test_run() -> bool {
     let parent = |id: &u32| {
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
         stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()

@@ -37,6 +37,7 @@ use crate::settings::{is_by_application, name_and_value, parse_switch};
 
 pub use hooks::startup;
 use linked::Role;
+pub use linked::is_in_test_run;
 
 /// The settings and variables of one thread.
 #[derive(Default)]
