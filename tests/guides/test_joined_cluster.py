@@ -27,10 +27,14 @@ def follow_guide(hosts: Hosts) -> None:
     follow("Remove a server (node)")
     wait_for(web2, "read", "Cfgstore\\Exception\\AccessDeniedException")
 
-    certificate = "cfgctl tls init --member web=a; install -o cfgstore tls/web.* /etc/cfgstore/"
-    hosts.run(certificate, on="a")
-    follow("Serve the console", typed="secret\n")
-    hosts.run("retry ssh root@a curl -sS --cacert tls/ca.crt https://a:2390/")
+    hosts.run("cfgctl tls init --member web=config.example.com; install -m 600 tls/web.* .", on="a")
+    follow("Serve the console")
+    hosts.run("curl -fsS --cacert tls/ca.crt --connect-to ::a: https://config.example.com:2390/", on="a")
+    privileged = "cfgctl console enable https://config.example.com --cert-file web.crt --key-file web.key"
+    assert "above 1023" in hosts.run(f"{privileged} || true", on="a")
+    hosts.run("cfgctl user passwd admin", on="a", typed="secret\n")
+    follow("Set a flag")
+    hosts.run("retry ssh root@web1 curl -fsS http://127.0.0.1:2381/metrics")
     follow("Upgrade")
 
     hosts.run("systemctl stop cfgstored", on="c")

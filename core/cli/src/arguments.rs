@@ -58,7 +58,7 @@ pub use schema::SchemaCommand;
 pub use security::{Security, SourceSecurity};
 pub use services::{Fields, Find, Register, ServiceCommand};
 pub use tls::{TlsCommand, TlsInit};
-pub use ui::Ui;
+pub use ui::{ConsoleCommand, EnableConsole, Ui};
 pub use users::{AuthCommand, PermissionKeys, RoleCommand, UserCommand};
 pub use wait::Wait;
 pub use zookeeper::{Import, ZookeeperCommand};
@@ -200,6 +200,15 @@ pub enum Command {
     /// address that works once, and a new one each time you press Enter. With --keyring, the console can show and
     /// change encrypted secrets.
     Ui(Ui),
+    /// Serve the web console to your team, from this member
+    ///
+    /// Without a subcommand, this is `cfgctl ui`.
+    Console {
+        #[command(subcommand)]
+        command: Option<ConsoleCommand>,
+        #[command(flatten)]
+        ui: Ui,
+    },
     /// Print the server's status
     Status,
     #[command(flatten)]

@@ -15,13 +15,15 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
      trusted-types 'none'";
 
-const HEADERS: [(&str, &str); 7] = [
+const HEADERS: [(&str, &str); 8] = [
     ("content-security-policy", POLICY),
     ("cache-control", "no-store"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
     // With `no-referrer`, some browsers would send `Origin: null` for the page's own calls.
     ("referrer-policy", "same-origin"),
+    // nginx would otherwise hold back the events of a watch.
+    ("x-accel-buffering", "no"),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
 ];
@@ -34,6 +36,8 @@ pub enum Transport {
     Loopback {
         /// The names that are accepted besides `localhost` and loopback addresses, such as that of a proxy.
         other_hosts: Vec<String>,
+        /// The console's address in a browser, if it is known. A proxy then need not keep the `Host` header.
+        public_origin: Option<String>,
     },
     /// The browser compares the name with the certificate.
     Tls,
@@ -42,7 +46,7 @@ pub enum Transport {
 impl Transport {
     /// Any port is accepted, because a tunnel may have another one.
     fn accepts_host(&self, name: &str) -> bool {
-        let Transport::Loopback { other_hosts } = self else {
+        let Transport::Loopback { other_hosts, .. } = self else {
             return true;
         };
         let address = name.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -54,6 +58,13 @@ impl Transport {
     /// A proxy may add TLS, but none removes it.
     fn is_own_origin(&self, origin: &HeaderValue, host: &Authority) -> bool {
         match (origin.to_str().unwrap_or_default().split_once("://"), self) {
+            (
+                _,
+                Transport::Loopback {
+                    public_origin: Some(own),
+                    ..
+                },
+            ) if origin == own => true,
             (Some(("https", rest)), _) | (Some(("http", rest)), Transport::Loopback { .. }) => *host == *rest,
             _ => false,
         }

@@ -18,6 +18,7 @@ mod guard;
 mod local;
 mod page;
 mod server;
+pub mod team;
 
 pub use calls::read_json;
 pub use check::check;

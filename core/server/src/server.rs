@@ -16,7 +16,7 @@ use crate::features::{self, Features};
 use crate::host::mirror::{Mirror, MirrorThread};
 use crate::host::rules::Rules;
 use crate::host::{guard, member_source};
-use crate::listeners::{Endpoint, Listener, Listeners, Serving, Urls};
+use crate::listeners::{Endpoint, Host, Listener, Listeners, Serving, Urls};
 use crate::metrics::{Pushing, Registry};
 use crate::net::budget::MemoryBudget;
 use crate::placed::Placed;
@@ -205,6 +205,11 @@ impl Server {
     /// The member and its settings, until the shutdown.
     pub fn context(&self) -> Option<&Arc<Context>> {
         self.running.as_ref().map(|running| &running.ctx)
+    }
+
+    /// What a listener needs that starts later than the server, until the shutdown.
+    pub fn host(&self) -> Option<&Host> {
+        self.running.as_ref()?.serving.host.as_ref()
     }
 
     /// The data directory.

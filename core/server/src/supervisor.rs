@@ -40,6 +40,8 @@ pub struct Supervisor {
     pub(crate) audit: Arc<AuditLog>,
     /// The program sets it, and the server reports it.
     pub backups: watch::Sender<BackupState>,
+    /// What is wrong with the console of `cfgctl console enable`, and what to do.
+    pub console: watch::Sender<Option<(String, String)>>,
     lock: Arc<OnceLock<Arc<DataDirLock>>>,
 }
 
@@ -50,6 +52,7 @@ impl Supervisor {
             calls,
             audit: Arc::default(),
             backups: Default::default(),
+            console: Default::default(),
             lock: Arc::default(),
         }
     }

@@ -11,7 +11,7 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("mv", "move rename"),
     ("ls", "list"),
     ("search", "find"),
-    ("ui", "console dashboard"),
+    ("ui", "dashboard"),
     ("apply", "import"),
     ("log", "audit"),
     ("flag", "flags"),

@@ -86,6 +86,7 @@ impl Local {
             entrance: &*self,
             transport: &Transport::Loopback {
                 other_hosts: Vec::new(),
+                public_origin: None,
             },
             head_timeout: READ_TIMEOUT,
         };

@@ -240,7 +240,7 @@ pub struct Flags {
     services: services::ServiceFlags,
 
     #[command(flatten)]
-    oidc: oidc::OidcFlags,
+    pub(crate) oidc: oidc::OidcFlags,
 
     #[command(flatten)]
     pub(crate) backups: BackupFlags,
@@ -273,7 +273,7 @@ impl Flags {
         let mut listeners = self.services.listeners()?;
         let urls = addresses(console::FLAG, &self.listen_console_urls)?;
         let identity = self.tls.for_console(&urls)?;
-        let sso = self.oidc.read(!urls.is_empty())?;
+        let sso = if urls.is_empty() { None } else { self.oidc.read()? };
         if sso.is_some() && matches!(self.auth.read()?.tokens, TokenKind::Disabled) {
             let reason = "is empty, but single sign-on needs tokens; use simple or jwt";
             return Err(StartError::config("--auth-token", reason));

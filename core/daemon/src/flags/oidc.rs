@@ -10,7 +10,6 @@ use cfgstore_tls::{ClientSettings, Connector};
 use clap::Args;
 
 use super::values::{given, listed};
-use crate::listeners::console;
 use crate::listeners::sign_on::SingleSignOn;
 
 const ISSUER: &str = "--oidc-issuer";
@@ -19,7 +18,7 @@ const ROLE: &str = "--oidc-role";
 
 #[derive(Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Single sign-on")]
-pub(super) struct OidcFlags {
+pub(crate) struct OidcFlags {
     /// Issuer URL of the OpenID Connect provider for single sign-on (SSO) to the console
     ///
     /// It must match the provider's issuer exactly. Requests to it need https, except on loopback, and use no proxy or
@@ -62,13 +61,14 @@ pub(super) struct OidcFlags {
 }
 
 impl OidcFlags {
+    pub fn is_set(&self) -> bool {
+        *self != OidcFlags::default()
+    }
+
     /// Returns `None` if none of the flags is given.
-    pub fn read(&self, has_console: bool) -> Result<Option<SingleSignOn>, StartError> {
-        if *self == OidcFlags::default() {
+    pub fn read(&self) -> Result<Option<SingleSignOn>, StartError> {
+        if !self.is_set() {
             return Ok(None);
-        }
-        if !has_console {
-            return Err(missing(console::FLAG));
         }
         let required = |flag, text| given(text).map(str::to_owned).ok_or_else(|| missing(flag));
         let issuer = required(ISSUER, &self.oidc_issuer)?;

@@ -69,6 +69,8 @@ async fn answer(
             let (file, is_confirmed) = backups.create().await.map_err(refused)?;
             return Ok(json!({ "file": file.to_string_lossy(), "confirmed": is_confirmed }));
         }
+        "console/enable" => return super::console::change(host, running, Some(parse(call)?)).await,
+        "console/disable" => return super::console::change(host, running, None).await,
         "restore" => restore(host, running).await?,
         "create" => *commit = create(host, running, parse(call)?).await?,
         "join" => *commit = join(host, parse(call)?, Some(running)).await?,

@@ -5,6 +5,7 @@
 
 mod automatic;
 mod commands;
+mod console;
 mod running;
 mod settings;
 mod superseded;
@@ -37,6 +38,7 @@ struct Host {
     flags: Flags,
     data_dir: PathBuf,
     supervisor: Supervisor,
+    console: console::Console,
 }
 
 /// Why a server stops.
@@ -59,6 +61,7 @@ async fn run(flags: Flags) -> Outcome<()> {
         data_dir: flags.data_dir(),
         flags,
         supervisor: Supervisor::new(sender),
+        console: Default::default(),
     };
     let mut signals = TerminationSignals::new()?;
     LazyLock::force(&automatic::PIPED_TOKEN);
@@ -80,6 +83,7 @@ async fn run(flags: Flags) -> Outcome<()> {
                 Ok(End::Exit)
             }
             never = Backups::run(backups.as_deref()) => match never {},
+            never = console::maintain(&host, &running) => match never {},
             end = commands::serve(&host, &running, backups.as_deref(), &mut calls) => Ok(end),
         };
         tokio::select! {
@@ -87,6 +91,7 @@ async fn run(flags: Flags) -> Outcome<()> {
             () = refuse(&mut calls) => {}
             Termination { name, .. } = signals.next() => return Err(format!("shutdown aborted by a second signal, {name}").into()),
         }
+        console::close(&host).await;
         match end? {
             End::Exit => return Ok(()),
             End::Restart => {}

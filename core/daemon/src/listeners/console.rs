@@ -1,4 +1,4 @@
-//! The web console of a member, at `--listen-console-urls`.
+//! The web console of a member, at `--listen-console-urls` or from `cfgctl console enable`.
 //!
 //! A call has the rights of its token and no others. The listener has no unix socket, on which a process would
 //! count as its user, and its TLS asks for no certificate.
@@ -83,25 +83,41 @@ impl Listener for ConsoleListener {
                 Some(_) => Transport::Tls,
                 None => Transport::Loopback {
                     other_hosts: host.config().host_whitelist.clone(),
+                    public_origin: None,
                 },
             };
-            let site = Arc::new(Site {
-                host: host.clone(),
-                gateway: socket.gateway(),
-                page: self.page.clone(),
+            serve(
+                socket,
+                host.clone(),
+                self.page.clone(),
                 transport,
-                sso: self.sso.clone(),
-            });
-            socket.serve(move |stream, channel| {
-                Visitor {
-                    site: site.clone(),
-                    channel,
-                }
-                .serve(stream)
-            })
+                self.sso.clone(),
+            )
         };
         join_all(sockets.into_iter().map(serve)).map(drop).boxed()
     }
+}
+
+/// Serves one port until the server stops.
+pub(crate) async fn serve(
+    socket: Socket,
+    host: Host,
+    page: Arc<Page>,
+    transport: Transport,
+    sso: Option<Arc<SingleSignOn>>,
+) {
+    let site = Arc::new(Site {
+        host,
+        gateway: socket.gateway(),
+        page,
+        transport,
+        sso,
+    });
+    let visit = move |stream, channel| {
+        let site = site.clone();
+        Visitor { site, channel }.serve(stream)
+    };
+    socket.serve(visit).await;
 }
 
 /// What the connections of one port share.

@@ -129,6 +129,21 @@ impl Listeners {
         let addresses = AddressLimits::new(role.config(), max_connections);
         let mut serving = Serving::default();
         role.registry().register(&serving.dropped);
+        let host = Host {
+            role: role.clone(),
+            mirror: mirror.clone(),
+            services: services.clone(),
+            remote: Entrance {
+                endpoint: remote.0.clone(),
+                slots: remote.1.clone(),
+                addresses,
+                dropped: serving.dropped.clone(),
+                tls: None,
+                serves_plain_text: true,
+                is_loopback: false,
+                rules: None,
+            },
+        };
         for (mut listener, ports) in self.bound {
             let open = |port: Port| {
                 let tls = self.tls.clone().filter(|_| port.serves_tls());
@@ -138,27 +153,22 @@ impl Listeners {
                 let entrance = Entrance {
                     endpoint,
                     slots,
-                    addresses: addresses.clone(),
-                    dropped: serving.dropped.clone(),
                     tls,
                     serves_plain_text,
                     is_loopback,
                     rules: file.as_ref().and_then(|file| file.rules.clone()),
+                    ..host.remote.clone()
                 };
                 serving.files.extend(file);
                 Socket { acceptor, entrance }
             };
             let sockets = ports.into_iter().map(open).collect();
-            let host = Host {
-                role: role.clone(),
-                mirror: mirror.clone(),
-                services: services.clone(),
-            };
             if let Some(work) = listener.start(&host) {
                 serving.background.spawn(work);
             }
-            serving.tasks.spawn(listener.serve(sockets, host));
+            serving.tasks.spawn(listener.serve(sockets, host.clone()));
         }
+        serving.host = Some(host);
         let (discovery, stopped) = (services.discovery.clone(), role.stop().stopped());
         serving.tasks.spawn(async move { discovery.run(stopped).await });
         serving
@@ -168,6 +178,7 @@ impl Listeners {
 /// The serving tasks. Dropping this aborts them and removes the unix socket files.
 #[derive(Default)]
 pub(crate) struct Serving {
+    pub host: Option<Host>,
     tasks: JoinSet<()>,
     pub background: JoinSet<()>,
     files: Vec<UnixSocket>,
@@ -193,6 +204,7 @@ impl Serving {
 
     /// Waits up to `grace` for the calls in flight, and then aborts them.
     pub async fn finish(&mut self, grace: Duration) {
+        self.host = None;
         if tokio::time::timeout(grace, self.ended()).await.is_err() {
             tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;

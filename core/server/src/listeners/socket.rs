@@ -40,9 +40,20 @@ pub struct Host {
     pub(crate) role: Role,
     pub(crate) mirror: Mirror,
     pub(crate) services: Arc<HostServices>,
+    /// What all TCP ports share.
+    pub(crate) remote: Entrance,
 }
 
 impl Host {
+    /// Puts a port that was bound after the server's start under the server's limits.
+    pub fn adopt(&self, port: tokio::net::TcpListener, tls: Option<ServerTls>) -> Socket {
+        let (address, mut entrance) = (port.local_addr(), self.remote.clone());
+        entrance.is_loopback = address.is_ok_and(|it| it.ip().is_loopback());
+        (entrance.serves_plain_text, entrance.tls) = (tls.is_none(), tls);
+        let acceptor = Acceptor::Tcp(port);
+        Socket { acceptor, entrance }
+    }
+
     /// Waits until the server is stopping.
     pub fn stopped(&self) -> impl Future<Output = ()> + Send + 'static {
         self.role.stop().stopped()
@@ -105,6 +116,7 @@ pub struct Socket {
 }
 
 /// The settings, limits and services of one socket.
+#[derive(Clone)]
 pub(crate) struct Entrance {
     pub endpoint: Arc<Endpoint>,
     /// Limits the number of open connections.

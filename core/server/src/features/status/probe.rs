@@ -45,6 +45,14 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
         warnings.extend(ctx.config.users_warning(state.auth().is_enabled()));
     }
     findings.extend(warnings.into_iter().map(|it| of_warning(it.code, it.message)));
+    if let Some((cause, remedy)) = ctx
+        .config
+        .supervisor
+        .as_ref()
+        .and_then(|it| it.console.borrow().clone())
+    {
+        findings.push(Topic::Member.warning(format!("its console needs attention: {cause}"), &remedy));
+    }
     let locked = ctx.secrets.locked_warning(&state);
     findings.extend(locked.map(|it| Topic::Secrets.problem(it, "")));
     let held = lines(secrets::value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());

@@ -1,0 +1,127 @@
+//! `cfgctl console enable` and `disable`.
+
+use std::path::{Path, absolute};
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use cfgstore_client::{Client, ErrorKind, Secret, cause};
+use cfgstore_common::text::decode_or_keep;
+use cfgstore_console::team::{Enable, Enabled, Settings};
+use serde_json::json;
+
+use crate::arguments::{Connection, ConsoleCommand, EnableConsole};
+use crate::failure::Failure;
+use crate::input::read_file;
+use crate::output::Output;
+use crate::value::quoted;
+use crate::views::local::LocalServer;
+
+/// Two such files fit into a local call.
+const MAX_FILE_BYTES: usize = 28 << 10;
+
+pub async fn run(
+    connection: &Connection,
+    command: ConsoleCommand,
+    output: &mut Output,
+) -> Result<(), Failure> {
+    let server = LocalServer::connect(connection).await?;
+    let ConsoleCommand::Enable(asked) = command else {
+        let left: serde_json::Value = server.call("console/disable", &json!({})).await?;
+        let text = left["url"].as_str().map_or("The console is off.".to_owned(), |url| {
+            format!(
+                "Only --listen-console-urls still serves the console, at {url}. Remove that flag to end it."
+            )
+        });
+        return output.print(text, left);
+    };
+    let mut request = request(&asked)?;
+    let found: Enabled = server.call("console/enable", &request).await?;
+    let admin = asked
+        .admin
+        .or(found.needs_administrator.then(|| "admin".to_owned()));
+    let password = match admin.as_ref().filter(|it| !found.administrators.contains(it)) {
+        Some(name) => Some(add_administrator(&server.0, name).await?),
+        None => None,
+    };
+    request.dry_run = false;
+    let Enabled { listen, warning, .. } = server.call("console/enable", &request).await?;
+    if let Some(warning) = warning {
+        output.warn(&format!("warning: {warning}"));
+    }
+    let (url, admin) = (asked.url, admin.or(found.administrators.into_iter().next()));
+    let mut text = match (admin.as_ref().map(quoted), &password) {
+        (Some(name), Some(password)) => {
+            format!("Log in as {name} with this password, which is shown only once: {password}\n")
+        }
+        (Some(name), None) => {
+            format!("Log in as {name}. To set a new password, run `sudo cfgctl user passwd {name}`.\n")
+        }
+        (None, _) => String::new(),
+    };
+    if asked.behind_proxy {
+        text += &format!("Point your proxy at it. For nginx: location / {{ proxy_pass http://{listen}; }}\n");
+    } else if asked.certificate.is_some() {
+        text += "The member has a copy of the certificate, so repeat this command after each renewal.\n";
+    }
+    let json = json!({ "enabled": true, "url": url, "listen": listen, "user": admin, "password": password });
+    output.print(format!("{text}The console is at {url}"), json)
+}
+
+fn request(asked: &EnableConsole) -> Result<Enable, Failure> {
+    if asked.url.to_lowercase().starts_with("https://") != (asked.behind_proxy || asked.certificate.is_some())
+    {
+        let hint = "use https://HOST with --cert-file and --key-file or with --behind-proxy, or else http://localhost:PORT";
+        return Err(Failure::invalid(
+            cause!("the URL does not match the options").hint(hint),
+        ));
+    }
+    let mut command = format!("sudo cfgctl console enable {}", quoted(&asked.url));
+    command.extend(asked.behind_proxy.then_some(" --behind-proxy"));
+    command.extend(
+        asked
+            .listen
+            .map(|it| format!(" --listen {}", quoted(it.to_string()))),
+    );
+    command.extend(asked.allow_plain_text.then_some(" --allow-plain-text"));
+    let (mut files, mut pem) = (None, Default::default());
+    if let Some(cert) = &asked.certificate {
+        let key = asked.private_key.as_ref().unwrap_or(cert);
+        pem = [read(cert)?, read(key)?];
+        let [cert, key] = [cert, key].map(|it| quoted(absolute(it).unwrap_or_default()));
+        command += &format!(" --cert-file {cert} --key-file {key}");
+        files = Some([cert, key]);
+    }
+    let settings = Settings {
+        url: asked.url.clone(),
+        listen: asked.listen,
+        files,
+        allows_plain_text: asked.allow_plain_text,
+        command,
+    };
+    Ok(Enable {
+        settings,
+        pem,
+        dry_run: true,
+    })
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
+    let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;
+    Ok(String::from_utf8_lossy(&decode_or_keep(&bytes)).into_owned())
+}
+
+/// Returns the password. An existing user is never promoted, because somebody else may have its login.
+async fn add_administrator(client: &Client, name: &str) -> Result<String, Failure> {
+    let mut random = [0; 15];
+    getrandom::fill(&mut random).map_err(|error| Failure::new(&error.to_string()))?;
+    let password = BASE64_URL_SAFE_NO_PAD.encode(random);
+    match client.add_user(name, Some(&Secret::new(&password))).await {
+        Err(error) if error.kind == ErrorKind::Conflict => {
+            let taken = cause!("the user {name:?} exists, but lacks a password or the root role");
+            return Err(Failure::invalid(taken.hint("name a new one with --admin USER")));
+        }
+        added => added?,
+    }
+    client.grant_role(name, "root").await?;
+    Ok(password)
+}
