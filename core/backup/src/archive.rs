@@ -2,14 +2,17 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
 
-use cfgstore_etcd_snapshot::{EtcdSnapshot, TRAILER_BYTES};
+use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotError, SnapshotFile, TRAILER_BYTES};
 use cfgstore_join::{Address, Keychain};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 
 const MANIFEST: &str = "backup.json";
 const SNAPSHOT: &str = "snapshot.db";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 
 /// What a new machine needs besides the snapshot. An incompatible version must use another file name.
@@ -25,6 +28,8 @@ pub struct Manifest {
     pub membership_hash: u64,
     /// Whether flags have set up the cluster.
     pub is_manual_cluster: bool,
+    /// The member's --on-backup, which a new machine lacks. A restore never runs it.
+    pub hook: Option<String>,
 }
 
 /// Writes a backup.
@@ -43,6 +48,38 @@ pub fn pack(to: &File, manifest: &Manifest, snapshot: &EtcdSnapshot) -> io::Resu
     let padding = bytes.next_multiple_of(512) - bytes;
     archive.get_mut().write_all(&vec![0; padding as usize])?;
     archive.into_inner()?.finish().map(drop)
+}
+
+/// Opens a backup or a plain snapshot, whose manifest has only the time of its file. A backup is extracted into a
+/// nameless file in `scratch`.
+pub fn open_file(
+    file: File,
+    path: &Path,
+    scratch: &Path,
+    skip_hash_check: bool,
+) -> Result<(Manifest, SnapshotFile), SnapshotError> {
+    let (mut start, mut manifest, failed) = ([0; 2], Manifest::default(), SnapshotError::io(path));
+    let metadata = file.metadata().map_err(failed)?;
+    // Only an archive can be read from a pipe.
+    if metadata.is_file() && (file.read_exact_at(&mut start, 0).is_err() || start != GZIP_MAGIC) {
+        manifest.time_ms = metadata.mtime().saturating_mul(1_000);
+        return Ok((manifest, SnapshotFile::of_file(file, path, skip_hash_check)?));
+    }
+    let failed = |error| {
+        failed(io::Error::other(format!(
+            "{error} (while extracting it into {})",
+            scratch.display()
+        )))
+    };
+    let extracted = tempfile::tempfile_in(scratch).map_err(failed)?;
+    manifest = unpack(file, Some(&extracted)).map_err(failed)?;
+    Ok((manifest, SnapshotFile::of_file(extracted, path, skip_hash_check)?))
+}
+
+/// Like [`open_file`], with the directory for temporary files.
+pub fn open(path: &Path, skip_hash_check: bool) -> Result<(Manifest, SnapshotFile), SnapshotError> {
+    let file = File::open(path).map_err(SnapshotError::io(path))?;
+    open_file(file, path, &std::env::temp_dir(), skip_hash_check)
 }
 
 /// Reads the manifest. With `snapshot`, it also extracts the snapshot there and verifies the archive's checksum.

@@ -28,8 +28,7 @@ pub async fn prepare(
     wish: Placement,
 ) -> Result<Option<String>> {
     if backup.is_manual_cluster {
-        let text = "this cluster was set up with flags; extract snapshot.db with `tar -xf`, and run \
-                    `cfgctl snapshot restore` for each member";
+        let text = "this cluster was set up with flags; run `cfgctl snapshot restore` for each member";
         return Err(invalid(text));
     }
     let own = Folder::of_host(&present.data_dir);

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use chrono::{DateTime, NaiveDateTime};
 use serde::{Deserialize, Serialize};
 
-pub use archive::{Manifest, pack, unpack};
+pub use archive::{Manifest, open, open_file, pack, unpack};
 pub use restore::{Jump, Restore, own_master_keys, read_recovery_key};
 
 /// Starts each warning about backups in a member's status. Clients of 0.3 depend on it.
@@ -66,7 +66,7 @@ pub fn file_name(time_ms: i64, store: &str, kind: &str) -> String {
     format!("cfgstore-{}-{store}-{kind}.tar.gz", time.format(TIME_FORMAT))
 }
 
-/// Returns the backups in a directory, the newest first.
+/// Returns the backups in a directory, the newest first. Those dated in the future come last.
 pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     let parse = |file: PathBuf| {
         let name = file.file_name()?.to_str()?.strip_prefix("cfgstore-")?;
@@ -86,6 +86,7 @@ pub fn list(dir: &Path) -> io::Result<Vec<Backup>> {
     // Below /tmp, a stranger could have prepared the directory or a file.
     cfgstore_client::trust::check(dir).map_err(io::Error::other)?;
     let mut backups = Vec::from_iter(dir.read_dir()?.filter_map(|entry| parse(entry.ok()?.path())));
-    backups.sort_by_key(|backup| -backup.time_ms);
+    let now_ms = cfgstore_os::now_unix_ms() as i64;
+    backups.sort_by_key(|backup| (backup.time_ms > now_ms, -backup.time_ms));
     Ok(backups)
 }

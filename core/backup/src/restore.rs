@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use cfgstore_client::environment::describe_locked;
+use cfgstore_client::environment::{Name, describe_locked};
+use cfgstore_client::seal::Keyring;
 use cfgstore_client::seal::master::{CHECKS_KEY, DATA_KEYS_PREFIX, MasterKeys};
 use cfgstore_client::{Error, ErrorKind, Message, Result, cause};
 use cfgstore_etcd_snapshot::Loaded;
@@ -69,12 +70,18 @@ impl Restore {
         Ok(member)
     }
 
+    /// Returns those of an environment's encryption keys that the master keys open.
+    pub fn data_keys(&self, environment: &Name) -> Option<Keyring> {
+        let state = self.loaded.store.state();
+        let record = state.get(format!("{DATA_KEYS_PREFIX}{environment}").as_bytes())?;
+        self.masters.data_keys(record.key(), record.value())
+    }
+
     /// Describes the secrets that the store cannot decrypt, with one entry for each environment.
     pub fn locked_secrets(&self) -> Vec<String> {
         let state = self.loaded.store.state();
         Vec::from_iter(state.environments().filter_map(|environment| {
-            let record = state.get(format!("{DATA_KEYS_PREFIX}{environment}").as_bytes())?;
-            let keys = self.masters.data_keys(record.key(), record.value());
+            let keys = self.data_keys(environment);
             let records = state.variables(environment).into_iter();
             let variables = records.map(|it| (it.key(), it.value()));
             describe_locked(environment, variables, keys.as_ref())

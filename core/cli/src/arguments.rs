@@ -37,7 +37,7 @@ use std::path::PathBuf;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
-pub use backup::{BackupCommand, BackupRestore, Migrate, Restore, SnapshotCommand};
+pub use backup::{BackupCommand, BackupRestore, BackupVerify, Migrate, Restore, SnapshotCommand};
 pub use browse::{BrowseCommand, Search};
 pub use change::{ChangeCommand, Edit, EditFormat, Exec, Running, SourceAndTarget};
 pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand, Step};
@@ -256,7 +256,7 @@ pub enum Command {
     /// Create TLS certificates
     #[command(subcommand)]
     Tls(TlsCommand),
-    /// List, create and restore this host's backups
+    /// List, create, verify and restore this host's backups
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Save the store to a snapshot file, or restore a cluster from one

@@ -107,6 +107,23 @@ pub fn connect_running(connection: &Connection) -> Result<Client, Failure> {
     Ok(Client::new(options)?)
 }
 
+/// Fails where a command would start an empty store, and take it for the one that the user means.
+pub fn require_store(connection: &Connection) -> Result<(), Failure> {
+    let options = options(&with_host_settings(connection.clone())?, false)?;
+    let dir = options.host_paths().data_dir().to_owned();
+    if !matches!(options.address, Address::Embedded)
+        || !has_never_run(&options)
+        || cfgstore_os::data_dir::role(&dir).has_store
+    {
+        return Ok(());
+    }
+    let hint = "run this on a member, or save a cluster from here with `cfgctl snapshot save FILE`; to restore a \
+                store on this host, add --context local";
+    Err(Failure::unreachable(
+        cause!("this host has no store in {}", dir.display()).hint(hint),
+    ))
+}
+
 /// A server leaves its lock file behind, so the client still waits for one that is restarting.
 pub fn has_never_run(options: &Options) -> bool {
     let paths = options.host_paths();

@@ -6,8 +6,10 @@ use std::path::PathBuf;
 use cfgstore_join::{Folder, check_name};
 
 use crate::arguments::Connection;
+use crate::clients::require_store;
 use crate::failure::Failure;
 use crate::login::{Login, TOKEN_VARIABLE};
+use crate::stderr;
 use crate::time::seconds;
 
 /// The built-in context: the store that this host's programs use.
@@ -68,7 +70,9 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
         ["doctor", _] if connection.context_name.is_none() => Ok(None),
         ["login" | "context" | "tls" | "completion", _] => Ok(None),
         ["cluster", "init"] | ["snapshot", "restore" | "status"] => Ok(None),
-        ["join" | "backup" | "stop" | "doctor" | "mirror", _]
+        ["join" | "leave" | "backup" | "stop" | "doctor" | "mirror", _]
+        | ["console", "enable" | "disable"]
+        | ["env", "link" | "unlink" | "links"]
         | ["cluster", "create"]
         | [
             "service",
@@ -77,7 +81,16 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
             true => refuse(
                 "this command works only on this host; remove --context, $CFGSTORE_CONTEXT and $CFGSTORE_TOKEN",
             ),
-            false => Ok(None),
+            false if has_store || named.is_some() || command[0] == "join" => Ok(None),
+            false => {
+                let context = current().filter(|name| name != LOCAL && overriding_variable().is_none());
+                let context = context.map(|name| format!("the context {name:?}"));
+                let login = token.map(|_| format!("${TOKEN_VARIABLE}")).or(context);
+                login
+                    .inspect(|it| stderr::say(&format!("note: this command acts on this host, not on {it}")))
+                    .filter(|_| ["backup", "mirror"].contains(&command[0]))
+                    .map_or(Ok(None), |_| require_store(connection).map(|()| None))
+            }
         },
         _ if (has_store && (is_remote || token.is_some())) || (has_endpoints && named.is_some()) => refuse(
             "two stores are named; use either a context or $CFGSTORE_TOKEN, or else --endpoints, --data-dir, \

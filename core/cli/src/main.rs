@@ -23,6 +23,7 @@ mod signals;
 
 // How it reaches a store, and shows its progress.
 mod clients;
+
 mod contexts;
 mod joined;
 mod progress;
@@ -38,7 +39,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches;
 
-use crate::arguments::{Arguments, Command, SnapshotCommand};
+use crate::arguments::{Arguments, BackupCommand, Command, SnapshotCommand};
 use crate::failure::Failure;
 use crate::output::Output;
 
@@ -68,7 +69,12 @@ fn main() -> ExitCode {
         Err(error) => return Failure::new(&format!("cannot set up: {error}")).report(output.is_json()),
     };
     let (name, inner) = matches.subcommand().unwrap_or(("", &matches));
-    let names = [name, inner.subcommand_name().unwrap_or_default()];
+    let names = match &arguments.command {
+        // Unlike the rest of `backup`, these choose their store like any write, or need none.
+        Command::Backup(BackupCommand::Restore(it)) if it.prefix.is_some() => ["apply", ""],
+        Command::Backup(BackupCommand::Verify(it)) if it.file.is_some() => ["snapshot", "status"],
+        _ => [name, inner.subcommand_name().unwrap_or_default()],
+    };
     let run = async {
         let login = contexts::apply(&mut arguments.connection, names).await?;
         let patience = time::seconds(arguments.connection.timeout);

@@ -1,7 +1,7 @@
 //! Errors when reading a snapshot file.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cfgstore_store::LoadError;
 use thiserror::Error;
@@ -77,4 +77,14 @@ pub enum SnapshotError {
         /// The cause.
         source: LoadError,
     },
+}
+
+impl SnapshotError {
+    /// Converts the errors of reading a file.
+    pub fn io(path: &Path) -> impl Fn(io::Error) -> SnapshotError + Copy {
+        move |source| {
+            let path = path.to_owned();
+            SnapshotError::Io { path, source }
+        }
+    }
 }

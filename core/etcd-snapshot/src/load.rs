@@ -61,11 +61,13 @@ impl SnapshotFile {
     /// # Errors
     /// [`SnapshotError`].
     pub fn open(path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, SnapshotError> {
-        let io_error = |source| SnapshotError::Io {
-            path: path.to_owned(),
-            source,
-        };
-        let file = File::open(path).map_err(io_error)?;
+        let file = File::open(path).map_err(SnapshotError::io(path))?;
+        SnapshotFile::of_file(file, path, skip_hash_check)
+    }
+
+    /// Like [`SnapshotFile::open`], for an open file that errors call `path`.
+    pub fn of_file(file: File, path: &Path, skip_hash_check: bool) -> Result<SnapshotFile, SnapshotError> {
+        let io_error = SnapshotError::io(path);
         let file_bytes = file.metadata().map_err(io_error)?.len();
         let has_trailer = file_bytes % SECTOR_BYTES == TRAILER_BYTES;
         let content_bytes = if has_trailer {

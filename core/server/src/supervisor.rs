@@ -26,6 +26,8 @@ pub struct LocalCall {
 pub struct BackupState {
     /// Whether the program takes any.
     pub is_enabled: bool,
+    /// Whether a command copies them elsewhere.
+    pub has_hook: bool,
     /// When the newest one of this store was taken, in Unix seconds.
     pub newest: Option<u64>,
     /// Each says what is wrong and what to do.

@@ -2,9 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::{Placement, SourceSecurity};
+use super::{Intent, Placement, SourceSecurity};
+
+/// clap waives a requirement that conflicts with a given option, so --dry-run must conflict with these too.
+const OF_WHOLE_RESTORE: [&str; 5] = ["name", "address", "port", "peer_port", "keep_users"];
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -12,17 +15,41 @@ pub enum BackupCommand {
     List,
     /// Create a backup now, and print its path; works without a quorum
     Create,
-    /// Restore a backup on a standalone host, or on the first member when rebuilding a lost cluster
+    /// Restore one prefix, a standalone host, or the first member of a lost cluster
     ///
-    /// The backup replaces this host's store. The name, address and ports default to those of the member in the backup
-    /// that has this machine's address.
+    /// Without --prefix, the backup replaces this host's store. The name, address and ports default to those of the
+    /// member in the backup that has this machine's address.
     Restore(BackupRestore),
+    /// Restore a backup into a temporary directory, and decrypt its secrets; exit with 0 if that works
+    Verify(BackupVerify),
 }
 
 #[derive(Debug, Args)]
-pub struct BackupRestore {
-    /// The backup [default: the newest]
+pub struct BackupVerify {
+    /// The backup or snapshot [default: the newest]
     pub file: Option<PathBuf>,
+    /// The file from `cfgctl env recovery-key` [default: this member's own keys]
+    #[arg(long, value_name = "FILE")]
+    pub recovery_key: Option<PathBuf>,
+    /// Also fail if secrets were not tried with the recovery key, or sealed values with a --keyring
+    #[arg(long)]
+    pub strict: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("partial").args(["dry_run", "comment", "propose", "strict"]).multiple(true)
+    .requires("prefix").conflicts_with_all(OF_WHOLE_RESTORE)))]
+pub struct BackupRestore {
+    /// The backup or snapshot [default: the newest, or the newest that has the prefix]
+    pub file: Option<PathBuf>,
+    /// Write only this folder or key into the running store, and delete nothing
+    #[arg(long, conflicts_with_all = OF_WHOLE_RESTORE)]
+    pub prefix: Option<String>,
+    /// Only show the changes of --prefix; exit with 1 if there are any, otherwise with 0
+    #[arg(long, conflicts_with = "propose")]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub intent: Intent,
     #[command(flatten)]
     pub placement: Placement,
     /// Confirm that you trust all users with passwords in a backup that was made before `cluster create`
@@ -53,7 +80,7 @@ pub enum SnapshotCommand {
     },
     /// Print a snapshot file's hash, revision, key count and size
     Status {
-        /// The file
+        /// The snapshot or backup
         file: PathBuf,
         /// Accept a file without a checksum, such as one from etcd's data directory
         #[arg(long)]
@@ -74,7 +101,7 @@ pub enum SnapshotCommand {
 
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// The file, from cfgstore or from etcd
+    /// A backup, or a snapshot from cfgstore or from etcd
     pub file: PathBuf,
     /// The file from `cfgctl env recovery-key`, without which secrets stay locked
     #[arg(long, value_name = "FILE")]
@@ -114,7 +141,7 @@ pub struct Restore {
 
 #[derive(Debug, Args)]
 pub struct Migrate {
-    /// Source: http[s]://host:port[,…] of an etcd or cfgstore cluster, or a snapshot file
+    /// Source: http[s]://host:port[,…] of an etcd or cfgstore cluster, or a snapshot or backup
     #[arg(long, value_name = "SOURCE")]
     pub from: String,
     #[command(flatten)]

@@ -206,6 +206,9 @@ sudo cfgctl token create user admin --role root
 sudo cfgctl backup create
 # Restore the newest backup
 sudo cfgctl backup restore
+# Bring back one folder
+sudo cfgctl backup restore --prefix /shop/
+sudo cfgctl backup verify --recovery-key recovery.key
 # Save the whole store to a file
 cfgctl snapshot save backup.db
 # Save a seed file from a cluster

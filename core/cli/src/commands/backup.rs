@@ -1,14 +1,19 @@
 //! `cfgctl backup`. A restore prepares the new store here, so that it also works if the server cannot start.
 
+mod plan;
+mod prefix;
+mod variables;
+mod verify;
+
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
-use cfgstore_backup::{Backup, Overview, default_dir, list, unpack};
+use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
 use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
-use cfgstore_client::{Address, cause, host::HostPaths, trust};
-use cfgstore_etcd_snapshot::SnapshotFile;
+use cfgstore_client::{Address, Client, ErrorKind, cause, host::HostPaths, trust};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
 use serde_json::json;
@@ -20,12 +25,21 @@ use crate::question;
 use crate::sys::host::Account;
 use crate::views::local::LocalServer;
 use crate::views::restore::warn_of_locked;
-use crate::{clients, time};
+use crate::{clients, stderr, time};
 
-pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Output) -> Result<(), Failure> {
-    match command {
-        BackupCommand::Restore(arguments) => restore(connection, arguments, out).await,
+pub async fn run(
+    connection: &Connection,
+    command: BackupCommand,
+    out: &mut Output,
+) -> Result<ExitCode, Failure> {
+    let done = match command {
+        BackupCommand::Verify(wish) => return verify::run(connection, wish, out).await,
+        BackupCommand::Restore(wish) => match &wish.prefix {
+            Some(prefix) => return prefix::run(connection, &wish, prefix, out).await,
+            None => restore(connection, wish, out).await,
+        },
         BackupCommand::Create => {
+            clients::require_store(connection)?;
             let server = LocalServer::connect(connection).await?;
             let saved: serde_json::Value = server.call("backup", &json!({})).await?;
             if saved["confirmed"] == false {
@@ -38,11 +52,47 @@ pub async fn run(connection: &Connection, command: BackupCommand, out: &mut Outp
             let backups = list(&dir).map_err(failed(&dir))?;
             if backups.is_empty() || out.is_json() {
                 let text = format!("{} has no backups.", dir.display());
-                return out.print(text, json!({ "backups": backups }));
+                out.print(text, json!({ "backups": backups }))?;
+                return Ok(ExitCode::SUCCESS);
             }
             let row = |it: &Backup| [time::utc(it.time_ms), it.file.display().to_string()];
             Ok(out.table("", backups.iter().map(row))?)
         }
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}
+
+fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
+    if !question::is_interactive() {
+        return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
+    }
+    output.warn(&format!("warning: {effect}"));
+    Ok(question::confirm("Write it?")?)
+}
+
+fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
+    let options = clients::options(connection, false)?;
+    Ok(match (&options.address, &connection.data_dir) {
+        (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
+        _ => options.host_paths(),
+    })
+}
+
+/// Finds this host's backups without starting its server.
+async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
+    let (options, mut overview) = (clients::options(connection, false)?, Overview::default());
+    if !matches!(options.address, Address::Embedded | Address::Unix(_)) {
+        return Err(Failure::invalid(
+            "the backups are on the members; name a file, or run this on one",
+        ));
+    }
+    overview.backup_dir = default_dir(host_paths(connection)?.data_dir());
+    match LocalServer(Client::new(options)?)
+        .call("backups", &json!({}))
+        .await
+    {
+        Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => Ok(overview),
+        answer => Ok(answer?),
     }
 }
 
@@ -54,10 +104,7 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
 async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
     let options = clients::options(connection, false)?;
     let server = LocalServer::connect(connection).await;
-    let paths = match (&options.address, &connection.data_dir) {
-        (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
-        _ => options.host_paths(),
-    };
+    let paths = host_paths(connection)?;
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
     let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
     if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
@@ -88,8 +135,13 @@ fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
 
 fn newest(present: &Overview) -> Result<PathBuf, Failure> {
     let dir = &present.backup_dir;
-    let newest = list(dir).map_err(failed(dir))?.into_iter().next();
-    let file = newest.map(|it| it.file);
+    let all = list(dir).map_err(failed(dir))?;
+    if let Some(Backup { file, .. }) = all.iter().find(|it| it.time_ms > all[0].time_ms) {
+        stderr::say(&format!(
+            "warning: {file:?} is skipped, because it is dated in the future"
+        ));
+    }
+    let file = all.into_iter().next().map(|it| it.file);
     if let (Some(earlier), Some(own)) = (&present.orphan, &file)
         && earlier != own
     {
@@ -115,13 +167,10 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     let _turn = lock(&parent, "another restore is in progress")?;
     let staged = data_dir::stage(&present.data_dir, Stage::Restore).map_err(|it| failed(&it.0)(it.1))?;
     let _cleanup = Cleanup(&staged);
-    let snapshot = staged.join("snapshot.db");
-    let extracted = File::create(&snapshot);
-    let manifest = unpack(file, Some(&extracted.map_err(failed(&staged))?)).map_err(|error| {
-        failed(&path)(error).with_hint("try another backup; a snapshot needs `cfgctl snapshot restore`")
-    })?;
-    let loaded = SnapshotFile::open(&snapshot, false)?.load()?;
-    fs::remove_file(&snapshot).map_err(failed(&snapshot))?;
+    let (manifest, snapshot) = open_file(file, &path, &parent, false)
+        .map_err(|error| Failure::invalid(cause!("{error}")).with_hint("try another backup"))?;
+    let loaded = snapshot.load()?;
+    drop(snapshot);
     let (auth, cluster_id) = (loaded.store.state().auth().clone(), loaded.source.cluster_id);
     let mut restored = Restore::new(loaded, recovery_key, own_master_keys(&present.data_dir))?;
     restored.write(Jump::Beyond(present.revision), &MemberConfig::new(&staged))?;
@@ -135,17 +184,19 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     if member.is_some() && manifest.keychain.is_none() && !wish.keep_users {
         cfgstore_join::local::check_users(auth.users().map(|(name, it)| (name, it.password_hash.is_some())))?;
     }
+    if let Some(hook) = &manifest.hook {
+        let file = staged.join(data_dir::LOST_BACKUP_HOOK);
+        cfgstore_os::replace_file(&file, format!("{hook}\n").as_bytes(), 0o600).map_err(failed(&file))?;
+    }
 
     let backup = format!("the backup of {}", time::utc(manifest.time_ms));
     warn_of_locked(&restored, output);
     // Only a store that nobody has written to is at revision 1.
     if !wish.yes && present.revision != 1 {
-        let effect = format!("this replaces all keys of this host with {backup}");
-        if !question::is_interactive() {
-            return Err(Failure::invalid(cause!("{effect}").hint("add --yes to confirm")));
-        }
-        output.warn(&format!("warning: {effect}"));
-        question::confirm("Write it?")?;
+        confirm(
+            &format!("this replaces all keys of this host with {backup}"),
+            output,
+        )?;
     }
     let dir = present.data_dir.display();
     let mut text = format!("Restored {backup}. The previous store is kept in {dir}/set-aside.");

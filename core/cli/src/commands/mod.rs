@@ -59,7 +59,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
     };
     let done = match arguments.command {
         Command::Snapshot(command) => snapshot::run(connection, command, output).await,
-        Command::Backup(command) => backup::run(connection, command, output).await,
+        Command::Backup(command) => return backup::run(connection, command, output).await,
         Command::Migrate(migrate) => migrate::run(connection, &migrate, output).await,
         Command::Zookeeper(ZookeeperCommand::Import(import)) => {
             zookeeper::import(connection, &import, output).await

@@ -77,7 +77,7 @@ async fn save(client: &Client, path: &Path, output: &Output) -> Result<(), Failu
 }
 
 fn status(path: &Path, skip_hash_check: bool, output: &mut Output) -> Result<(), Failure> {
-    let status = SnapshotFile::open(path, skip_hash_check)?.status()?;
+    let status = cfgstore_backup::open(path, skip_hash_check)?.1.status()?;
     let text = format!(
         "{:x}, {}, {}, {}",
         status.hash,
@@ -127,7 +127,9 @@ fn restore(restore: &Restore, data_dir: &Path, output: &mut Output) -> Result<()
         };
     }
     let progress = Progress::spinner(output, "Reading the snapshot");
-    let loaded = SnapshotFile::open(&restore.file, restore.skip_hash_check)?.load()?;
+    let loaded = cfgstore_backup::open(&restore.file, restore.skip_hash_check)?
+        .1
+        .load()?;
     drop(progress);
     let mut restored = cfgstore_backup::Restore::new(loaded, recovery_key, Default::default())?;
     let progress = Progress::spinner(output, "Writing the data directory");

@@ -6,8 +6,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cfgstore_backup::{Backup, Manifest, file_name, list, pack, unpack};
-use cfgstore_etcd_snapshot::{EtcdSnapshot, SnapshotFile};
+use cfgstore_backup::{Backup, Manifest, file_name, list, open_file, pack};
+use cfgstore_etcd_snapshot::EtcdSnapshot;
 use cfgstore_join::Folder;
 use cfgstore_os::{StagedFile, now_unix_ms};
 use cfgstore_server::{Context, permanent_records, snapshot_source};
@@ -21,6 +21,7 @@ pub(super) struct Files {
     pub ctx: Arc<Context>,
     pub dir: PathBuf,
     pub keep: usize,
+    pub hook: Option<String>,
 }
 
 impl Files {
@@ -47,6 +48,7 @@ impl Files {
     pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
         let (config, mut manifest) = (&self.ctx.config, Manifest::default());
         manifest.time_ms = now_unix_ms() as i64;
+        manifest.hook = self.hook.clone();
         manifest.is_manual_cluster = config.node.is_none() && !config.peer_urls.is_empty();
         if let Some(node) = &config.node {
             let keychain = Folder::of_host(&config.data_dir).keychain();
@@ -60,7 +62,25 @@ impl Files {
         Ok(manifest)
     }
 
-    /// Older backups of the kind are deleted only after the new one has been read back.
+    /// Deletes the oldest backups, provided that this frees enough. The newest one with confirmed data always stays.
+    fn make_room(&self, dir: &File, needed: u64) -> io::Result<()> {
+        let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
+        let (own, mut surplus) = (self.own()?, Vec::new());
+        let kept = own.iter().position(|it| it.kind != super::UNCONFIRMED);
+        let mut oldest = own.iter().skip(kept.unwrap_or(0) + 1).rev();
+        while free < needed {
+            let full = || io::Error::other(format!("{} MiB must be free", needed >> 20));
+            let file = &oldest.next().ok_or_else(full)?.file;
+            free += file.symlink_metadata()?.len();
+            surplus.push(file);
+        }
+        surplus.into_iter().try_for_each(|file| {
+            tracing::warn!(target: super::LOG, file = %file.display(), "deleting a backup to make room");
+            fs::remove_file(file)
+        })
+    }
+
+    /// Unless space is short, older backups of the kind are deleted only after the new one has been read back.
     pub fn write(&self, kind: &str) -> io::Result<PathBuf> {
         cfgstore_os::create_dirs(&self.dir, 0o700)?;
         let data_dir = self.ctx.config.data_dir.canonicalize()?;
@@ -70,8 +90,7 @@ impl Files {
         let dir = File::open(&self.dir)?;
         // A backup may outlast the server that began it. Some network file systems cannot lock or sync a directory.
         let _ = rustix::fs::flock(&dir, rustix::fs::FlockOperation::LockExclusive);
-        let stage = |name| StagedFile::with_suffix(&self.dir.join(name), ".part", 0o600);
-        let (older, part, extracted) = (self.own()?, stage(".backup")?, stage(".snapshot")?);
+        let part = StagedFile::with_suffix(&self.dir.join(".backup"), ".part", 0o600)?;
         let (source, state) = (snapshot_source(&self.ctx), self.ctx.member.state());
         let manifest = self.manifest(&state)?;
         if manifest.keychain.is_some() && manifest.members.is_empty() {
@@ -79,14 +98,12 @@ impl Files {
         }
         let snapshot = EtcdSnapshot::new(State::clone(&state), source);
         // For the archive, the extracted copy, and a snapshot of the store's own.
-        let needed = 3 * snapshot.database_bytes() + RESERVE_BYTES;
-        if cfgstore_os::free_bytes(&rustix::fs::fstatvfs(&dir)?).is_some_and(|free| free < needed) {
-            return Err(io::Error::other(format!("{} MiB must be free", needed >> 20)));
-        }
+        self.make_room(&dir, 3 * snapshot.database_bytes() + RESERVE_BYTES)?;
         pack(&part.file, &manifest, &snapshot)?;
         part.file.sync_all()?;
-        unpack(File::open(part.temporary_path())?, Some(&extracted.file))?;
-        let verified = SnapshotFile::open(extracted.temporary_path(), false).and_then(|it| it.status());
+        let (older, written) = (self.own()?, part.temporary_path());
+        let verified =
+            open_file(File::open(written)?, written, &self.dir, false).and_then(|it| it.1.status());
         verified.map_err(io::Error::other)?;
         let file = self.dir.join(file_name(manifest.time_ms, &self.store(), kind));
         fs::rename(part.temporary_path(), &file)?;

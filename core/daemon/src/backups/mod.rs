@@ -13,12 +13,13 @@ use std::time::Duration;
 use cfgstore_backup::{Backup, Overview, WARNING_PREFIX, default_dir, unpack};
 use cfgstore_common::IgnorePoison;
 use cfgstore_join::now;
+use cfgstore_os::data_dir::LOST_BACKUP_HOOK;
 use cfgstore_server::{BackupState, Collector, Context, Samples, catalog};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::flags::BackupFlags;
-use crate::hooks::run_silently;
+use crate::hooks::run_for_error;
 use files::Files;
 
 const LOG: &str = "cfgstore_server::backups";
@@ -33,7 +34,6 @@ const UNCONFIRMED: &str = "unconfirmed";
 pub(crate) struct Backups {
     files: Files,
     interval: Duration,
-    hook: Vec<String>,
     state: watch::Sender<BackupState>,
     /// By their source.
     problems: Mutex<BTreeMap<&'static str, String>>,
@@ -72,12 +72,11 @@ impl Backups {
         let is_wanted = dir.is_some() || flags.on_backup.is_some() || ctx.config.node.is_some();
         let interval = flags.backup_interval.unwrap_or(DAY * u32::from(is_wanted));
         let dir = dir.unwrap_or_else(|| default_dir(&ctx.config.data_dir));
-        let hook = flags.on_backup.iter().flat_map(|it| it.split_whitespace());
-        state.send_modify(|state| state.is_enabled = !interval.is_zero());
+        let hook = flags.on_backup.clone().filter(|it| !it.trim().is_empty());
+        state.send_modify(|state| (state.is_enabled, state.has_hook) = (!interval.is_zero(), hook.is_some()));
         Backups {
-            files: Files { ctx, dir, keep },
+            files: Files { ctx, dir, keep, hook },
             interval,
-            hook: hook.map(str::to_owned).collect(),
             state,
             problems: Mutex::default(),
         }
@@ -126,6 +125,23 @@ impl Backups {
         self.report("data", None);
     }
 
+    /// A restore leaves the hook of the backup's member in a file, because settings are not restored.
+    async fn report_lost_hook(&self) {
+        let file = self.files.ctx.config.data_dir.join(LOST_BACKUP_HOOK);
+        if self.files.hook.is_some() {
+            return drop(std::fs::remove_file(file));
+        }
+        while file.exists() {
+            let problem = format!(
+                "none has left this machine since the restore, which lost the --on-backup command; set it again \
+                 from {file:?}, or do without it: `sudo rm {file:?}`"
+            );
+            self.report("hook", Some(problem));
+            sleep(TICK).await;
+        }
+        self.report("hook", None);
+    }
+
     async fn schedule(&self) {
         let (mut delay, mut checked_revision) = (TICK, 0);
         while !self.interval.is_zero() {
@@ -172,18 +188,16 @@ impl Backups {
     /// A slow hook delays no backup. It also runs after a restart, which may have interrupted it.
     async fn copy(&self) {
         let (mut copied, mut delay) = (PathBuf::new(), TICK);
-        while !self.hook.is_empty() {
+        self.report_lost_hook().await;
+        while let Some(hook) = &self.files.hook {
             sleep(delay).await;
             let own = self.on_disk(Files::own).await.unwrap_or_default();
             let Some(Backup { file, .. }) = own.first().filter(|it| it.file != copied) else {
                 continue;
             };
-            let words = [&self.hook[..], &[file.display().to_string()]].concat();
-            let cause = match timeout(HOOK_TIMEOUT, run_silently(&words)).await {
-                Ok(Ok(status)) => (!status.success()).then(|| status.to_string()),
-                Ok(Err(error)) => Some(error.to_string()),
-                Err(_) => Some(format!("killed after {HOOK_TIMEOUT:?}")),
-            };
+            let mut words = Vec::from_iter(hook.split_whitespace().map(str::to_owned));
+            words.push(file.display().to_string());
+            let cause = run_for_error(&words, HOOK_TIMEOUT).await.err();
             match cause {
                 Some(_) => delay = MAX_RETRY_DELAY.min(2 * delay),
                 None => (copied, delay) = (file.clone(), TICK),

@@ -19,6 +19,9 @@ use crate::sys;
 /// Maximum number of bytes logged from each of stdout and stderr. The rest is read and discarded.
 const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
 
+/// A status carries this much of what a failed command has printed.
+const MAX_ERROR_BYTES: usize = 300;
+
 /// How long to wait for remaining output after the command has exited.
 const LAST_OUTPUT: Duration = Duration::from_millis(500);
 
@@ -73,6 +76,37 @@ pub(crate) fn run_silently(words: &[String]) -> impl Future<Output = io::Result<
         let _group = Group(child.id());
         child.wait().await
     }
+}
+
+/// Like [`run_silently`], but a failure is described with the end of the command's standard error.
+pub(crate) async fn run_for_error(words: &[String], limit: Duration) -> Result<(), String> {
+    let mut command = prepare(words);
+    command.stdin(Stdio::null()).stdout(Stdio::null());
+    let mut child = Child::spawn(command.stderr(Stdio::piped())).map_err(|error| error.to_string())?;
+    let (_group, mut stderr, mut end) = (Group(child.id()), child.stderr.take(), Vec::new());
+    let mut read = async || {
+        while let Some(stderr) = &mut stderr
+            && let Ok(1..) = stderr.read_buf(&mut end).await
+        {
+            end.drain(..end.len().saturating_sub(MAX_ERROR_BYTES));
+        }
+        std::future::pending().await
+    };
+    let ended = async {
+        tokio::select! { status = child.wait() => status, never = read() => never }
+    };
+    let cause = match tokio::time::timeout(limit, ended).await {
+        Ok(Ok(status)) if status.success() => return Ok(()),
+        Ok(status) => status.map_or_else(|error| error.to_string(), |it| it.to_string()),
+        Err(_) => format!("killed after {limit:?}"),
+    };
+    let _ = tokio::time::timeout(LAST_OUTPUT, read()).await;
+    let text = Vec::from_iter(String::from_utf8_lossy(&end).split_whitespace()).join(" ");
+    Err(if text.is_empty() {
+        cause
+    } else {
+        format!("{cause}: {text}")
+    })
 }
 
 /// Runs the command and waits for it to exit. The error describes the failure.

@@ -17,8 +17,8 @@ use cfgstore_server::Registry;
 use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 
-pub(crate) use command::run_silently;
 use command::{Run, run};
+pub(crate) use command::{run_for_error, run_silently};
 use position::Position;
 use runs::Runs;
 

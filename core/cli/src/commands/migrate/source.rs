@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use cfgstore_client::environment::Name;
 use cfgstore_client::{Client, KeyValue, Range, WatchOptions};
-use cfgstore_etcd_snapshot::SnapshotFile;
 use cfgstore_store::{Record, State, prefix_range_end};
 
 use super::source_client;
@@ -55,7 +54,7 @@ impl Source {
             });
         }
         let _progress = Progress::spinner(output, "Reading the snapshot");
-        let loaded = SnapshotFile::open(Path::new(from), false)?.load()?;
+        let loaded = cfgstore_backup::open(Path::new(from), false)?.1.load()?;
         Ok(Source::File(Box::new(loaded.store.state())))
     }
 
