@@ -67,6 +67,14 @@ def use_etcdctl(hosts: Hosts) -> None:
     hosts.run(f"{etcdctl} --dial-timeout 60s --command-timeout 60s get /blog/title --print-value-only", "1", on="b")
 
 
+def change_a_host(hosts: Hosts) -> None:
+    token = ""
+    for step in steps("docs/changing-hosts.md"):
+        printed = hosts.run(step.commands.replace("TOKEN", token), step.output, on=step.hosts[0])
+        token = "".join(TOKEN.findall(printed))
+    hosts.run("runuser -u www-data -- cfgctl put /own 1", on="web1")
+
+
 def test_pages(world: World) -> None:
     names = *NAMES, "d", "web2"
     hosts = Hosts(world, names)
@@ -77,3 +85,4 @@ def test_pages(world: World) -> None:
     follow_guide(hosts)
     join_with_own_keys(hosts)
     use_etcdctl(hosts)
+    change_a_host(hosts)

@@ -6,7 +6,7 @@ import harness
 import pytest
 from harness import eventually
 
-from join.joining import add_member, create, placement, three_members, token, voters
+from join.joining import add_host, add_member, create, placement, three_members, token, voters
 
 RENAME, SYNC = "/^rename", "fdatasync"
 
@@ -95,6 +95,28 @@ def test_a_leader_that_stays_dead():
         new.ctl(*command)
         b.ctl("cluster", "remove", a.name)
         eventually(lambda: new.name in voters(b))
+        return has_died
+
+    at_each_step(attempt)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim, call", [("machine", RENAME), ("leader", SYNC)])
+@pytest.mark.parametrize("add, kind", [(add_host, "member"), (add_member, "host"), (add_member, None)])
+def test_a_change_of_role(add, kind, victim, call):
+    def attempt(world, step):
+        a = create(world.store())
+        a.ctl("put", "/a", "1")
+        b = add(a, world.store())
+        command = ("join", token(a, kind), *(placement(b) if kind == "member" else ())) if kind else ("leave",)
+        killed = b if victim == "machine" else a
+        has_died = crash(world, killed, call, step, b, *command)
+        killed.start()
+        b.ctl(*command)
+        assert (b.call("local/role")["node"] or {}).get("kind") == kind
+        assert b.php('echo cfgstore_get("/a", 0);') == ("1" if kind else "0")
+        eventually(lambda: (b.name in a.ctl("member", "list")) == (kind == "member"))
+        eventually(lambda: a.ctl("user", "list").count("host:") == (2 if kind else 1))
         return has_died
 
     at_each_step(attempt)

@@ -50,7 +50,7 @@ def test_the_group_administers_nothing_while_authentication_is_off(world):
 
 def test_changes_of_the_role_are_audited(world):
     a = create(world.store())
-    web, text = add_host(a, world.store()), token(a, "member")
+    web, text = add_host(a, world.store()), token(create(world.store()))
     assert web.try_ctl("join", text).returncode
     eventually(lambda: 'call="/v3/local/create" result="ok"' in a.log())
     eventually(lambda: web.log().count('call="/v3/local/join"') == 2)

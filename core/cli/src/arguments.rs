@@ -235,7 +235,15 @@ pub enum Command {
     /// The token determines which of the two it becomes. A member's address defaults to the one from which this host
     /// reaches the cluster. Your programs need no new settings and no restart. After an error or a crash, run the
     /// command again.
+    ///
+    /// A host that has joined already takes the token's role and rights, and finds its cluster at the token's addresses.
     Join(Join),
+    /// Take this host out of its cluster, and give it an empty store of its own
+    Leave {
+        /// Do not tell the cluster, as on a copied machine. This also works while the server cannot start
+        #[arg(long)]
+        force: bool,
+    },
     /// Log in to a cluster, and save the login as a context
     ///
     /// In a CI job, set $CFGSTORE_TOKEN instead.

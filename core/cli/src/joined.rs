@@ -66,7 +66,9 @@ impl Joined {
             ),
             _ => (
                 cut_off(&error.message),
-                format!("check the network, and {ON_A_MEMBER}"),
+                format!(
+                    "check the network, and {ON_A_MEMBER}; if the cluster has other addresses now, run `cfgctl join TOKEN --keep-rights` here"
+                ),
             ),
         })
     }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use cfgstore_client::{Client, Error, ErrorKind, Options, Result, TlsOptions};
+use cfgstore_client::{Client, Error, ErrorKind, Message, Options, Result, TlsOptions, cause};
 use cfgstore_tls::PublicKey;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::io::AsyncWriteExt;
@@ -17,6 +17,16 @@ const MAX_SKEW_SECS: u64 = 120;
 const MAX_PROOF_AGE_SECS: u64 = cfgstore_tls::CLOCK_TOLERANCE.as_secs();
 /// Enough for an election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Takes the place of a token's id in the proof of [`leave`].
+pub const LEAVE: &str = "leave";
+
+/// Returns the refusal for a machine that was copied, or is the copy.
+pub fn shared_identity(name: &str) -> Message {
+    cause!("another machine also runs as {name}, so one is a copy of the other")
+        .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`")
+}
 
 /// Returns a client for the member at `host:port`.
 pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
@@ -153,13 +163,25 @@ pub fn discover(token: &Token) -> BoxFuture<'_, Result<Cluster>> {
     }))
 }
 
+/// Returns the CA certificates of a member that the identity in `folder` trusts.
+pub async fn authorities(folder: &Folder, endpoints: &[String]) -> Result<Vec<String>> {
+    let request = &pb::DiscoverRequest::default();
+    let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
+    Ok(ask_any(endpoints, ask).await?.authorities)
+}
+
 impl Cluster {
+    /// Returns the token's members, beginning with the one that answered.
+    pub fn endpoints(&self) -> &[String] {
+        &self.token.endpoints
+    }
+
     /// Returns whether a member that the identity in `folder` trusts has the token's CA.
-    pub async fn has_issued(&self, folder: &Folder) -> bool {
-        let request = &pb::DiscoverRequest::default();
-        let ask = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.discover(request).await };
-        let found = ask_any(&self.token.endpoints, ask).await;
-        found.is_ok_and(|found| found.authorities.contains(&self.authority))
+    pub async fn has_issued(&self, folder: &Folder) -> Result<bool> {
+        match authorities(folder, &self.endpoints()[..1]).await {
+            Err(error) if is_transient(&error) => Err(error),
+            found => Ok(found.is_ok_and(|found| found.contains(&self.authority))),
+        }
     }
 
     /// Creates the identity in `folder`, or completes an interrupted attempt. `wish` has the kind, name and address.
@@ -172,27 +194,55 @@ impl Cluster {
         Box::pin(async move {
             folder.create_key()?;
             folder.write("ca.crt", &self.authority)?;
+            let mut endpoints = self.token.endpoints.clone();
+            // A replacement may have the address of a member in the token.
+            endpoints.retain(|it| wish.address.iter().all(|own| *it != own.endpoint()));
+            let enrolled = self
+                .use_token(folder, &wish, endpoints, checks_ports, None)
+                .await?;
+            folder.save_enrolled(enrolled, wish)
+        })
+    }
+
+    /// Presents the token, and saves nothing. A machine whose key is registered passes the id of its member, or 0.
+    pub async fn use_token(
+        &self,
+        folder: &Folder,
+        wish: &Node,
+        mut endpoints: Vec<String>,
+        checks_ports: bool,
+        registered: Option<u64>,
+    ) -> Result<pb::Enrolled> {
+        let call = |endpoint: String, dry_run| async move {
             let request = &pb::JoinRequest {
                 token: self.token.expose(),
                 proof: Some(prove(folder, &self.token.id())?),
                 name: wish.name.clone(),
                 address: wish.address.clone().map(Into::into),
                 ephemeral: wish.is_ephemeral,
-                dry_run: false,
+                member_id: registered.unwrap_or(0),
+                dry_run,
             };
-            let mut endpoints = self.token.endpoints.clone();
-            if let Some(address) = &wish.address {
-                // A replacement may have the address of a member in the token.
-                endpoints.retain(|endpoint| *endpoint != address.endpoint());
-                if checks_ports {
-                    endpoints = check_ports(folder, &endpoints, request, address).await?;
-                }
+            match (anonymous(folder, &endpoint)?, registered) {
+                (client, Some(_)) => client.rejoin(request).await,
+                (client, None) => client.enroll(request).await,
             }
-            let join =
-                |endpoint: String, _| async move { anonymous(folder, &endpoint)?.enroll(request).await };
-            folder.save_enrolled(ask_any(&endpoints, join).await?, wish)
-        })
+        };
+        if let Some(address) = wish.address.as_ref().filter(|_| checks_ports) {
+            endpoints = check_ports(folder, &endpoints, |endpoint, _| call(endpoint, true), address).await?;
+        }
+        ask_any(&endpoints, |endpoint, _| call(endpoint, false)).await
     }
+}
+
+/// Removes the machine with the identity in `folder` from its cluster.
+pub async fn leave(folder: &Folder, member_id: u64) -> Result<pb::RemoveNodeResponse> {
+    let request = &pb::LeaveRequest {
+        proof: Some(prove(folder, LEAVE)?),
+        member_id,
+    };
+    let leave = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.leave(request).await };
+    ask_any(&folder.node()?.others_first(), leave).await
 }
 
 /// Binds the ports of a future member.
@@ -206,10 +256,10 @@ pub async fn bind(address: &Address) -> Result<Vec<TcpListener>> {
 }
 
 /// Checks both ports in both directions with each member that runs, and returns those members.
-async fn check_ports(
+async fn check_ports<F: Future<Output = Result<pb::Enrolled>>>(
     folder: &Folder,
     endpoints: &[String],
-    request: &pb::JoinRequest,
+    check: impl Fn(String, IpAddr) -> F + Copy,
     own: &Address,
 ) -> Result<Vec<String>> {
     let key = &folder.key()?.public().0.to_vec();
@@ -220,11 +270,6 @@ async fn check_ports(
         }
     };
     let answering = join_all(bind(own).await?.into_iter().map(answer));
-    let request = &pb::JoinRequest {
-        dry_run: true,
-        ..request.clone()
-    };
-    let check = |endpoint: String, _| async move { anonymous(folder, &endpoint)?.enroll(request).await };
     let checking = async {
         let mut reached = Vec::new();
         for member in ask_any(endpoints, check)
@@ -260,6 +305,17 @@ pub fn renew(folder: &Folder) -> BoxFuture<'_, Result<Node>> {
 pub async fn check(folder: &Folder, endpoints: &[String]) -> Result<pb::Enrolled> {
     let permanent = folder.node().ok().filter(|node| !node.is_ephemeral);
     check_as_of(folder, endpoints, permanent.map_or(0, |node| node.cluster_id), 0).await
+}
+
+/// Returns the id of a cluster that has a majority and knows the key, without waiting for one that has none.
+pub async fn working_cluster(folder: &Folder, endpoints: &[String]) -> Option<u64> {
+    let asked = endpoints
+        .chunks(1)
+        .map(|one| tokio::time::timeout(QUICK_TIMEOUT, check(folder, one)));
+    join_all(asked)
+        .await
+        .into_iter()
+        .find_map(|it| Some(it.ok()?.ok()?.cluster_id))
 }
 
 /// Like [`check`], but an unknown key is [`ErrorKind::Denied`] only for the store `cluster_id`, which has removed it,

@@ -18,7 +18,7 @@ use cfgstore_tls::{KeyFiles, PrivateKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, internal, pb};
+use crate::{Address, HOST_USER_PREFIX, Keychain, Kind, Token, internal, pb};
 
 /// A host's role in its cluster, or a login.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -44,6 +44,9 @@ pub struct Node {
     pub has_joined: bool,
     /// As of the last contact. A restore changes it.
     pub cluster_id: u64,
+    /// The id of the token in the server's environment, once the host has followed it or `cfgctl join` has overruled it.
+    #[serde(default)]
+    pub environment_token: String,
 }
 
 impl Node {
@@ -55,6 +58,13 @@ impl Node {
     /// Returns `host:port` of each member.
     pub fn endpoints(&self) -> Vec<String> {
         self.members.iter().map(Address::endpoint).collect()
+    }
+
+    /// Like [`Node::endpoints`], but a member's own comes last.
+    pub fn others_first(&self) -> Vec<String> {
+        let mut endpoints = self.endpoints();
+        endpoints.sort_by_key(|it| self.address.iter().any(|own| own.endpoint() == *it));
+        endpoints
     }
 
     /// Returns the members as a value for `--endpoints`.
@@ -133,7 +143,7 @@ impl Folder {
         self.save_node(&node)
     }
 
-    /// Copies the identity of a removed member without its keychain.
+    /// Copies the identity without a member's keychain.
     pub fn copy_as_agent(&self, node: Node, to: &Folder) -> Result<()> {
         to.create_key()?;
         ["node.key", "node.crt", "ca.crt"]
@@ -147,7 +157,7 @@ impl Folder {
     }
 
     /// Saves a member's response, and returns `node` as that has changed it.
-    pub(crate) fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
+    pub fn save_enrolled(&self, enrolled: pb::Enrolled, node: Node) -> Result<Node> {
         let node = Node {
             name: enrolled.name,
             members: enrolled.members.into_iter().map(Address::from).collect(),
@@ -191,6 +201,14 @@ impl Folder {
     /// Reads `node.crt`. It is empty if it cannot be read, and is then due for renewal.
     pub fn certificate(&self) -> String {
         self.read("node.crt").unwrap_or_default()
+    }
+
+    /// Returns whether a token names a CA that this identity trusts. One from before a rotation does not.
+    pub fn trusts(&self, token: &Token) -> bool {
+        let trusted = self.read("ca.crt").unwrap_or_default();
+        trusted
+            .split_inclusive("-----END CERTIFICATE-----\n")
+            .any(|pem| token.names_authority(pem))
     }
 
     /// Returns the paths of the certificate and the key.

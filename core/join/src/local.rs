@@ -1,8 +1,11 @@
 //! The JSON calls with which `cfgctl` changes the role of its host's server, at `/v3/local/NAME` on the socket.
 
+use std::path::Path;
+
+use cfgstore_os::data_dir::{self, Replace, Stage};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, HOST_USER_PREFIX, Kind, Node, Token, invalid};
+use crate::{Address, HOST_USER_PREFIX, Kind, Node, Token, internal, invalid};
 
 /// Fails if a single host has users that would gain access to its cluster. Each name comes with whether it has a password.
 pub fn check_users<'a>(users: impl Iterator<Item = (&'a str, bool)>) -> cfgstore_client::Result<()> {
@@ -40,6 +43,42 @@ pub struct Join {
     pub address: Option<Address>,
     /// Whether to give up the host's own keys, or its present cluster.
     pub set_aside: bool,
+    /// Whether a machine that the cluster knows takes only the cluster's addresses.
+    #[serde(default)]
+    pub keep_rights: bool,
+}
+
+/// The request of `leave`.
+#[derive(Serialize, Deserialize)]
+pub struct Leave {
+    /// Whether to leave without telling the cluster.
+    pub force: bool,
+}
+
+/// Makes the next server start as a single host. The directory must be locked, and no server may run.
+pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
+    let staged = data_dir::stage(dir, Stage::New)?;
+    cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
+    data_dir::commit(&staged, Replace::Store)?;
+    // An agent's copies would only keep the cluster's secrets on this disk. A member has no such files.
+    for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
+        let _ = std::fs::remove_file(dir.join(copy));
+    }
+    Ok(())
+}
+
+/// The response of the calls that change the role.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Changed {
+    /// The roles that the host's programs have gained.
+    pub granted: Vec<String>,
+    /// Those that they have lost.
+    pub revoked: Vec<String>,
+    /// The environments whose data keys a host that has left had.
+    pub environments: Vec<String>,
+    /// What the call has left undone.
+    pub warnings: Vec<String>,
 }
 
 impl Join {
@@ -66,4 +105,6 @@ pub struct Role {
     pub is_ready: bool,
     /// Whether a program has started the server as its own user, and therefore has all rights.
     pub is_autostarted: bool,
+    /// Why the last change failed after its call had been answered.
+    pub refusal: Option<String>,
 }

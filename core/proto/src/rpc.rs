@@ -122,6 +122,8 @@ pub static RPCS: &[Rpc] = &[
     rpc("/cfgstore.v1.ChangeSets/Erase", Root),
     rpc("/cfgstore.v1.Enrollment/Discover", Nothing).retryable().not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/Join", Nothing).not_forwarded(),
+    rpc("/cfgstore.v1.Enrollment/Rejoin", Nothing).not_forwarded(),
+    rpc("/cfgstore.v1.Enrollment/Leave", Nothing).not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/Renew", Nothing).not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/AuthorityKey", User).retryable().not_forwarded(),
     rpc("/cfgstore.v1.Enrollment/MasterKeys", User).retryable().not_forwarded(),

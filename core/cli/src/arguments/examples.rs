@@ -196,6 +196,8 @@ sudo cfgctl cluster create --address 10.0.0.1
 sudo cfgctl cluster status
 # Join with a token that a member has created
 sudo cfgctl join @token.txt
+# Make this host standalone again
+sudo cfgctl leave
 # Add one member
 sudo cfgctl token create member
 # Let any number of application hosts join for a year

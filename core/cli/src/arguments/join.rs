@@ -26,7 +26,11 @@ pub struct Placement {
 impl Placement {
     /// Returns `None` if no option describes a member. Without --address, the host is empty.
     pub fn member_address(&self) -> Option<Address> {
-        let usual = Address::default();
+        self.address_with(&Address::default())
+    }
+
+    /// Like [`Placement::member_address`], with other default ports.
+    pub fn address_with(&self, usual: &Address) -> Option<Address> {
         (self.address.is_some() || self.port.or(self.peer_port).is_some()).then(|| Address {
             host: self
                 .address
@@ -52,6 +56,9 @@ pub struct Join {
     /// The old data is moved to set-aside/ in the data directory.
     #[arg(long)]
     pub set_aside: bool,
+    /// If the cluster knows this host, take only the cluster's addresses, and keep the role and rights
+    #[arg(long, conflicts_with_all = ["address", "port", "peer_port"])]
+    pub keep_rights: bool,
 }
 
 #[derive(Debug, Subcommand)]

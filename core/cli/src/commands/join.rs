@@ -1,20 +1,29 @@
-//! `cfgctl join`, and the commands of `cfgctl cluster` that change a cluster.
+//! `cfgctl join` and `leave`, and the commands of `cfgctl cluster` that change a cluster.
 
 use std::time::Duration;
 
-use cfgstore_client::Client;
+use cfgstore_client::{Address, Client};
 use cfgstore_join::local::{self, Role};
-use cfgstore_join::{Kind, pb};
+use cfgstore_join::{Folder, Kind, pb};
 use serde_json::json;
 
 use crate::arguments::{ClusterCreate, Connection, Join};
 use crate::failure::Failure;
-use crate::input;
 use crate::output::Output;
 use crate::progress::Progress;
-use crate::views::local::LocalServer;
+use crate::views::local::{LocalServer, become_owner, lock_stopped};
+use crate::{clients, input, question};
 
 const ROTATION_POLLS: usize = 15;
+const FORMER_MEMBER: &str =
+    "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.";
+
+fn known_secrets(environments: &[String]) -> Option<String> {
+    (!environments.is_empty()).then(|| format!(
+        "\nIt could decrypt the secrets of {}. Unless you erase its disk, run `cfgctl env rotate` for each, and then change the passwords.",
+        environments.join(", ")
+    ))
+}
 
 pub async fn create(
     connection: &Connection,
@@ -35,7 +44,7 @@ pub async fn create(
         )));
     }
     let server = LocalServer::connect(connection).await?;
-    let role = server.switch("create", &request).await?;
+    let (role, _) = server.switch("create", &request).await?;
     let token = async |kind: Kind, uses| {
         let request = pb::CreateTokenRequest {
             kind: kind.name().to_owned(),
@@ -67,10 +76,11 @@ pub async fn create(
 }
 
 pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> Result<(), Failure> {
-    let request = local::Join {
+    let mut request = local::Join {
         token: input::token(join.token.expose())?.expose(),
         address: join.placement.member_address(),
-        name: join.placement.name,
+        name: join.placement.name.clone(),
+        keep_rights: join.keep_rights,
         set_aside: join.set_aside,
     };
     request.checked_token()?;
@@ -78,8 +88,15 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");
     let server = LocalServer::connect(connection).await?;
-    let role = server.switch("join", &request).await?;
+    let present = server.role().await?.node.and_then(|it| it.address);
+    let was_member = present.is_some();
+    request.address = join.placement.address_with(&present.unwrap_or_default());
+    let (role, changed) = server.switch("join", &request).await?;
     drop(progress);
+    changed
+        .warnings
+        .iter()
+        .for_each(|it| output.warn(&format!("warning: {it}")));
     warn_of_rights(&role, output);
     let node = role.node.unwrap_or_default();
     let mut text = match &node.address {
@@ -90,10 +107,78 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         ),
         None => format!("This host is the cluster's application host {}.", node.name),
     };
+    for (what, roles) in [("granted", &changed.granted), ("revoked", &changed.revoked)] {
+        if !roles.is_empty() {
+            text.push_str(&format!("\nRoles {what}: {}", roles.join(", ")));
+        }
+    }
+    if was_member && node.kind == Kind::Host {
+        text.push_str(FORMER_MEMBER);
+    }
     if node.kind == Kind::Member && server.0.members().await.is_ok_and(|list| list.members.len() == 2) {
         text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
     }
-    output.print(text, json!({ "name": node.name, "kind": node.kind }))
+    output.print(text, json!({ "name": node.name, "kind": node.kind, "granted": changed.granted, "revoked": changed.revoked }))
+}
+
+pub async fn leave(connection: &Connection, force: bool, output: &mut Output) -> Result<(), Failure> {
+    cfgstore_client::join_token::ignore();
+    let options = clients::options(connection, false)?;
+    // A server that this command starts would serve a copied disk's cluster, or create a store where there is none.
+    let starts = !force && options.host_paths().has_joined();
+    let server = LocalServer::open(connection, starts).await;
+    let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
+    let (server, stopped, node) = match server {
+        Ok(server) => {
+            let node = server.role().await?.node;
+            (Some(server), None, node)
+        }
+        Err(failure) => {
+            let paths = become_owner(connection)?;
+            if !(is_local && paths.has_joined()) {
+                return Err(failure);
+            } else if !force {
+                return Err(failure.with_hint("if the server cannot start, add --force"));
+            }
+            let node = Folder::of_host(paths.data_dir()).node()?;
+            (None, Some((lock_stopped(&paths)?, paths)), Some(node))
+        }
+    };
+    if node.is_some() && question::is_typed_at_shell() {
+        output.warn("warning: this host's programs lose the cluster's keys and their locks");
+        question::confirm_warning("Leave the cluster?")?;
+    }
+    stopped
+        .iter()
+        .try_for_each(|(_, paths)| local::commit_leave(paths.data_dir()))?;
+    let (state, changed) = match &server {
+        None => (
+            "This takes effect when the server starts: `systemctl start cfgstored`.",
+            Default::default(),
+        ),
+        Some(server) => match server.switch("leave", &local::Leave { force }).await? {
+            (Role { node: None, .. }, changed) => ("It now has an empty store of its own.", changed),
+            (_, changed) => (
+                "It has joined with the CFGSTORE_JOIN_TOKEN of its server, as a new host.",
+                changed,
+            ),
+        },
+    };
+    let Some(node) = node else {
+        return output.print("This host is in no cluster.".to_owned(), json!({ "left": false }));
+    };
+    let mut text = format!("This host has left its cluster. {state}");
+    if force && node.members.iter().any(|it| Some(it) != node.address.as_ref()) {
+        text.push_str(&format!(
+            "\nUnless this machine is a copy of {0}, run `cfgctl cluster remove {0}` on a member.",
+            node.name
+        ));
+    }
+    if node.kind == Kind::Member && node.members.len() > 1 {
+        text.push_str(FORMER_MEMBER);
+    }
+    text.extend(known_secrets(&changed.environments));
+    output.print(text, json!({ "left": true, "name": node.name }))
 }
 
 fn warn_of_rights(role: &Role, output: &mut Output) {
@@ -112,16 +197,12 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         .await?;
     let mut text = format!("Removed {name}. Its programs can no longer read or write.");
     if removed.was_member {
-        text.push_str("\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.");
+        text.push_str(FORMER_MEMBER);
     }
     if removed.was_member && members == 3 {
         text.push_str("\nOnly one of the two remaining members votes, so add a third soon.");
     }
-    if !removed.environments.is_empty() {
-        text.push_str(&format!(
-"\nIt could decrypt the secrets of {}. Unless you erase its disk, run `cfgctl env rotate` for each, and then change the passwords.",
-removed.environments.join(", ")));
-    }
+    text.extend(known_secrets(&removed.environments));
     if !removed.usable_token.is_empty() {
         text.push_str(&format!(
             "\nIts token still works. To revoke it, run `cfgctl token revoke {}`.",

@@ -18,7 +18,7 @@ pub async fn login(token: &str, name: &str, output: &mut Output) -> Result<(), F
     let cluster = enroll::discover(&token).await?;
     cfgstore_os::create_dirs(&root, 0o700).map_err(cannot_write(&root))?;
     let _turn = lock(&root).await?;
-    if name == LOCAL || (folder.has_node() && !cluster.has_issued(&folder).await) {
+    if name == LOCAL || (folder.has_node() && !cluster.has_issued(&folder).await?) {
         let message = format!("the context {name} belongs to another store; choose another --name");
         return Err(cfgstore_client::Error::new(cfgstore_client::ErrorKind::Conflict, message).into());
     }

@@ -25,6 +25,8 @@ macro_rules! calls {
 calls! {
     discover(DiscoverRequest) -> DiscoverResponse = EnrollmentClient.discover, read "reading the CA";
     enroll(JoinRequest) -> Enrolled = EnrollmentClient.join, read "joining";
+    rejoin(JoinRequest) -> Enrolled = EnrollmentClient.rejoin, read "joining";
+    leave(LeaveRequest) -> RemoveNodeResponse = EnrollmentClient.leave, read "leaving";
     renew_certificate(RenewRequest) -> Enrolled = EnrollmentClient.renew, read "renewing the certificate";
     authority_key(AuthorityKeyRequest) -> AuthorityKeyResponse = EnrollmentClient.authority_key, read "reading the CA's key";
     create_token(CreateTokenRequest) -> CreatedToken = TokensClient.create, write "creating a token";

@@ -36,11 +36,17 @@ impl Files {
         Ok(backups)
     }
 
-    /// Returns the newest backup of another store, unless a join or a restore has replaced that on purpose.
+    /// Returns the newest backup of another store, unless a join, a leave or a restore has replaced that on purpose.
     pub fn orphan(&self) -> Option<Backup> {
         let (member, node) = (&self.ctx.member, self.ctx.config.node.as_ref());
         let has_joined = node.is_some_and(|node| node.has_joined || node.members.len() > 1);
-        let is_new = !has_joined && member.state().ancestors().is_empty();
+        let has_left = self
+            .ctx
+            .config
+            .data_dir
+            .join(cfgstore_os::data_dir::LEFT)
+            .exists();
+        let is_new = !has_joined && !has_left && member.state().ancestors().is_empty();
         let mut backups = list(&self.dir).ok()?.into_iter();
         backups.find(|it| is_new && it.store != self.store())
     }

@@ -6,13 +6,14 @@ use std::time::Duration;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result, Secret};
-use cfgstore_join::{Kind, Token, enroll, is_half_over, local};
+use cfgstore_join::{Kind, Node, Token, enroll, is_half_over, local};
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
 use tokio::time::{Instant, sleep};
 
-use super::commands::{join, own_content, refused};
+use super::commands::refused;
+use super::join::{self, own_content};
 use super::settings::is_autostarted;
 use super::{Host, LOG, Outcome};
 
@@ -27,7 +28,7 @@ pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
     is_piped.then(|| Secret::new(std::io::read_to_string(std::io::stdin()).unwrap_or_default()))
 });
 
-fn token_of_environment() -> Result<Option<Token>> {
+pub(super) fn token_of_environment() -> Result<Option<Token>> {
     let text = PIPED_TOKEN
         .clone()
         .map(Ok)
@@ -41,9 +42,83 @@ fn token_of_environment() -> Result<Option<Token>> {
 async fn join_by_itself(host: &Host, token: &Token) -> Result<()> {
     let request = local::Join {
         token: token.expose(),
+        // An administrator has chosen the rights of a host that joined by a command.
+        keep_rights: host.node()?.is_some_and(|it| !it.is_ephemeral),
         ..Default::default()
     };
-    join(host, request, None).await?.map_or(Ok(()), |commit| commit())
+    let (keeps_rights, mut changed) = (request.keep_rights, local::Changed::default());
+    join::prepare(host, request, None, &mut changed)
+        .await?
+        .map_or(Ok(()), |commit| commit())?;
+    if keeps_rights {
+        changed
+            .warnings
+            .push("a host that joined by a command keeps its rights; `cfgctl join` changes them".to_owned());
+    }
+    changed
+        .warnings
+        .iter()
+        .for_each(|it| tracing::warn!(target: LOG, "{TOKEN_VARIABLE}: {it}"));
+    Ok(())
+}
+
+/// Returns the token of the environment, if the host has not acted on it yet.
+fn new_token(node: &Node) -> Option<Token> {
+    token_of_environment()
+        .ok()?
+        .filter(|it| it.id() != node.environment_token)
+}
+
+/// Judges by the CA and the addresses if no member answers, because a host must start during an outage.
+async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
+    let (folder, own) = (host.folder(), node.endpoints());
+    let (shares_ca, shares_address) = (
+        folder.trusts(token),
+        token.endpoints.iter().any(|it| own.contains(it)),
+    );
+    if shares_ca && shares_address {
+        return false;
+    }
+    if let Ok(cluster) = enroll::discover(token).await
+        && let Ok(relation) = join::relation(&folder, node, &cluster).await
+    {
+        return relation.is_foreign;
+    }
+    !shares_ca
+        && match enroll::authorities(&folder, &own).await {
+            Ok(all) => !all.iter().any(|pem| token.names_authority(pem)),
+            Err(_) => !shares_address,
+        }
+}
+
+/// Keeps a copied disk from serving its old cluster to the programs of another.
+pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
+    let Some(node) = host.node()? else { return Ok(()) };
+    if let Err(error) = token_of_environment() {
+        tracing::warn!(target: LOG, reason = error.message, "the join token is unusable, so this host stays in its cluster");
+    }
+    let Some(token) = new_token(&node) else {
+        return Ok(());
+    };
+    if !is_foreign(host, &node, &token).await {
+        return Ok(());
+    }
+    withdraw_mirrors(host)?;
+    Err(format!(
+        "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct the \
+         token, or run `cfgctl leave --force` and start cfgstored again to join the token's cluster",
+        token.endpoints.join(", "),
+        node.endpoints().join(", "),
+        node.name
+    ).into())
+}
+
+fn withdraw_mirrors(host: &Host) -> Outcome<()> {
+    host.lock()?;
+    Ok(remove_mirrors(
+        &HostPaths::new(&host.data_dir),
+        host.flags.mirror_dir.as_deref(),
+    )?)
 }
 
 /// Nothing is served before the host has joined, because a private store would give wrong answers.
@@ -66,7 +141,9 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
             );
         }
         // Programs would read the empty store until the cluster's first copy arrives.
-        remove_mirrors(&HostPaths::new(&host.data_dir), host.flags.mirror_dir.as_deref())?;
+        withdraw_mirrors(host)?;
+    } else if host.data_dir.join(data_dir::LEFT).exists() {
+        withdraw_mirrors(host)?;
     }
     let mut delay = TICK;
     while let Err(error) = join_by_itself(host, &token).await {
@@ -88,7 +165,22 @@ pub(super) fn is_denied<T>(result: &Result<T>) -> bool {
 /// Keeps an agent's certificate current. Returns when the agent must restart with other members or another identity.
 pub(super) async fn renew(host: &Host, agent: &Agent) {
     let (folder, mut logged, mut delay) = (host.folder(), String::new(), TICK);
+    let mut refused_token = String::new();
     loop {
+        if let Ok(node) = folder.node()
+            && let Some(token) = new_token(&node).filter(|it| it.id() != refused_token)
+        {
+            let _turn = host.turn.lock().await;
+            match join_by_itself(host, &token).await {
+                Ok(()) => return,
+                Err(error) if enroll::is_transient(&error) => {}
+                Err(_) if is_foreign(host, &node, &token).await => return,
+                Err(error) => {
+                    tracing::warn!(target: LOG, reason = error.message, "cannot use {TOKEN_VARIABLE}, so this host stays as it is");
+                    refused_token = token.id();
+                }
+            }
+        }
         let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
         let renewed = enroll::renew(&folder).await;
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
@@ -98,6 +190,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
             (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
                 if error.kind == ErrorKind::NotFound && folder.node().is_ok_and(|it| it.is_ephemeral) =>
             {
+                let _turn = host.turn.lock().await;
                 join_by_itself(host, &token).await
             }
             (result, _) => result.map(drop),

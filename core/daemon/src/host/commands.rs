@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
-use cfgstore_client::{Error, ErrorKind, Result};
-use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
-use cfgstore_join::{Folder, Keychain, Kind, Node, check_name, enroll, local};
+use cfgstore_client::{Error, ErrorKind, Message, Result};
+use cfgstore_join::{Folder, Keychain, enroll, local};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::{LocalCall, host_name, status_of};
-use cfgstore_store::{Range, Record, State};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::settings::is_autostarted;
-use super::{End, Host, Running};
+use super::{End, Host, Running, join, leave};
 use crate::backups::{Backups, overview};
 
 const CERTIFICATE_SECS: std::ops::RangeInclusive<u64> = 10..=3_650 * 24 * 3_600;
@@ -24,6 +22,10 @@ pub(super) type Commit = Box<dyn FnOnce() -> Result<()>>;
 
 pub(super) fn refused(message: impl ToString) -> Error {
     Error::new(ErrorKind::InvalidArgument, message.to_string())
+}
+
+pub(super) fn invalid(message: Message) -> Error {
+    Error::new(ErrorKind::InvalidArgument, message)
 }
 
 fn parse<T: DeserializeOwned>(call: &LocalCall) -> Result<T> {
@@ -41,6 +43,10 @@ pub(super) async fn serve(
 ) -> End {
     let mut commit = None;
     while let Some(call) = calls.recv().await {
+        let _turn = match call.name.as_str() {
+            "join" | "leave" => Some(host.turn.lock().await),
+            _ => None,
+        };
         let answer = answer(host, running, backups, &call, &mut commit).await;
         // The caller may have left.
         let _ = call.reply.send(answer.map_err(status_of));
@@ -58,6 +64,7 @@ async fn answer(
     call: &LocalCall,
     commit: &mut Option<Commit>,
 ) -> Result<Value> {
+    let mut changed = local::Changed::default();
     match call.name.as_str() {
         "role" => return Ok(json!(role(host, running).await?)),
         "backups" => {
@@ -73,14 +80,16 @@ async fn answer(
         "console/disable" => return super::console::change(host, running, None).await,
         "restore" => restore(host, running).await?,
         "create" => *commit = create(host, running, parse(call)?).await?,
-        "join" => *commit = join(host, parse(call)?, Some(running)).await?,
+        "join" => *commit = join::prepare(host, parse(call)?, Some(running), &mut changed).await?,
+        "leave" => *commit = leave::prepare(host, parse(call)?, running, &mut changed).await?,
         _ => {
             return Err(refused(
                 "the server does not know this call; restart it after an upgrade",
             ));
         }
     }
-    Ok(json!({}))
+    host.refusal.take();
+    Ok(json!(changed))
 }
 
 async fn role(host: &Host, running: &Running) -> Result<local::Role> {
@@ -92,6 +101,7 @@ async fn role(host: &Host, running: &Running) -> Result<local::Role> {
     Ok(local::Role {
         is_ready: is_ready && node.as_ref().is_none_or(|node| !node.is_founding),
         is_autostarted: is_autostarted(),
+        refusal: host.refusal.borrow().clone(),
         node,
     })
 }
@@ -172,7 +182,7 @@ fn check_single_host(running: &Running) -> Result<()> {
 }
 
 /// Fails if authentication would lock out the clients of other protocols.
-fn check_clients(running: &Running) -> Result<()> {
+pub(super) fn check_clients(running: &Running) -> Result<()> {
     let Some(ctx) = running
         .context()
         .filter(|ctx| !ctx.member.state().auth().is_enabled())
@@ -192,107 +202,4 @@ fn check_clients(running: &Running) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Names what joining would set aside. The host registers its services again, and its local access rules keep their roles
-/// through the token.
-pub(super) fn own_content(state: &State) -> Option<String> {
-    let all = Range {
-        key: "\0".into(),
-        range_end: "\0".into(),
-        ..Range::default()
-    };
-    let services = cfgstore_client::services::PREFIX.as_bytes();
-    let is_own = |it: &Record| !(is_reserved(it.key()) || it.lease() != 0 && it.key().starts_with(services));
-    let records = state.range(&all).map(|it| it.records).unwrap_or_default();
-    let has_prefix = |prefix: &[u8]| records.iter().any(|it| it.key().starts_with(prefix));
-    let is_job = |it: &Record| it.key().windows(JOBS.len()).any(|part| part == JOBS);
-    let kinds = [
-        ("keys", records.iter().any(is_own)),
-        ("schemas", state.schemas().next().is_some()),
-        ("protection", has_prefix(b"/_cfgstore/protect/")),
-        ("change sets", has_prefix(CHANGE_PREFIX)),
-        ("jobs", records.iter().any(is_job)),
-        ("notification rules", state.notifications().next().is_some()),
-        ("users", state.auth().users().next().is_some()),
-    ];
-    let found = Vec::from_iter(kinds.iter().filter(|it| it.1).map(|it| it.0));
-    (!found.is_empty()).then(|| found.join(", "))
-}
-
-/// Prepares the switch to the token's cluster, unless this host belongs to it already. A host that joins by itself
-/// passes no server.
-pub(super) async fn join(
-    host: &Host,
-    request: local::Join,
-    running: Option<&Running>,
-) -> Result<Option<Commit>> {
-    let token = request.checked_token()?;
-    if let (Kind::Host, Some(flag)) = (token.kind, host.flags.listener_of_members()) {
-        return Err(refused(format!(
-            "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
-        )));
-    }
-    running.map(check_clients).transpose()?;
-    host.flags.check_for_joining().map_err(refused)?;
-    let ctx = running.and_then(Running::context);
-    let is_needed = ctx.is_some_and(|it| it.member.is_current() && it.member.members().len() > 1);
-    let set_aside = request.set_aside && !is_needed;
-    let own_store = ctx.filter(|it| !set_aside && it.config.node.is_none()).cloned();
-    let check_store = move || match own_store.as_ref().and_then(|it| own_content(&it.member.state())) {
-        None => Ok(()),
-        Some(content) => Err(refused(format!(
-            "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
-             keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after"
-        ))),
-    };
-    let cluster = enroll::discover(&token).await?;
-    match host.node()? {
-        Some(node) if cluster.has_issued(&host.folder()).await => {
-            match enroll::check(&host.folder(), &token.endpoints).await {
-                Ok(_) if node.kind == token.kind => return Ok(None),
-                Ok(_) => {
-                    return Err(refused(format!(
-                        "this host has already joined as the {} {1}; to change that, first run `cfgctl cluster remove {1}` on a member",
-                        node.kind.name(),
-                        node.name
-                    )));
-                }
-                Err(error) if enroll::is_unregistered(&error) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        _ if set_aside => {}
-        Some(_) => {
-            return Err(refused(
-                "the token is for another cluster than this host's; to switch to it, run `cfgctl cluster remove` in \
-                 the present one, and add --set-aside",
-            ));
-        }
-        None => check_store()?,
-    }
-    let mut address = request.address.unwrap_or_default();
-    if address.host.is_empty() {
-        address.host = cluster.own_ip.to_string();
-    }
-    address.check()?;
-    let wish = Node {
-        kind: token.kind,
-        name: request.name.unwrap_or_else(host_name),
-        members: vec![address.clone()],
-        address: (token.kind == Kind::Member).then_some(address),
-        is_ephemeral: running.is_none() && token.kind == Kind::Host,
-        ..Node::default()
-    };
-    check_name(&wish.name)?;
-    host.settings(Some(&wish)).map_err(refused)?;
-    // A member that the cluster no longer knows still has its ports, which therefore cannot be checked.
-    let holds_ports = host.node()?.and_then(|node| node.address) == wish.address;
-    let staged = data_dir::stage(&host.data_dir, Stage::Join)?;
-    cluster
-        .join(&Folder::of_host(&staged), wish, !holds_ports)
-        .await?;
-    Ok(Some(Box::new(move || {
-        check_store().and_then(|()| Ok(data_dir::commit(&staged, Replace::Store)?))
-    })))
 }

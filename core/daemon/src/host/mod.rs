@@ -6,6 +6,8 @@
 mod automatic;
 mod commands;
 mod console;
+mod join;
+mod leave;
 mod running;
 mod settings;
 mod superseded;
@@ -39,6 +41,10 @@ struct Host {
     data_dir: PathBuf,
     supervisor: Supervisor,
     console: console::Console,
+    /// Held while the host joins or leaves, which may itself take this member out of the membership.
+    turn: tokio::sync::Mutex<()>,
+    /// Why the last [`End::Switch`] failed.
+    refusal: std::cell::RefCell<Option<String>>,
 }
 
 /// Why a server stops.
@@ -60,6 +66,8 @@ async fn run(flags: Flags) -> Outcome<()> {
     let host = Host {
         data_dir: flags.data_dir(),
         flags,
+        turn: Default::default(),
+        refusal: Default::default(),
         supervisor: Supervisor::new(sender),
         console: Default::default(),
     };
@@ -96,9 +104,9 @@ async fn run(flags: Flags) -> Outcome<()> {
             End::Exit => return Ok(()),
             End::Restart => {}
             End::Switch(commit) => {
-                // `cfgctl` repeats its call, and then gets the reason.
                 if let Err(error) = commit() {
                     tracing::warn!(target: LOG, reason = error.message, "the host keeps its role");
+                    host.refusal.replace(Some(error.message));
                     continue;
                 }
             }
@@ -139,6 +147,7 @@ impl Host {
                 automatic::join_at_start(self).await?;
                 self.finish_switch()?;
             }
+            automatic::check_at_start(self).await?;
         }
         let (mut node, folder) = (self.node()?, self.folder());
         if let Some(node) = node.as_mut().filter(|node| node.is_founding) {
@@ -210,6 +219,7 @@ impl Host {
             () = server.removed() => {}
             () = superseded::replaced(self, server), if node.is_some() => {}
         }
+        let _turn = self.turn.lock().await;
         let Some(node) = self.node()? else {
             // Exit with status 0, like etcd: the removal was intentional, and a supervisor should not restart the process.
             tracing::warn!(

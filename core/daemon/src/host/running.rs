@@ -46,6 +46,19 @@ impl Running {
         either!(self, shutdown().await);
     }
 
+    /// Returns whether it gets the changes of a cluster with a leader.
+    pub fn is_following(&self) -> bool {
+        match self {
+            Running::Member(_) => self.context().is_some_and(|it| it.member.is_current()),
+            Running::Agent(agent) => agent.is_following(),
+        }
+    }
+
+    /// Returns 0 for an agent.
+    pub fn member_id(&self) -> u64 {
+        self.context().map_or(0, |it| it.member.status().member_id)
+    }
+
     /// Returns `None` for an agent.
     pub fn context(&self) -> Option<&Arc<Context>> {
         match self {

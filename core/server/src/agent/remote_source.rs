@@ -126,18 +126,27 @@ pub(super) async fn start(
     shared
         .cluster
         .learn(config.node.as_ref().map_or(0, |node| node.cluster_id));
+    let joined = config.node.as_ref().map(|node| node.cluster_id);
     let new_source = move |mirrors: &mut Mirrors| {
         if let Some(id) = known_cluster(&mirrors.main, stored.last_copy.path()) {
             shared.cluster.learn(id);
         }
         let saved = rights::load(&rights_path);
         shared.last_rights.send_replace(saved.clone());
+        // The mirrors that a former member has left keep their readers until the cluster says otherwise.
+        let was_member = saved.is_none()
+            && mirrors
+                .main
+                .current()
+                .is_some_and(|it| Some(it.cluster_id()) == joined);
         let rights = saved.unwrap_or_else(rights::before_first_contact);
         let (keys, (key_reports, reported_keys)) = (
             Keys::load(keys_path, mirrors),
             watch::channel(HostKeys::default()),
         );
-        mirrors.set_rights(&rights, true);
+        if !was_member {
+            mirrors.set_rights(&rights, true);
+        }
         mirrors.main.progress().send_modify(|progress| {
             if let Some(published) = mirrors.main.current() {
                 *progress = MirrorProgress {

@@ -135,7 +135,7 @@ impl MemberSource {
     ) -> MemberSource {
         let mut source = MemberSource {
             applied: member.applied(),
-            catching_up: catching_up(&member, &mirrors.main),
+            catching_up: catching_up(&member, node.as_ref(), &mirrors.main),
             roles,
             node,
             auth: None,
@@ -152,7 +152,9 @@ impl MemberSource {
 
     /// Publishes the member's current state.
     fn publish(&mut self, mirrors: &mut Mirrors, full: bool) {
-        if self.catching_up.is_some() && is_newer(&mirrors.main, &self.member) {
+        if self.catching_up.is_some()
+            && (is_newer(&mirrors.main, &self.member) || is_joining(&self.member, self.node.as_ref()))
+        {
             return;
         }
         self.catching_up = None;
@@ -232,10 +234,14 @@ pub(crate) fn keys_of_role(auth: &Auth, role: &str) -> Option<KeyRanges> {
 ///
 /// After a crash, a member learns only from a leader that the last entries of its log are committed. Readers
 /// have already seen those entries in the mirror, so they must not disappear in the meantime.
-fn catching_up(member: &Member, writer: &MirrorWriter) -> Option<BoxFuture<'static, ()>> {
+fn catching_up(
+    member: &Member,
+    node: Option<&Node>,
+    writer: &MirrorWriter,
+) -> Option<BoxFuture<'static, ()>> {
     // A single member has applied its whole log. If it is behind the mirror, its data directory was restored
     // from a copy.
-    if !is_newer(writer, member) || member.members().len() == 1 {
+    if !is_joining(member, node) && (!is_newer(writer, member) || member.members().len() == 1) {
         return None;
     }
     // A nonzero generation makes local writes wait for the mirror.
@@ -245,6 +251,15 @@ fn catching_up(member: &Member, writer: &MirrorWriter) -> Option<BoxFuture<'stat
         .send_modify(|progress| progress.generation = generation);
     let member = member.clone();
     Some(async move { member.ready().await }.boxed())
+}
+
+/// Returns whether a member still replays the time before it joined, which its host's programs must not read.
+fn is_joining(member: &Member, node: Option<&Node>) -> bool {
+    node.is_some_and(|it| it.has_joined)
+        && member
+            .members()
+            .iter()
+            .all(|it| it.id != member.status().member_id || !it.started)
 }
 
 /// Returns whether the mirror belongs to the member's store and is ahead of its state.

@@ -38,7 +38,7 @@ impl Cluster {
             None => Ok(()),
             Some(_) => Err(Status::failed_precondition(
                 "cfgstore: this cluster gets its members from `cfgctl join`; to give one another address, run `cfgctl \
-                 cluster remove` and let it join again",
+                 join TOKEN --address ADDRESS` on it",
             )),
         }
     }

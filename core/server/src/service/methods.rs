@@ -200,6 +200,8 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.ChangeSets/Erase" => method!(features.change_sets.erase, single => single),
         "/cfgstore.v1.Enrollment/Discover" => method!(features.join.discover, single => single),
         "/cfgstore.v1.Enrollment/Join" => method!(features.join.join, single => single),
+        "/cfgstore.v1.Enrollment/Rejoin" => method!(features.join.rejoin, single => single),
+        "/cfgstore.v1.Enrollment/Leave" => method!(features.join.leave, single => single),
         "/cfgstore.v1.Enrollment/Renew" => method!(features.join.renew, single => single),
         "/cfgstore.v1.Enrollment/AuthorityKey" => method!(features.join.authority_key, single => single),
         "/cfgstore.v1.Enrollment/MasterKeys" => method!(features.join.master_keys, single => single),

@@ -137,6 +137,8 @@ const ROWS: &[(&str, &str, Refusals, &str)] = &[
     ("ChangeSets/Erase", "'id':3", ROOT, OK),
     ("Enrollment/Discover", "", OPEN, NO_TOKENS),
     ("Enrollment/Join", "", OPEN, NO_TOKENS),
+    ("Enrollment/Rejoin", "", OPEN, NO_TOKENS),
+    ("Enrollment/Leave", "", OPEN, NO_TOKENS),
     ("Enrollment/Renew", "", OPEN, NO_TOKENS),
     ("Enrollment/AuthorityKey", "", ANY_USER, "PermissionDenied: only members get the key of the CA"),
     ("Enrollment/MasterKeys", "", ANY_USER, "PermissionDenied: only members get the master key"),

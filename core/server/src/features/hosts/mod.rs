@@ -155,7 +155,6 @@ impl Hosts {
     }
 
     /// Returns whether several machines may report as the user of one host or member, or did so until one died.
-    #[allow(dead_code)]
     pub(super) fn is_shared(&self, user: &str) -> bool {
         let name = user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default();
         Processes::new(&self.ctx, &self.entries(Instant::now()))

@@ -21,7 +21,7 @@ const MAX_HOSTS: usize = 5_000;
 const MAX_LOGINS_PER_TOKEN: usize = 500;
 const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-fn unknown_token() -> Status {
+pub(super) fn unknown_token() -> Status {
     Status::permission_denied(
         "the cluster does not know the token, which was revoked or has expired; get a new one with `cfgctl token create`",
     )
@@ -36,12 +36,6 @@ fn register(
 ) -> Result<Identity, Status> {
     let token = records.tokens.get_mut(token_id).ok_or_else(unknown_token)?;
     let (kind, address) = (token.kind, request.address.clone().map(Address::from));
-    if (kind == Kind::Member) != address.is_some() || (kind == Kind::User) != request.name.is_empty() {
-        return Err(Status::permission_denied(format!(
-            "this is a {} token; get one of the right kind with `cfgctl token create`",
-            kind.name()
-        )));
-    }
     let is_ephemeral = request.ephemeral && kind != Kind::Member;
     let name = match kind {
         Kind::User => token.user.clone(),
@@ -86,7 +80,7 @@ fn register(
     Ok(identity)
 }
 
-fn make_room(records: &mut Records, new: &Identity) -> Result<(), Status> {
+pub(super) fn make_room(records: &mut Records, new: &Identity) -> Result<(), Status> {
     if new.kind == Kind::User {
         let logins = || {
             records
@@ -156,6 +150,14 @@ impl Join {
     }
 
     pub async fn join(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
+        self.use_token(request, false).await
+    }
+
+    pub async fn rejoin(&self, request: Request<pb::JoinRequest>) -> Reply<pb::Enrolled> {
+        self.use_token(request, true).await
+    }
+
+    async fn use_token(&self, request: Request<pb::JoinRequest>, is_registered: bool) -> Reply<pb::Enrolled> {
         self.node()?;
         let (asked, caller) = (request.get_ref(), request.caller());
         let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
@@ -172,6 +174,16 @@ impl Join {
         let record =
             records::token(&self.ctx.member.state(), &id).filter(|it| it.secret_hash == token.secret_hash());
         let result = match &record {
+            Some(TokenRecord { kind, .. })
+                if (*kind == Kind::Member) != asked.address.is_some()
+                    || (*kind == Kind::User) != asked.name.is_empty() =>
+            {
+                Err(Status::permission_denied(format!(
+                    "this is a {} token; get one of the right kind with `cfgctl token create`",
+                    kind.name()
+                )))
+            }
+            Some(record) if is_registered => self.readmit(&caller, asked, (&id, record)).await,
             Some(record) => self.admit(&caller, asked, (&id, record)).await,
             None => Err(unknown_token()),
         };
@@ -195,15 +207,8 @@ impl Join {
         let key = enroll::verify(request.proof.as_ref(), id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
         if request.dry_run {
-            let identity = register(&mut self.records().await?.0, id, &fingerprint, request)?;
-            return self
-                .check_ports(
-                    &identity
-                        .address
-                        .ok_or_else(|| Status::invalid_argument("only a member has ports to check"))?,
-                    key,
-                )
-                .await;
+            register(&mut self.records().await?.0, id, &fingerprint, request)?;
+            return self.check_ports(request, key).await;
         }
         let identity = self
             .update(|records| register(records, id, &fingerprint, request))
@@ -211,14 +216,7 @@ impl Join {
         if identity.stage == Stage::Joining {
             let roles = token.roles.iter().cloned().collect();
             sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
-            if let Some(address) = identity
-                .address
-                .as_ref()
-                .filter(|address| self.member_at(address).is_none())
-            {
-                let added = self.ctx.member.add_member(vec![address.peer_url()], true).await;
-                added.map_err(errors::of_membership)?;
-            }
+            self.add_member(identity.address.as_ref()).await?;
             let finish = |it: &mut Identity| {
                 it.stage = if it.stage == Stage::Joining {
                     Stage::Joined
@@ -228,7 +226,20 @@ impl Join {
             };
             self.update_identity(&fingerprint, finish).await?;
         }
-        let mut enrolled = self.enrolled(key, "")?.1;
+        self.welcome(key)
+    }
+
+    pub(super) async fn add_member(&self, address: Option<&Address>) -> Result<(), Status> {
+        if let Some(address) = address.filter(|address| self.member_at(address).is_none()) {
+            let added = self.ctx.member.add_member(vec![address.peer_url()], true).await;
+            added.map_err(errors::of_membership)?;
+        }
+        Ok(())
+    }
+
+    /// Builds the response to a token.
+    pub(super) fn welcome(&self, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
+        let (identity, mut enrolled) = self.enrolled(key, "")?;
         // A member that has started needs no repetition, and gets later keys only with its certificate.
         if let Some(member) = identity
             .address
@@ -246,7 +257,13 @@ impl Join {
         Ok(enrolled)
     }
 
-    async fn check_ports(&self, address: &Address, key: PublicKey<'_>) -> Result<pb::Enrolled, Status> {
+    pub(super) async fn check_ports(
+        &self,
+        request: &pb::JoinRequest,
+        key: PublicKey<'_>,
+    ) -> Result<pb::Enrolled, Status> {
+        let address = request.address.clone().map(Address::from);
+        let address = &address.ok_or_else(|| Status::invalid_argument("only a member has ports to check"))?;
         for target in address.ports().map(|port| address.with_port(port)) {
             let mut answer = vec![0; key.0.len()];
             let read = async { dial(&target).await.ok()?.read_exact(&mut answer).await.ok() };
@@ -258,10 +275,14 @@ impl Join {
             }
         }
         let own = &self.node()?.address;
+        // A member that moves cannot check itself.
+        let previous = &records::valid_identity(&self.ctx.member.state(), &key.fingerprint())
+            .ok()
+            .and_then(|it| it.address);
         let reach = |member: Address| async move {
             let runs =
                 own.as_ref() == Some(&member) || dial(&member.with_port(member.peer_port)).await.is_ok();
-            (runs && member != *address).then(|| member.into())
+            (runs && member != *address && Some(&member) != previous.as_ref()).then(|| member.into())
         };
         let members = join_all(self.members().into_iter().map(reach))
             .await
@@ -324,7 +345,11 @@ impl Join {
     }
 
     /// Builds the response for a key, with a new certificate if the present one is due.
-    fn enrolled(&self, key: PublicKey<'_>, present: &str) -> Result<(Identity, pb::Enrolled), Status> {
+    pub(super) fn enrolled(
+        &self,
+        key: PublicKey<'_>,
+        present: &str,
+    ) -> Result<(Identity, pb::Enrolled), Status> {
         let (state, keychain) = (self.ctx.member.state(), self.keychain()?);
         let identity = records::valid_identity(&state, &key.fingerprint())?;
         let certificate =
@@ -342,6 +367,12 @@ impl Join {
                 .trusted()
                 .collect(),
             members: self.members().into_iter().map(Into::into).collect(),
+            token_id: if identity.is_changing {
+                String::new()
+            } else {
+                identity.token.clone()
+            },
+            roles: identity.roles(&state).into_iter().collect(),
             keychain: String::new(),
             master_keys: String::new(),
             cluster_id: self.ctx.cluster_id(),

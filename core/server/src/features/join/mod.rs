@@ -1,12 +1,14 @@
 //! Join tokens, identities and the CA, in a cluster from `cfgctl cluster create`.
 //!
 //! The [`records`] say which keys belong to whom, and the client port accepts no other certificate. [`tokens`] and
-//! [`enrollment`] add to them, and [`nodes`] removes from them. [`authority`] keeps this member's files current.
+//! [`enrollment`] add to them, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`]
+//! keeps this member's files current.
 
 mod authority;
 mod enrollment;
 mod nodes;
 pub(crate) mod records;
+mod rejoin;
 mod tokens;
 
 use std::sync::atomic::AtomicBool;
@@ -18,6 +20,7 @@ use cfgstore_join::{Folder, Keychain, Node};
 use cfgstore_store::{AuthCommand, Caller, Command};
 use tonic::{Code, Status};
 
+use super::hosts::Hosts;
 use crate::auth::LoginLimits;
 use crate::context::Context;
 use crate::host::mirror::Mirror;
@@ -29,6 +32,7 @@ pub(crate) struct Join {
     ctx: Arc<Context>,
     folder: Folder,
     mirror: Mirror,
+    hosts: Arc<Hosts>,
     /// A copy of the file, which is written first.
     keychain: Mutex<Option<Arc<Keychain>>>,
     changing_keychain: tokio::sync::Mutex<()>,
@@ -39,11 +43,12 @@ pub(crate) struct Join {
     doubts_sign_ins: AtomicBool,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> Arc<Join> {
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tasks: &mut Tasks) -> Arc<Join> {
     let join = Arc::new(Join {
         ctx: ctx.clone(),
         folder: Folder::of_host(&ctx.config.data_dir),
         mirror: mirror.clone(),
+        hosts: hosts.clone(),
         keychain: Mutex::default(),
         changing_keychain: Default::default(),
         updating: Default::default(),

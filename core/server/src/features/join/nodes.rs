@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use cfgstore_join::{Address, Kind, Node, check_name, now, pb};
+use cfgstore_join::{Address, Kind, Node, check_name, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT};
 use futures_util::future::join_all;
 use tonic::{Response, Status};
 
-use super::records::{Identity, Records, Stage};
+use super::records::{self, Identity, Records, Stage};
 use super::tokens::DAY_SECS;
 use super::{Join, status_of};
 use crate::errors;
@@ -106,31 +106,56 @@ impl Join {
         check_name(name).map_err(|_| missing())?;
         request.describe(|_| format!("host {name}"));
         self.ctx.read_as_root(&request.caller()).await?;
-        let (records, state) = self.records().await?;
-        let (key, identity) = records
-            .nodes()
-            .find(|(_, it)| it.name == *name)
-            .ok_or_else(missing)?;
-        let member = identity
-            .address
-            .as_ref()
-            .and_then(|address| self.member_at(address));
+        let records = self.records().await?.0;
+        let found = records.nodes().find(|(_, it)| it.name == *name);
+        let (key, identity) = found.ok_or_else(missing)?;
+        self.remove_node(key, identity, true).await
+    }
+
+    pub async fn leave(&self, request: Request<pb::LeaveRequest>) -> Reply<pb::RemoveNodeResponse> {
+        self.node()?;
+        let (asked, from) = (request.get_ref(), request.caller().address.unwrap_or_default());
+        let attempt = self.attempts.attempt(&from, &from, rand::random::<u64>()).await?;
+        self.ctx.linearizable().await?;
+        let found = enroll::verify(asked.proof.as_ref(), enroll::LEAVE)
+            .map_err(status_of)
+            .and_then(|key| {
+                let key = key.fingerprint();
+                Ok((records::valid_identity(&self.ctx.member.state(), &key)?, key))
+            });
+        attempt.finish(found.is_ok());
+        let (identity, key) = found?;
+        request.describe(|_| format!("host {}", identity.name));
+        self.check_original(&identity, asked.member_id).await?;
+        self.remove_node(&key, &identity, false).await
+    }
+
+    pub(super) fn member_of(&self, identity: &Identity) -> Option<MemberInfo> {
+        self.member_at(identity.address.as_ref()?)
+    }
+
+    async fn remove_node(
+        &self,
+        key: &str,
+        identity: &Identity,
+        must_stay_out: bool,
+    ) -> Reply<pb::RemoveNodeResponse> {
+        let (state, member) = (self.ctx.member.state(), self.member_of(identity));
         if let Some(member) = &member {
             self.check_remaining(member).await?;
-            self.ctx
-                .member
-                .remove_member(member.id)
-                .await
-                .map_err(errors::of_membership)?;
+            let removed = self.ctx.member.remove_member(member.id).await;
+            removed.map_err(errors::of_membership)?;
         }
-        let is_usable = records
-            .tokens
-            .get(&identity.token)
-            .is_some_and(|token| token.check_usable().is_ok());
+        let is_usable =
+            records::token(&state, &identity.token).is_some_and(|token| token.check_usable().is_ok());
         // A member that has removed itself can no longer write, so the leader does the rest.
         if member.is_none_or(|member| member.id != self.ctx.member_id) {
-            self.delete(key, identity, is_usable && identity.forget_after_secs.is_some())
-                .await?;
+            self.delete(
+                key,
+                identity,
+                must_stay_out && is_usable && identity.forget_after_secs.is_some(),
+            )
+            .await?;
         }
         let roles = state
             .auth()
@@ -151,7 +176,7 @@ impl Join {
     }
 
     /// Fails unless a majority of the others responds now. The leader would go by heartbeats that are seconds old.
-    async fn check_remaining(&self, leaving: &MemberInfo) -> Result<(), Status> {
+    pub(super) async fn check_remaining(&self, leaving: &MemberInfo) -> Result<(), Status> {
         let mut others = self.ctx.member.members();
         others.retain(|it| it.id != leaving.id);
         // A learner takes over from the only voter.
@@ -205,9 +230,16 @@ impl Join {
             it.forget_after_secs.is_some_and(is_over) && state.alarms().is_empty()
         };
         let has_left = |it: &Identity| {
-            it.stage == Stage::Joined && it.address.as_ref().is_some_and(|at| self.member_at(at).is_none())
+            it.stage == Stage::Joined
+                && !it.is_changing
+                && it.address.is_some()
+                && self.member_of(it).is_none()
         };
         for (key, identity) in records.nodes().filter(|(_, it)| is_gone(it) || has_left(it)) {
+            // The membership is newer than the records, which a change of role writes first.
+            if records::valid_identity(&self.ctx.member.state(), key).is_ok_and(|now| now != *identity) {
+                continue;
+            }
             tracing::info!(name = identity.name, "forgetting a host that is gone");
             self.delete(key, identity, false).await?;
         }

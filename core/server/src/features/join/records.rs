@@ -1,6 +1,6 @@
 //! The JSON records below `/_cfgstore/join/`: `ca`, `token/ID` and `key/FINGERPRINT`. They contain no secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -68,6 +68,9 @@ pub(crate) struct Identity {
     pub name: String,
     /// The id of the token with which it joined.
     pub token: String,
+    /// Set while it is given the role and rights of `token`. A member may then be missing from the membership.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_changing: bool,
     pub stage: Stage,
     /// Set for a member.
     pub address: Option<Address>,
@@ -92,6 +95,15 @@ pub(crate) enum Stage {
 }
 
 impl Identity {
+    pub fn roles(&self, state: &State) -> BTreeSet<String> {
+        state
+            .auth()
+            .user(&self.user())
+            .iter()
+            .flat_map(|it| it.roles.clone())
+            .collect()
+    }
+
     pub fn user(&self) -> String {
         match self.kind {
             Kind::User => self.name.clone(),

@@ -1,0 +1,337 @@
+//! Makes this machine match a token: its cluster, the members' addresses, its role and its rights.
+
+use cfgstore_client::{ErrorKind, Result, cause};
+use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
+use cfgstore_join::enroll::{self, Cluster};
+use cfgstore_join::local::{Changed, Join};
+use cfgstore_join::{Address, Folder, Kind, Node, Token, check_name, dial, pb};
+use cfgstore_os::data_dir::{self, Replace, Stage};
+use cfgstore_server::host_name;
+use cfgstore_store::{Range, Record, State};
+
+use super::automatic::token_of_environment;
+use super::commands::{Commit, check_clients, invalid, refused};
+use super::{Host, Running};
+
+/// Names what joining would set aside. The host registers its services again, and its local access rules keep their roles
+/// through the token.
+pub(super) fn own_content(state: &State) -> Option<String> {
+    let all = Range {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        ..Range::default()
+    };
+    let services = cfgstore_client::services::PREFIX.as_bytes();
+    let is_own = |it: &Record| !(is_reserved(it.key()) || it.lease() != 0 && it.key().starts_with(services));
+    let records = state.range(&all).map(|it| it.records).unwrap_or_default();
+    let has_prefix = |prefix: &[u8]| records.iter().any(|it| it.key().starts_with(prefix));
+    let is_job = |it: &Record| it.key().windows(JOBS.len()).any(|part| part == JOBS);
+    let kinds = [
+        ("keys", records.iter().any(is_own)),
+        ("schemas", state.schemas().next().is_some()),
+        ("protection", has_prefix(b"/_cfgstore/protect/")),
+        ("change sets", has_prefix(CHANGE_PREFIX)),
+        ("jobs", records.iter().any(is_job)),
+        ("notification rules", state.notifications().next().is_some()),
+        ("users", state.auth().users().next().is_some()),
+    ];
+    let found = Vec::from_iter(kinds.iter().filter(|it| it.1).map(|it| it.0));
+    (!found.is_empty()).then(|| found.join(", "))
+}
+
+/// How the cluster of a token relates to a machine that has joined.
+pub(super) struct Relation {
+    /// A restored copy is another cluster too, as long as the machine's own one still works.
+    pub is_foreign: bool,
+    /// The cluster's record of the machine, or why it has none.
+    record: Result<pb::Enrolled>,
+}
+
+pub(super) async fn relation(folder: &Folder, node: &Node, cluster: &Cluster) -> Result<Relation> {
+    if !cluster.has_issued(folder).await? {
+        return Ok(Relation {
+            is_foreign: true,
+            record: Err(refused("it has another CA")),
+        });
+    }
+    let record = match enroll::check(folder, cluster.endpoints()).await {
+        Err(error) if !enroll::is_unregistered(&error) => return Err(error),
+        record => record,
+    };
+    let id = record.as_ref().map_or(0, |it| it.cluster_id);
+    let is_foreign = id != node.cluster_id
+        && enroll::working_cluster(folder, &node.endpoints())
+            .await
+            .is_some_and(|own| own != id);
+    Ok(Relation { is_foreign, record })
+}
+
+struct Joining<'a> {
+    host: &'a Host,
+    running: Option<&'a Running>,
+    request: Join,
+    token: Token,
+    cluster: Cluster,
+    /// A command overrules the token that the server was started with.
+    environment_token: String,
+}
+
+/// Returns the step that completes the change, if the server must restart for it. A host that joins by itself passes no
+/// server.
+pub(super) async fn prepare(
+    host: &Host,
+    request: Join,
+    running: Option<&Running>,
+    changed: &mut Changed,
+) -> Result<Option<Commit>> {
+    let token = request.checked_token()?;
+    running.map(check_clients).transpose()?;
+    host.flags.check_for_joining().map_err(refused)?;
+    let joining = Joining {
+        cluster: enroll::discover(&token).await?,
+        environment_token: token_of_environment()
+            .ok()
+            .flatten()
+            .map(|it| it.id())
+            .unwrap_or_default(),
+        host,
+        running,
+        request,
+        token,
+    };
+    let Some(node) = host.node()? else {
+        return joining.enroll().await.map(Some);
+    };
+    let Relation { is_foreign, record } = relation(&host.folder(), &node, &joining.cluster).await?;
+    let working = running
+        .and_then(Running::context)
+        .filter(|it| it.member.is_current());
+    // The members of a cluster that a restore has replaced may all leave it.
+    let is_related = record.as_ref().err().is_none_or(enroll::is_unregistered);
+    let is_needed = !is_related && working.is_some_and(|it| it.member.members().len() > 1);
+    if is_foreign && (is_needed || !joining.request.set_aside) {
+        let message = cause!(
+            "the token is for another cluster ({}) than this host's ({})",
+            joining.cluster.endpoints().join(", "),
+            node.endpoints().join(", ")
+        );
+        let step = if is_needed {
+            "first run `cfgctl leave`"
+        } else {
+            "add --set-aside"
+        };
+        return Err(invalid(message.hint(format!("to move this host there, {step}"))));
+    }
+    let is_renamed = joining
+        .request
+        .name
+        .as_ref()
+        .is_some_and(|it| !it.eq_ignore_ascii_case(&node.name));
+    if is_foreign || is_renamed && record.is_ok() {
+        changed.warnings.push(format!(
+            "the cluster at {} still lists {1}; unless this machine is a copy of that one, run `cfgctl cluster remove {1}` there",
+            node.endpoints().join(", "),
+            node.name
+        ));
+    }
+    match record {
+        Ok(record) if !is_renamed => joining.update(node, record, changed).await,
+        Ok(_) if working.is_some() => Err(invalid(
+            cause!("this host is the member {}", node.name).hint("omit --name, or first run `cfgctl leave`"),
+        )),
+        // Only a host that was forgotten returns by itself.
+        Err(error) if running.is_none() && !(node.is_ephemeral && error.kind == ErrorKind::NotFound) => {
+            Err(error)
+        }
+        _ => joining.enroll().await.map(Some),
+    }
+}
+
+impl Joining<'_> {
+    /// Returns where a member is to listen.
+    fn address(&self, present: Option<&Address>) -> Result<Option<Address>> {
+        let mut address = self
+            .request
+            .address
+            .as_ref()
+            .or(present)
+            .cloned()
+            .unwrap_or_default();
+        if address.host.is_empty() {
+            address.host = present.map_or_else(|| self.cluster.own_ip.to_string(), |it| it.host.clone());
+        }
+        address.check()?;
+        Ok((self.token.kind == Kind::Member).then_some(address))
+    }
+
+    /// Fails unless the server could start as `wish`. Returns whether its ports are free, so that members can check them.
+    async fn check(&self, wish: &Node) -> Result<bool> {
+        if let (Kind::Host, Some(flag)) = (wish.kind, self.host.flags.listener_of_members()) {
+            return Err(refused(format!(
+                "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
+            )));
+        }
+        check_name(&wish.name)?;
+        self.host.settings(Some(wish)).map_err(refused)?;
+        let Some((held, wanted)) = self
+            .host
+            .node()?
+            .and_then(|it| it.address)
+            .zip(wish.address.as_ref())
+        else {
+            return Ok(true);
+        };
+        if held.ports() != wanted.ports() || enroll::bind(wanted).await.is_ok() {
+            return Ok(true);
+        }
+        if held != *wanted && !wanted.is_local() && dial(&wanted.endpoint()).await.is_err() {
+            return Err(invalid(
+                cause!("{} does not lead to this host", wanted.host).hint("correct --address"),
+            ));
+        }
+        Ok(false)
+    }
+
+    /// Registers a new identity.
+    async fn enroll(&self) -> Result<Commit> {
+        let ctx = self.running.and_then(Running::context);
+        let own_store = ctx
+            .filter(|it| !self.request.set_aside && it.config.node.is_none())
+            .cloned();
+        let check_store = move || match own_store.as_ref().and_then(|it| own_content(&it.member.state())) {
+            None => Ok(()),
+            Some(content) => Err(refused(format!(
+                "this host's store has {content} of its own. To join without them, run `cfgctl join` with --set-aside. To copy \
+                 keys into the cluster, also run `cfgctl snapshot save own.db` before and `cfgctl migrate --from own.db --force` after"
+            ))),
+        };
+        check_store()?;
+        let wish = Node {
+            kind: self.token.kind,
+            name: self.request.name.clone().unwrap_or_else(host_name),
+            address: self.address(None)?,
+            // An agent's settings need some member, and the response has the real ones.
+            members: vec![Address {
+                host: self.cluster.own_ip.to_string(),
+                ..Address::default()
+            }],
+            is_ephemeral: self.running.is_none() && self.token.kind == Kind::Host,
+            environment_token: self.environment_token.clone(),
+            ..Node::default()
+        };
+        let checks_ports = self.check(&wish).await?;
+        let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
+        self.cluster
+            .join(&Folder::of_host(&staged), wish, checks_ports)
+            .await?;
+        Ok(Box::new(move || {
+            check_store()?;
+            Ok(data_dir::commit(&staged, Replace::Store)?)
+        }))
+    }
+
+    /// Changes the identity that the cluster knows.
+    async fn update(
+        &self,
+        node: Node,
+        record: pb::Enrolled,
+        changed: &mut Changed,
+    ) -> Result<Option<Commit>> {
+        let (folder, is_following) = (
+            self.host.folder(),
+            self.running.is_some_and(Running::is_following),
+        );
+        let mut wish = Node {
+            members: record.members.iter().cloned().map(Address::from).collect(),
+            environment_token: self.environment_token.clone(),
+            ..node.clone()
+        };
+        if !self.request.keep_rights {
+            (wish.kind, wish.address) = (self.token.kind, self.address(node.address.as_ref())?);
+            wish.is_ephemeral &= wish.kind == Kind::Host;
+        }
+        self.check_lost_address(&node, &wish).await?;
+        let keeps_role = wish.address == node.address;
+        let mut enrolled = record.clone();
+        if !(self.request.keep_rights || keeps_role && record.token_id == self.token.id()) {
+            let (checks_ports, id) = (
+                self.check(&wish).await?,
+                self.running.map_or(0, Running::member_id),
+            );
+            let members = Node {
+                address: node.address.clone(),
+                ..wish.clone()
+            }
+            .others_first();
+            match self
+                .cluster
+                .use_token(&folder, &wish, members, checks_ports, Some(id))
+                .await
+            {
+                Err(error) if error.kind == ErrorKind::Unsupported => {
+                    let message = "the members are too old to change a host's role or rights; upgrade them, and repeat the command";
+                    changed.warnings.push(
+                        keeps_role
+                            .then(|| message.to_owned())
+                            .ok_or_else(|| refused(message))?,
+                    );
+                }
+                result => enrolled = result?,
+            }
+        }
+        let only_in = |a: &pb::Enrolled, b: &pb::Enrolled| {
+            Vec::from_iter(a.roles.iter().filter(|it| !b.roles.contains(it)).cloned())
+        };
+        (changed.granted, changed.revoked) = (only_in(&enrolled, &record), only_in(&record, &enrolled));
+        // Only a member that must start without its store gets the keychain.
+        if !keeps_role || !enrolled.keychain.is_empty() {
+            let staged = data_dir::stage(&self.host.data_dir, Stage::New)?;
+            let next = Folder::of_host(&staged);
+            folder.copy_as_agent(node, &next)?;
+            next.save_enrolled(enrolled, wish)?;
+            return Ok(Some(Box::new(move || {
+                Ok(data_dir::commit(&staged, Replace::Store)?)
+            })));
+        }
+        // A member keeps its own files current. An agent restarts, so that its mirror has the new rights on return.
+        let is_current =
+            is_following && enrolled.roles == record.roles && enrolled.cluster_id == node.cluster_id;
+        if node.kind == Kind::Member || is_current && wish.environment_token == node.environment_token {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(move || {
+            folder.save_enrolled(enrolled, wish).map(drop)
+        })))
+    }
+
+    /// A member that is cut off and lacks its address has either moved, or is the copy of one that still runs there.
+    async fn check_lost_address(&self, node: &Node, wish: &Node) -> Result<()> {
+        let lost = lost_address(node, self.running).await?;
+        match lost.filter(|_| self.request.address.is_none() && wish.address == node.address) {
+            None => Ok(()),
+            Some(lost) => Err(invalid(
+                cause!(
+                    "this member is cut off, and does not have its address {}",
+                    lost.host
+                )
+                .hint(format!("if it has moved, add --address {}", self.cluster.own_ip)),
+            )),
+        }
+    }
+}
+
+/// Returns the address of a member that is cut off and does not have it. Fails if the original runs there.
+pub(super) async fn lost_address<'a>(
+    node: &'a Node,
+    running: Option<&Running>,
+) -> Result<Option<&'a Address>> {
+    let is_cut_off = running
+        .and_then(Running::context)
+        .is_some_and(|it| !it.member.has_leader());
+    match node.address.as_ref().filter(|it| is_cut_off && !it.is_local()) {
+        Some(lost) if dial(&lost.with_port(lost.peer_port)).await.is_ok() => {
+            Err(invalid(enroll::shared_identity(&node.name)))
+        }
+        lost => Ok(lost),
+    }
+}

@@ -1,0 +1,209 @@
+"""A machine that has joined takes another token, or leaves."""
+
+import contextlib
+import json
+
+import pytest
+from harness import PATIENCE_SECS, eventually, free_port, run
+
+from join.joining import add_host, add_member, create, placement, three_members, token, voters
+
+TOKEN = "CFGSTORE_JOIN_TOKEN"
+READ = 'try { echo cfgstore_get("/shop/n", "none"); } catch (Exception $e) { echo "refused"; }'
+
+
+@pytest.fixture
+def a(world):
+    first = create(world.store())
+    first.ctl("put", "/shop/n", "0")
+    first.ctl("put", "/shop/n", "1")
+    return first
+
+
+def node(host):
+    return host.call("local/role")["node"]
+
+
+def roles(member, host):
+    return member.call("auth/user/get", {"name": f"host:{node(host)['name']}"})["roles"]
+
+
+def copy_of(world, host, **variables):
+    host.stop()
+    copy = world.host(f"copy{next(world.numbers)}", variables=variables)
+    run("cp", "-a", host.dir, copy.dir)
+    (copy.dir / "mirror").unlink()
+    host.start()
+    return copy
+
+
+@contextlib.contextmanager
+def reading(world, host):
+    """Fails unless a PHP job reads the current value all the time."""
+    done = world.dir / f"done{next(world.numbers)}"
+    code = f"""
+        for ($reads = 0; !file_exists("{done}"); usleep(200)) {{
+            if (($value = cfgstore_get("/shop/n", "none")) !== 1) throw new Exception("read $value");
+            if (!$reads++) echo "reading";
+        }}"""
+    job = world.spawn(*host.php_command(code), env=host.env())
+    eventually(lambda: "reading" in job.log())
+    yield
+    done.touch()
+    assert job.wait(PATIENCE_SECS) == 0, job.log()
+
+
+def test_a_host_takes_the_rights_of_each_token(world, a):
+    web, narrow = add_host(a, world.store()), token(a, "--prefix=/shop/")
+    a.ctl("put", "/other", "2")
+    with reading(world, web):
+        assert "revoked: cfgstore:all-keys" in web.ctl("join", narrow)
+        assert web.try_ctl("put", "/other", "1").returncode == 5
+        assert web.php(READ.replace("/shop/n", "/other")) == "refused"
+        web.ctl("join", token(a))
+        assert web.php('echo cfgstore_get("/other");') == "2"
+        assert "used up" in web.try_ctl("join", narrow).stderr
+    assert roles(a, web) == ["cfgstore:all-keys"]
+
+
+def test_a_repetition_changes_nothing_and_takes_no_use(world, a):
+    web, own, shared = world.store(), token(a, "--prefix=/shop/"), token(a, "member")
+    web.ctl("join", own, "--name=web")
+    a.ctl("user", "grant-role", "host:web", "cfgstore:all-keys")
+    a.ctl("token", "revoke", own)
+    web.ctl("join", own)
+    assert len(roles(a, web)) == 2 and web.log().count("restarting the server") == 1
+    a.ctl("join", shared)
+    web.ctl("join", shared, *placement(web))
+    assert "only member" in create(alone := world.store()).try_ctl("join", token(alone)).stderr
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_host_becomes_a_member_and_a_host_again(world, a, is_restored):
+    if is_restored:
+        a.ctl("backup", "restore", a.ctl("backup", "create").strip(), "--yes")
+    a.ctl("env", "create", "shop/prod")
+    a.ctl("env", "set", "shop/prod", "DB_PASSWORD=hunter22")
+    add_member(a, world.store())
+    web = add_host(a, world.store(), "--prefix=/shop/", "--env=shop/prod")
+    with reading(world, web):
+        web.ctl("join", token(a, "member"), *placement(web))
+        eventually(lambda: web.name in voters(a))
+        assert roles(a, web) == ["cfgstore:all-keys", "cfgstore:decrypt:shop/prod"]
+        assert "rotate-ca" in web.ctl("join", token(a, "--prefix=/shop/"))
+    assert web.name not in a.ctl("member", "list") and roles(a, web) == ["prefix:/shop/"]
+    assert not (web.dir / "cluster/keychain.json").exists()
+    web.ctl("put", "/shop/m", "1")
+    eventually(lambda: a.ctl("put", "/shop/m", "2", "--wait") and a.ctl("cluster", "status"))
+
+
+def test_the_only_voter_takes_other_ports_and_then_another_role(world, a):
+    early, b = token(a, "member"), add_member(a, world.store())
+    a.ports = free_port(), free_port()
+    with reading(world, a):
+        a.ctl("join", early, *placement(a))
+        assert f":{a.ports[1]}" in b.ctl("member", "list")
+        b.ctl("join", token(b))
+    assert voters(a) == [a.name]
+    b.ctl("put", "/shop/m", "1")
+
+
+def test_a_member_without_its_log_joins_again(world, a):
+    b = add_member(a, world.store())
+    b.kill()
+    run("rm", "-rf", "identity", "wal", "snapshot", "checkpoint", "progress", cwd=b.dir)
+    assert node(add_member(a, b.start()))["kind"] == "member"
+    eventually(lambda: a.ctl("cluster", "status"))
+
+
+def test_hosts_follow_a_restore_to_another_address(world, a):
+    web = add_host(a, world.store(), "--prefix=/shop/")
+    scaled = world.host("scaled", variables={TOKEN: token(a)}).start()
+    file, new = a.ctl("backup", "create").strip(), world.store()
+    a.kill()
+    new.ctl("backup", "restore", file, "--name=new", *placement(new))
+    with reading(world, web):
+        web.ctl("join", token(new), "--keep-rights")
+    scaled.variables[TOKEN] = token(new, "--prefix=/shop/")
+    scaled.restart()
+    new.ctl("put", "/shop/n", "2")
+    eventually(lambda: web.php(READ) == scaled.php(READ) == "2")
+    scaled.ctl("put", "/shop/n", "3")
+    assert roles(new, web) == roles(new, scaled) == ["prefix:/shop/"]
+
+
+@pytest.mark.parametrize("staging_is", ["up", "down", "restored"])
+def test_a_copy_with_the_token_of_another_cluster_serves_nothing(world, a, staging_is):
+    web, staging = world.host("web", variables={TOKEN: token(a)}).start(), world.store()
+    if staging_is == "restored":
+        file = a.ctl("backup", "create").strip()
+        a.stop()
+        staging.ctl("backup", "restore", file, "--name=staging", *placement(staging))
+        a.start()
+    else:
+        create(staging)
+    staging.ctl("put", "/shop/n", "2")
+    copy = copy_of(world, web, **{TOKEN: token(staging)})
+    assert "another cluster" in web.try_ctl("join", copy.variables[TOKEN]).stderr
+    if staging_is == "down":
+        staging.stop()
+    assert copy.start(wait=False).process.wait(PATIENCE_SECS) == 1
+    assert all(f":{it.ports[0]}" in copy.log() for it in (a, staging))
+    assert copy.php(READ, "cfgstore.timeout=0.2") == "refused"
+    if staging_is == "down":
+        staging.start()
+    run(copy.build / "cfgctl", "--timeout=0.2", "leave", "--force", env=copy.env())
+    copy.start()
+    eventually(lambda: copy.php(READ) == "2")
+    web.ctl("put", "/shop/n", "3")
+
+
+def test_a_command_overrules_the_token_of_the_environment(world, a):
+    web, other = world.host("web", variables={TOKEN: token(a)}).start(), create(world.store())
+    assert "would join again" in web.try_ctl("leave").stderr
+    web.ctl("join", token(other), "--set-aside")
+    assert web.restart().php(READ) == "none"
+
+
+def test_an_old_token_in_the_environment_outlasts_a_rotation_and_an_outage(world, a):
+    web = world.host("web", variables={TOKEN: token(a)}).start()
+    a.ctl("cluster", "rotate-ca")
+    web.restart()
+    eventually(lambda: (web.dir / "cluster/ca.crt").read_text() == (a.dir / "cluster/ca.crt").read_text())
+    web.stop()
+    a.stop()
+    # Version 0.3.0 did not record the token.
+    file = web.dir / "cluster/node.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"environment_token": ""}))
+    assert web.start().php(READ) == "1"
+
+
+def test_a_copy_cannot_change_or_remove_the_original(world, a):
+    web = add_host(a, world.store())
+    copy, narrow = copy_of(world, web).start(), token(a, "--prefix=/shop/")
+    eventually(lambda: "--name" in a.try_ctl("cluster", "status").stdout)
+    for command in ["leave"], ["join", narrow]:
+        assert "copy of the other" in copy.try_ctl(*command).stderr
+    with reading(world, copy):
+        copy.ctl("join", narrow, "--name=copy")
+    assert (roles(a, web), roles(a, copy)) == (["cfgstore:all-keys"], ["prefix:/shop/"])
+
+
+def test_machines_leave_and_return(world):
+    a, b, c = three_members(world)
+    a.ctl("put", "/shop/n", "1")
+    a.ctl("backup", "create")
+    web = add_host(a, world.store())
+    for machine in web, a, b:
+        assert "has left" in machine.ctl("leave")
+        assert "no cluster" in machine.ctl("leave")
+        assert machine.php(READ) == "none" and f"host:{machine.name}" not in c.ctl("user", "list")
+    assert not list(web.dir.glob("set-aside/*/last.snap"))
+    assert "LOST" not in a.restart().ctl("status")
+    assert "only member" in c.try_ctl("leave").stderr
+    c.ctl("put", "/shop/n", "2", "--wait")
+    assert add_host(c, a).php(READ) == "2"
+    c.stop()
+    assert "--force" in a.try_ctl("leave").stderr and a.php(READ) == "2"
+    assert f"cluster remove {a.name}" in a.ctl("leave", "--force")
+    a.ctl("put", "/own", "1")
