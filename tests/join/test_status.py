@@ -2,7 +2,7 @@
 
 import json
 
-from harness import PATIENCE_SECS, eventually, free_port
+from harness import PATIENCE_SECS, eventually, free_port, run
 
 from join.joining import add_host, add_member, create, placement, three_members, token
 
@@ -47,6 +47,7 @@ def test_a_cluster_that_is_set_up_by_hand_gets_its_own_commands(world):
     c.pause()
     eventually(lambda: "cfgctl member remove" in screen(a))
     eventually(lambda: sorted(states(a, "members").values()) == ["down", "joining", "up", "up"])
+    assert 'cfgstore_health_level{topic="member"} 2' in a.ctl("metrics")
 
 
 def test_many_hosts_fit_on_one_screen(world):
@@ -55,6 +56,24 @@ def test_many_hosts_fit_on_one_screen(world):
         host.request("POST", "/v3/hosts/report", {"instance": number + 1, "name": f"web{number}", "stopped": True})
     assert len(status(host)["hosts"]) >= 200
     assert len(screen(host).splitlines()) <= 24
+
+
+def test_a_copy_is_told_from_a_restart(world):
+    a = create(world.store())
+    web = add_host(a, world.store())
+    web.kill()
+    web.start()
+    for number in range(3):
+        a.ctl("put", "/a", str(number))
+    eventually(lambda: [(it["state"], it["lag"]) for it in status(a)["hosts"]] == [("up", 0)])
+    assert a.try_ctl("hosts").stdout.count(f"host:{web.name}") == 1
+    assert "clone" not in screen(a)
+    run("cp", "-a", web.dir, world.dir / "copy")
+    (world.dir / "copy/mirror").unlink()
+    copy = world.host("copy").start()
+    eventually(lambda: f"share the identity of {web.name}" in screen(a))
+    assert "--name NEW" in screen(copy)
+    assert "clone" not in screen(add_host(a, world.store()))
 
 
 def test_each_loss_of_a_member_names_the_next_command(world):

@@ -47,6 +47,24 @@ groups:
       summary: A host's agent or standalone store is down.
       description: Run `systemctl status cfgstored`, or `systemctl status cfgstore-agent` in a manual cluster. See
         CfgstoreAgentDown in docs/monitoring.md.
+  - alert: CfgstoreUnhealthy
+    expr: max by (job, topic) (cfgstore_health_level) == 2
+    for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: The cluster's status reports a problem.
+      description: Run `sudo cfgctl cluster status` on a member, and follow its next step. See CfgstoreUnhealthy
+        in docs/monitoring.md.
+  - alert: CfgstoreNeedsAttention
+    expr: max by (job, topic) (cfgstore_health_level{topic!="exposure"}) == 1
+    for: 15m
+    labels:
+      severity: warning
+    annotations:
+      summary: The cluster's status has a warning, such as an expiring token or a cloned host.
+      description: Run `sudo cfgctl cluster status` on a member, and follow its next step. See CfgstoreNeedsAttention
+        in docs/monitoring.md.
   - alert: CfgstoreMemberDown
     expr: up{job=~"cfgstore-member.*"} == 0
     for: 3m

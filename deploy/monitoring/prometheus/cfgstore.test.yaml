@@ -53,6 +53,20 @@ tests:
       - expr: count by (alertname, instance) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         eval_time: 3m
         exp_samples: [{labels: '{alertname="CfgstoreAgentDown", instance="bad"}', value: 1}]
+  - name: Unhealthy and NeedsAttention
+    interval: 1m
+    input_series:
+      - {series: 'cfgstore_health_level{topic="host", instance="a"}', values: 2x15}
+      - {series: 'cfgstore_health_level{topic="host", instance="b"}', values: 1x15}
+      - {series: 'cfgstore_health_level{topic="token"}', values: 1x15}
+      - {series: 'cfgstore_health_level{topic="member"}', values: 2x4 0x10}
+      - {series: 'cfgstore_health_level{topic="exposure"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, topic) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="CfgstoreUnhealthy", topic="host"}', value: 1}
+          - {labels: '{alertname="CfgstoreNeedsAttention", topic="token"}', value: 1}
   - name: MemberDown
     interval: 1m
     input_series:

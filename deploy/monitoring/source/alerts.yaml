@@ -40,6 +40,20 @@ AgentDown:
   for: 3m
   datadog: max(last_5m):max:cfgstore.build_info{!role:member} by {host} < 1
   datadog_options: {notify_no_data: true, no_data_timeframe: 10}
+Unhealthy:
+  severity: warning
+  summary: The cluster's status reports a problem.
+  action: Run `sudo cfgctl cluster status` on a member, and follow its next step.
+  prometheus: max by (job, topic) (cfgstore_health_level) == 2
+  for: 5m
+  datadog: min(last_5m):max:cfgstore.health.level{*} by {topic} > 1
+NeedsAttention:
+  severity: warning
+  summary: The cluster's status has a warning, such as an expiring token or a cloned host.
+  action: Run `sudo cfgctl cluster status` on a member, and follow its next step.
+  prometheus: max by (job, topic) (cfgstore_health_level{topic!="exposure"}) == 1
+  for: 15m
+  datadog: min(last_15m):max:cfgstore.health.level{!topic:exposure} by {topic} > 0
 MemberDown:
   severity: warning
   summary: A cluster member is not responding.

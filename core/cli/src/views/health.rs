@@ -43,19 +43,13 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
     if let Some(agent) = status.agent.filter(|it| it.publish_failed) {
         findings.push(Topic::Mirror.problem(agent.last_error, "run `cfgctl doctor`"));
     }
-    for alarm in &status.alarms {
-        let message = format!(
-            "the alarm {} of member {:x} stops writes",
-            alarm.kind, alarm.member_id
-        );
-        findings.push(Topic::Alarm.problem(message, alarm.remedy()));
+    for it in &status.alarms {
+        let message = format!("the alarm {} of member {:x} stops writes", it.kind, it.member_id);
+        findings.push(Topic::Alarm.problem(message, it.remedy()));
     }
-    findings.extend(
-        status
-            .warnings
-            .into_iter()
-            .map(|it| of_warning(it.code, it.message)),
-    );
+    for it in status.warnings {
+        findings.push(of_warning(it.code, it.message));
+    }
     if joined.is_some() {
         let own = client.own_status(&ClusterStatusRequest {}).await;
         findings.extend(own.unwrap_or_default().findings);
@@ -66,12 +60,8 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
 
 pub fn to_text(it: &Finding) -> String {
     let arrow = if it.remedy.is_empty() { "" } else { "\n  -> " };
-    format!(
-        "{}: {}{arrow}{}",
-        it.level,
-        printable(&it.message),
-        printable(&it.remedy)
-    )
+    let (message, remedy) = (printable(&it.message), printable(&it.remedy));
+    format!("{}: {message}{arrow}{remedy}", it.level)
 }
 
 pub fn to_json(it: &Finding) -> Value {

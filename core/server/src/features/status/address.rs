@@ -16,16 +16,12 @@ const FILE_NAME: &str = "own-address";
 
 /// Never returns.
 pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address) {
+    let file = Folder::of_host(&ctx.config.data_dir).0.join(FILE_NAME);
     loop {
-        let (file, own) = (
-            Folder::of_host(&ctx.config.data_dir).0.join(FILE_NAME),
-            address.clone(),
-        );
+        let (file, own) = (file.clone(), address.clone());
         let is_lost = tokio::task::spawn_blocking(move || {
-            let (had, has) = (
-                fs::read_to_string(&file).is_ok_and(|it| it == own.host),
-                own.is_local(),
-            );
+            let had = fs::read_to_string(&file).is_ok_and(|it| it == own.host);
+            let has = own.is_local();
             if has && !had {
                 // A full disk has its own alarm.
                 let _ = cfgstore_os::replace_file(&file, own.host.as_bytes(), 0o600);
@@ -37,10 +33,8 @@ pub(super) async fn watch(ctx: Arc<Context>, hosts: Arc<Hosts>, address: Address
             && (ctx.member.status().is_leader || !ctx.member.is_current())
             && dial(&address.endpoint()).await.is_err();
         if !hosts.own.has_moved.swap(has_moved, Relaxed) && has_moved {
-            tracing::warn!(
-                "this member no longer has its address {}; see `cfgctl cluster status`",
-                address.host
-            );
+            let host = &address.host;
+            tracing::warn!("this member no longer has its address {host}; see `cfgctl cluster status`");
         }
         tokio::time::sleep(INTERVAL).await;
     }

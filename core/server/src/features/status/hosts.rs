@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cfgstore_client::health::{Finding, HostState, Level, NodeState, Topic};
+use cfgstore_client::health::{Finding, HostState, NodeState, Topic};
 use cfgstore_client::seal::is_managed;
 use cfgstore_common::listed;
 use cfgstore_join::{now, pb};
@@ -13,15 +13,16 @@ use super::processes::{OVERDUE, Processes, is_reporting, overlap};
 use crate::features::hosts::{Entry, Hosts};
 use crate::features::join::records::{Identity, Records, Stage};
 
+const RESTART: &str = "restart cfgstored and run `cfgctl doctor`";
+const RENAME: &str = "run `cfgctl token create host` with the rights that it needs on a member, and `cfgctl join TOKEN \
+    --name NEW` on the copy. If only one machine is left and should keep the name, restart its cfgstored";
+const KEYRING: &str =
+    "run `sudo cfgctl doctor` there, which names the programs that lack a keyring or a grant";
+
 pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, status: &mut pb::ClusterStatus) {
     let mut hosts: Vec<(&String, Option<&Identity>, Option<&Entry>)> = if status.has_tokens {
-        let newest = |name| {
-            processes
-                .of_node(name)
-                .iter()
-                .copied()
-                .max_by_key(|it| (is_reporting(it), it.received))
-        };
+        let recency = |it: &&Entry| (is_reporting(it), it.received);
+        let newest = |name| processes.of_node(name).iter().copied().max_by_key(recency);
         let is_member = |name: &str| status.members.iter().any(|it| it.name == name);
         let others = records.nodes().map(|it| it.1).filter(|it| !is_member(&it.name));
         Vec::from_iter(others.map(|it| (&it.name, Some(it), newest(&it.name))))
@@ -65,92 +66,67 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
         });
     }
     for (state, names) in by_state {
-        let (what, count) = (state.name(), names.len());
-        let (message, name) = match &names[..] {
-            [name] => (format!("host {name} is {what}"), &**name),
-            _ => (
-                format!("{count} hosts are {what}: {}", listed(names.clone())),
-                "NAME",
-            ),
+        let (what, count, names) = (state.name(), names.len(), listed(names));
+        let (message, name) = match count {
+            1 => (format!("host {names} is {what}"), &*names),
+            _ => (format!("{count} hosts are {what}: {names}"), "NAME"),
         };
-        let remove = format!("or remove it with `cfgctl cluster remove {name}`");
-        let (level, remedy) = match state {
-            NodeState::Behind => (Level::Problem, "run `cfgctl doctor` there".to_owned()),
-            NodeState::Gone => (
-                Level::Problem,
-                format!("restart its cfgstored and run `cfgctl doctor` there, {remove}"),
-            ),
-            NodeState::Joining => (Level::Warning, format!("repeat `cfgctl join` there, {remove}")),
+        let or_remove = |first| format!("{first} there, or remove it with `cfgctl cluster remove {name}`");
+        status.findings.push(match state {
+            NodeState::Behind => Topic::Host.problem(message, "run `cfgctl doctor` there"),
+            NodeState::Gone => Topic::Host.problem(message, &or_remove(RESTART)),
+            NodeState::Joining => Topic::Host.warning(message, &or_remove("repeat `cfgctl join`")),
             _ => continue,
-        };
-        status.findings.push(Topic::Host.finding(level, message, &remedy));
+        });
     }
 }
 
 /// Finds copied machines and unreadable secrets, on all hosts and members or `only` on one.
 pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -> Vec<Finding> {
-    const RENAME: &str = "run `cfgctl token create host` on a member, and `cfgctl join TOKEN --name NEW` on the copy. \
-        If only one machine is left and should keep the name, restart its cfgstored";
-    const KEYRING: &str =
-        "run `sudo cfgctl doctor` there, which names the programs that lack a keyring or a grant";
-    let (mut names, mut keyless) = (BTreeMap::<_, Vec<String>>::new(), BTreeMap::<_, Vec<_>>::new());
-    let hosts = processes.by_host.iter();
-    for (&(name, manual), machines) in hosts.filter(|it| only.is_none_or(|name| *it.0 == (name, None))) {
-        let mut note = |topic, what, remedy| {
-            names
-                .entry((topic, what, remedy))
-                .or_default()
-                .push(name.to_owned())
-        };
-        let running = Vec::from_iter(machines.iter().filter(|it| is_reporting(it)));
+    let mut findings = Vec::new();
+    let hosts = processes
+        .by_host
+        .iter()
+        .filter(|it| only.is_none_or(|name| *it.0 == (name, None)));
+    let [mut cloned, mut hidden, mut failing] = [const { Vec::new() }; 3];
+    let mut keyless = BTreeMap::<_, Vec<_>>::new();
+    for (&(name, manual), machines) in hosts {
+        let mut running = machines.iter().filter(|it| is_reporting(it));
+        let Some(entry) = running.next() else { continue };
         if manual.is_none() && machines.windows(2).any(|it| overlap(it[1], it[0])) {
-            match running.len() {
-                0 => {}
-                1 => note(
-                    Topic::Clone,
-                    "a machine is gone, but a clone of it still reports as",
-                    RENAME,
-                ),
-                _ => note(Topic::Clone, "cloned machines share the identity of", RENAME),
-            }
+            let names = running.next().map_or(&mut hidden, |_| &mut cloned);
+            names.push(name.to_owned());
         }
-        let Some(Entry { report, .. }) = running.first().map(|it| **it) else {
-            continue;
-        };
-        if report.fails_to_decrypt {
-            note(
-                Topic::Secrets,
-                "PHP has failed to decrypt a sealed value in the last minute on",
-                KEYRING,
-            );
-        }
-        let grantee = match manual {
+        failing.extend(entry.report.fails_to_decrypt.then(|| name.to_owned()));
+        let option = match manual {
             None => format!(" --host {name}"),
             Some((_, user)) => user.map(|it| format!(" --agent {it}")).unwrap_or_default(),
         };
-        for environment in report.keyless_links.split_whitespace().take(16) {
-            keyless
-                .entry(environment)
-                .or_default()
-                .push((name, grantee.clone()));
+        for link in entry.report.keyless_links.split_whitespace().take(16) {
+            keyless.entry(link).or_default().push((name, option.clone()));
         }
     }
-    let found = names.into_iter();
-    let found = found
-        .map(|((topic, what, remedy), names)| topic.warning(format!("{what} {}", listed(names)), remedy));
-    let ungranted = state.environments().filter_map(|environment| {
-        let hosts = keyless.get(environment.as_str())?;
-        state
-            .variables(environment)
-            .iter()
-            .find(|it| is_managed(it.value()))?;
-        let names = listed(hosts.iter().map(|it| it.0.to_owned()));
-        let options = String::from_iter(hosts.iter().take(10).map(|it| &*it.1));
-        let message = format!("{environment} is linked without the keys of its secrets on {names}");
-        let remedy = format!(
-            "if they should be readable there, run `cfgctl env grant {environment}{options}` on a member"
-        );
-        Some(Topic::Secrets.warning(message, &remedy))
-    });
-    found.chain(ungranted).collect()
+    let mut warn = |topic: Topic, what: &str, names: Vec<String>, remedy: &str| {
+        let message = (!names.is_empty()).then(|| format!("{what} {}", listed(names)));
+        findings.extend(message.map(|it| topic.warning(it, remedy)));
+    };
+    let what = "cloned machines share the identity of";
+    warn(Topic::Clone, what, cloned, RENAME);
+    let what = "a machine is gone, but a clone of it still reports as";
+    warn(Topic::Clone, what, hidden, RENAME);
+    let what = "PHP has failed to decrypt a sealed value in the last minute on";
+    warn(Topic::Secrets, what, failing, KEYRING);
+    for name in state.environments() {
+        if let Some(hosts) = keyless.get(name.as_str())
+            && state.variables(name).iter().any(|it| is_managed(it.value()))
+        {
+            let options = String::from_iter(hosts.iter().take(10).map(|it| &*it.1));
+            let what = format!("{name} is linked without the keys of its secrets on");
+            let remedy =
+                format!("if that link is intended, run `cfgctl env grant {name}{options}` on a member");
+            let hosts = hosts.iter().map(|it| it.0.to_owned()).collect();
+            warn(Topic::Secrets, &what, hosts, &remedy);
+        }
+    }
+    findings
 }

@@ -1,15 +1,15 @@
 //! The state of each member, and of their majority.
 
 use cfgstore_client::health::NodeState::{Down, Joining, Stalled, Unknown, Up};
+use cfgstore_client::health::Topic::{Member, Stall};
 use cfgstore_client::health::{Level, Topic, UNSTALL};
 use cfgstore_join::{Address, pb};
 use cfgstore_replica::MemberInfo;
 
-use super::processes::{Processes, is_reporting};
+use super::processes::Processes;
 use crate::context::Context;
 use crate::features::join::records::Records;
 
-const MOVE: &str = "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on the moved one";
 const START: &str = "start its cfgstored, or check the network";
 const UPGRADE: &str = "upgrade it if it is older, or read its log";
 
@@ -49,6 +49,21 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
     (leader, total / 2 + 1)
 }
 
+/// Says how a member gets a new address.
+fn relocation(member: &MemberInfo, has_joined: bool, is_only_voter: bool) -> String {
+    let MemberInfo { id, name, .. } = member;
+    match (has_joined, is_only_voter) {
+        (false, _) => format!("run `cfgctl member update {id:x} --peer-urls URL` on another member"),
+        (true, false) => format!(
+            "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN --address NEW` on {name}"
+        ),
+        (true, true) => format!(
+            "run `cfgctl backup create` and `cfgctl backup restore --address NEW --name {name}` on it; \
+             docs/lost-cluster.md says how the other machines follow"
+        ),
+    }
+}
+
 pub(super) fn judge(
     ctx: &Context,
     records: &Records,
@@ -62,20 +77,11 @@ pub(super) fn judge(
     let ca_ends = reports().map(|it| it.ca_expires).filter(|at| *at > 0);
     status.ca_expires = ca_ends.min().unwrap_or(0);
     let ((leader, majority), mut working) = (judge_majority(ctx, &members, status), 0_usize);
-    let has_moved = |name: &str| {
-        processes
-            .of_node(name)
-            .iter()
-            .any(|it| is_reporting(it) && it.report.has_moved)
-    };
+    let answered = reports().filter(|it| !it.version.is_empty()).count();
+    let has_moved = ctx.config.node.iter().any(|it| processes.has_moved(&it.name)) && answered == 1;
     // Answers come on the others' connections, so a member that they cannot reach must not blame them.
-    let (answered, reached) = (
-        reports().filter(|it| !it.version.is_empty()).count(),
-        reports().count(),
-    );
-    let is_unreachable = answered == 1
-        && reached > 1
-        && (ctx.is_cut_off() || ctx.config.node.iter().any(|it| has_moved(&it.name)));
+    let reached = reports().count();
+    let is_unreachable = answered == 1 && reached > 1 && (ctx.is_cut_off() || has_moved);
     if is_unreachable && reached >= majority {
         status.findings.clear();
     }
@@ -91,59 +97,38 @@ pub(super) fn judge(
             None => format!("{first}; if it is lost, run `cfgctl member remove {id}`"),
         };
         let mut note = |state, topic: Topic, what: &str, remedy: &str| {
-            let level = if state == Unknown {
-                Level::Warning
+            let finding = if state == Unknown {
+                Topic::warning
             } else {
-                Level::Problem
+                Topic::problem
             };
             status
                 .findings
-                .push(topic.finding(level, format!("member {name} {what}"), remedy));
+                .push(finding(topic, format!("member {name} {what}"), remedy));
             state
         };
-        let at = member.peer_urls.join(", ");
-        let finish = identity.map_or(START, |_| "repeat `cfgctl join` on it");
+        let (at, is_own) = (member.peer_urls.join(", "), member.id == ctx.member_id);
+        let finish = or_remove(identity.map_or(START, |_| "repeat `cfgctl join` on it"));
+        let relocate = relocation(member, identity.is_some(), majority == 1 && !member.is_learner);
         let state = match &report {
-            _ if !member.started => note(
-                Joining,
-                Topic::Member,
-                "has not finished joining",
-                &or_remove(finish),
-            ),
-            _ if has_moved(name) && (report.is_none() || member.id == ctx.member_id && answered == 1) => {
-                note(
-                    Down,
-                    Topic::Address,
-                    &format!("no longer has its address {at}"),
-                    MOVE,
-                )
+            _ if !member.started => note(Joining, Member, "has not finished joining", &finish),
+            _ if is_own && has_moved || report.is_none() && processes.has_moved(name) => {
+                let what = format!("no longer has its address {at}");
+                note(Down, Topic::Address, &what, &relocate)
             }
-            _ if is_unreachable && member.id == ctx.member_id => {
-                let update = format!("run `cfgctl member update {id} --peer-urls URL` on another member");
-                let remedy = format!(
-                    "open that port. If the address has changed, {}",
-                    identity.map_or(&*update, |_| MOVE)
-                );
-                note(
-                    Down,
-                    Topic::Address,
-                    &format!("reaches the others, but they cannot reach it at {at}"),
-                    &remedy,
-                )
+            _ if is_own && is_unreachable => {
+                let what = format!("reaches the others, but they cannot reach it at {at}");
+                let remedy = format!("open that port. If the address has changed, {relocate}");
+                note(Down, Topic::Address, &what, &remedy)
             }
-            None => note(Down, Topic::Member, "is down", &or_remove(START)),
+            None => note(Down, Member, "is down", &or_remove(START)),
             Some(_) if is_unreachable => Unknown,
-            Some(it) if it.version.is_empty() => {
-                note(Unknown, Topic::Member, "runs, but reports nothing", UPGRADE)
+            Some(it) if it.version.is_empty() => note(Unknown, Member, "runs, but reports nothing", UPGRADE),
+            Some(it) if !it.stall.is_empty() => {
+                note(Stalled, Stall, &format!("is stalled: {}", it.stall), UNSTALL)
             }
-            Some(it) if !it.stall.is_empty() => note(
-                Stalled,
-                Topic::Stall,
-                &format!("is stalled: {}", it.stall),
-                UNSTALL,
-            ),
             Some(it) if it.is_cut_off && leader.is_some() => {
-                note(Stalled, Topic::Stall, "has lost the leader", UNSTALL)
+                note(Stalled, Stall, "has lost the leader", UNSTALL)
             }
             Some(_) => Up,
         };

@@ -72,20 +72,16 @@ impl StatusService {
         self.ctx.serializable_as_root(&request.caller()).await?;
         let (this, own) = (self.clone(), probe::own_report(&self.ctx, &self.mirror));
         self.ask_others().await;
-        self.ctx
-            .short_work
-            .run(move || Response::new(this.judge(own)))
-            .await
+        let judge = move || Response::new(this.judge(own));
+        self.ctx.short_work.run(judge).await
     }
 
     pub async fn own_status(&self, request: Request<pb::ClusterStatusRequest>) -> Reply<pb::ClusterStatus> {
         let (ctx, entries) = (self.ctx.clone(), self.hosts.entries(Instant::now()));
         let user = request.caller().user.clone().unwrap_or_default();
         let judge = move || {
-            let (name, mut status) = (
-                user.strip_prefix(HOST_USER_PREFIX).or(Some("")),
-                pb::ClusterStatus::default(),
-            );
+            let mut status = pb::ClusterStatus::default();
+            let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
             status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
             Response::new(conclude(status))
         };
@@ -156,12 +152,9 @@ impl Collector for StatusService {
         let findings = self.judge(probe::own_report(&self.ctx, &self.mirror)).findings;
         for topic in Topic::ALL {
             let is_about = |it: &&Finding| Topic::of(&it.topic).unwrap_or(Topic::Member) == *topic;
-            let worst = findings.iter().find(is_about).and_then(|it| Level::of(&it.level));
-            samples.add(
-                &catalog::HEALTH,
-                &[&topic.name()],
-                worst.map_or(0, |it| it as u64),
-            );
+            let worst = findings.iter().find(is_about);
+            let level = worst.and_then(|it| Level::of(&it.level)).unwrap_or(Level::Advice);
+            samples.add(&catalog::HEALTH, &[&topic.name()], level as u64);
         }
     }
 }

@@ -64,10 +64,8 @@ impl<'a> Processes<'a> {
                 continue;
             }
             // A copy that was shut down beside its original does no harm.
-            while younger
-                .last()
-                .is_some_and(|it| it.report.stopped && it.received < entry.received)
-            {
+            let has_left = |it: &&Entry| it.report.stopped && it.received < entry.received;
+            while younger.last().is_some_and(has_left) {
                 replaced.extend(younger.pop().map(|it| (&it.user, it.report.instance)));
             }
             younger.push(entry);
@@ -82,6 +80,11 @@ impl<'a> Processes<'a> {
     /// Returns the machines that report as one member or host with a token.
     pub fn of_node(&self, name: &'a str) -> &[&'a Entry] {
         self.by_host.get(&(name, None)).map_or(&[], |it| it)
+    }
+
+    pub(super) fn has_moved(&self, name: &'a str) -> bool {
+        let mut machines = self.of_node(name).iter();
+        machines.any(|it| is_reporting(it) && it.report.has_moved)
     }
 
     /// Returns `None` if the host has no data of this store.

@@ -19,6 +19,7 @@ instances:
       - audit_omitted: audit.omitted
       - certificate_expiry_timestamp_seconds: certificate.expiry.timestamp
       - certificate_remaining_seconds: certificate.remaining
+      - health_level: health.level
       - backup_age_seconds: backup.age
       - backup_problems: backup.problems
       - mirror_revision: mirror.revision

@@ -1,7 +1,7 @@
 import { call, type HostReport, type Traffic } from "../../api";
 
-/** The most urgent first. The member decides, and an older one leaves the state unknown. */
-const STATES = ["behind", "silent", "unknown", "updating", "current", "stopped"] as const;
+/** The most urgent first. */
+const STATES = ["behind", "silent", "updating", "current", "stopped"] as const;
 
 export interface Host extends HostReport {
   id: string;
@@ -20,6 +20,13 @@ export interface Fleet {
 
 export const isReporting = ({ state }: Host): boolean => state !== "silent" && state !== "stopped";
 
+/** Only for older members, which send no state. */
+function guess(report: HostReport, silentMs: bigint, revision: bigint): Host["state"] {
+  if (report.stopped) return "stopped";
+  if (silentMs > 15_000n) return "silent";
+  return report.revision >= revision ? "current" : "behind";
+}
+
 /** Needs the root role. */
 export async function loadFleet(signal: AbortSignal): Promise<Fleet> {
   const revision = (await call("maintenance/status", {}, { signal })).header?.revision ?? 0n;
@@ -32,7 +39,7 @@ export async function loadFleet(signal: AbortSignal): Promise<Fleet> {
       id: `${report.instance} ${user}`,
       user,
       silent_ms,
-      state: STATES.find((known) => known === state) ?? (report.stopped ? "stopped" : "unknown"),
+      state: STATES.find((known) => known === state) ?? guess(report, silent_ms, revision),
     };
   });
   // A write must not reorder the healthy hosts.

@@ -10,7 +10,6 @@ const BADGES = {
   updating: ["info", "Updating"],
   behind: ["warn", "Behind"],
   silent: ["bad", "Not responding"],
-  unknown: ["neutral", "See Health"],
   stopped: ["neutral", "Stopped"],
 } as const;
 

@@ -14,7 +14,7 @@ export function HostsCard() {
       <Loaded load={useLoad(loadFleet, [], POLLED)}>
         {({ hosts, incomplete }) => {
           const running = hosts.filter(({ state }) => state !== "stopped");
-          const late = running.filter(({ state }) => state !== "current" && state !== "updating");
+          const late = running.filter(({ state }) => state === "behind" || state === "silent");
           return (
             <ul class="entries" aria-label="Hosts">
               <li class="muted">
