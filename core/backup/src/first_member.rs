@@ -10,6 +10,9 @@ use tokio::task::JoinSet;
 use crate::restore::invalid;
 use crate::{Manifest, Overview};
 
+/// How many former members a restore takes over from earlier restores.
+const MAX_EARLIER_MEMBERS: usize = 32;
+
 /// What the operator has said about the member.
 pub struct Placement {
     /// Its name.
@@ -54,6 +57,14 @@ pub async fn prepare(
     let (name, address) = place(backup, &node, wish)?;
     let staged = Folder::of_host(&Stage::Restore.path(&present.data_dir));
     staged.found(&name, address.clone(), &keychain)?;
+    let mut first = staged.node()?;
+    let others = node.members.iter().chain(backup.members.iter().map(|(_, at)| at));
+    for other in others.chain(node.former_members.iter().take(MAX_EARLIER_MEMBERS)) {
+        if *other != address && !first.former_members.contains(other) {
+            first.former_members.push(other.clone());
+        }
+    }
+    staged.save_node(&first)?;
     check_majority(&staged, backup, &node, present).await?;
     Ok(Some(format!("{name} at {}", address.endpoint())))
 }
@@ -73,7 +84,7 @@ fn place(backup: &Manifest, node: &Node, wish: Placement) -> Result<(String, Add
         let known = Vec::from_iter(backup.members.iter().map(|(_, at)| &*at.host)).join(", ");
         return Err(invalid(format!(
             "hosts look for the cluster at {known}; give this machine one of these addresses, or behind NAT pass it as \
-             --address. Any other --address needs --name, and hosts will not find it"
+             --address. Any other --address needs --name, and hosts will not find it until they run `cfgctl join` again"
         )));
     };
     address.client_port = port.unwrap_or(address.client_port);

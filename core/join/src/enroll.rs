@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use cfgstore_client::{Client, Error, ErrorKind, Message, Options, Result, TlsOptions, cause};
-use cfgstore_tls::PublicKey;
+use cfgstore_tls::{PrivateKey, PublicKey};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
@@ -40,7 +40,7 @@ pub fn client(endpoint: &str, tls: TlsOptions) -> Result<Client> {
 }
 
 /// Presents no certificate, because that may be missing or expired.
-fn anonymous(folder: &Folder, endpoint: &str) -> Result<Client> {
+pub fn anonymous(folder: &Folder, endpoint: &str) -> Result<Client> {
     client(
         endpoint,
         TlsOptions {
@@ -91,7 +91,11 @@ fn proof_text(time: u64, token_id: &str) -> Vec<u8> {
 }
 
 fn prove(folder: &Folder, token_id: &str) -> Result<pb::KeyProof> {
-    let (key, time) = (folder.key()?, now());
+    prove_key(&folder.key()?, token_id)
+}
+
+pub(crate) fn prove_key(key: &PrivateKey, token_id: &str) -> Result<pb::KeyProof> {
+    let time = now();
     Ok(pb::KeyProof {
         public_key: key.public().0.to_vec().into(),
         signature: key.sign(&proof_text(time, token_id)).map_err(internal)?.into(),

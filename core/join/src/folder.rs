@@ -40,6 +40,12 @@ pub struct Node {
     /// When this member started its cluster or restored it, in Unix seconds. It is 0 on the others.
     #[serde(default)]
     pub founded: u64,
+    /// On a member that was restored: the members before that.
+    #[serde(default)]
+    pub former_members: Vec<Address>,
+    /// Whether a restore has stopped this member's cluster, which may have the only copy of some writes.
+    #[serde(default)]
+    pub is_superseded: bool,
     /// Whether the host got its store by joining.
     pub has_joined: bool,
     /// As of the last contact. A restore changes it.

@@ -144,6 +144,11 @@ impl Keychain {
         Ok(chain)
     }
 
+    /// Signs a claim with the key of the CA, for [`verify`](crate::enroll::verify).
+    pub fn prove(&self, claim: &str) -> Result<crate::pb::KeyProof> {
+        crate::enroll::prove_key(&self.issuer()?.1, claim)
+    }
+
     /// Returns whether a certificate should be replaced.
     pub fn is_due(&self, pem: &str) -> bool {
         let issuer = self

@@ -5,6 +5,7 @@
 //! replicated, so all members reject the same commands from the same log entry on.
 
 mod propose;
+pub(crate) mod split;
 mod tree_writes;
 pub(crate) mod validation;
 pub(crate) mod variables;
@@ -90,6 +91,7 @@ pub struct Context {
     pub(crate) quota_compaction: Mutex<()>,
     /// Locked from the check of a step that depends on what roles may read until it is applied.
     pub(crate) role_checks: Mutex<()>,
+    pub(crate) split: std::sync::Mutex<split::Split>,
     /// The id of this member.
     pub member_id: u64,
 }
@@ -139,6 +141,7 @@ impl Context {
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             quota_compaction: Mutex::new(()),
             role_checks: Mutex::new(()),
+            split: Default::default(),
             member_id: status.member_id,
             member,
         }

@@ -183,6 +183,9 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         }
         let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
         let renewed = enroll::renew(&folder).await;
+        if let Ok(node) = &renewed {
+            agent.follow_restore(node.cluster_id);
+        }
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
         let result = match (renewed, token_of_environment()) {
             // After a restore, the cluster may be at an address that the agent never used.

@@ -22,7 +22,8 @@ fn last_write(host: &Host) -> u64 {
 /// Returns whether this member was removed while it was down, or a restore has replaced it. A restore replaces no
 /// member that has written since, or whose cluster still has a majority, because acknowledged writes would be lost.
 pub(super) async fn was_removed(host: &Host, node: &Node) -> bool {
-    let (folder, written) = (&host.folder(), last_write(host));
+    let folder = &host.folder();
+    let written = if node.is_superseded { 0 } else { last_write(host) };
     let others = node
         .members
         .iter()

@@ -245,6 +245,13 @@ impl Agent {
         }
     }
 
+    /// Leaves a superseded cluster for the one that has renewed this host's registration.
+    pub fn follow_restore(&self, cluster_id: u64) {
+        if let Some(Running { monitor, .. }) = &self.running {
+            monitor.shared.cluster.follow_restore(cluster_id);
+        }
+    }
+
     /// Returns whether the mirror follows the members.
     pub fn is_following(&self) -> bool {
         self.running

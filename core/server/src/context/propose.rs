@@ -133,6 +133,7 @@ impl Context {
         commands: &[Command],
     ) -> Result<Result<Vec<Applied>, ProposeError>, Status> {
         for command in commands {
+            self.check_superseded(caller, command)?;
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;
             let puts = super::variables::puts_of(&self.member.state(), command);
             if !puts.is_empty() {

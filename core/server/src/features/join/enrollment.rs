@@ -19,6 +19,7 @@ const MAX_MEMBERS: usize = 9;
 const MAX_HOSTS: usize = 5_000;
 /// A further login ends the oldest.
 const MAX_LOGINS_PER_TOKEN: usize = 500;
+const MAX_SKEW_SECS: u64 = 2;
 const PORT_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn unknown_token() -> Status {
@@ -135,7 +136,8 @@ pub(super) fn make_room(records: &mut Records, new: &Identity) -> Result<(), Sta
 }
 
 impl Join {
-    pub async fn discover(&self, _: Request<pb::DiscoverRequest>) -> Reply<pb::DiscoverResponse> {
+    pub async fn discover(&self, request: Request<pb::DiscoverRequest>) -> Reply<pb::DiscoverResponse> {
+        self.note_announcement(request.get_ref());
         let authorities = self
             .keychain()?
             .authorities
@@ -145,7 +147,9 @@ impl Join {
         Ok(Response::new(pb::DiscoverResponse {
             authorities,
             time: now(),
-            ..Default::default()
+            cluster_id: self.ctx.cluster_id(),
+            is_restored: !self.node()?.has_joined && !self.ctx.member.state().ancestors().is_empty(),
+            is_writable: self.ctx.member.has_leader() && self.ctx.successor().is_none(),
         }))
     }
 
@@ -161,6 +165,7 @@ impl Join {
         self.node()?;
         let (asked, caller) = (request.get_ref(), request.caller());
         let token = Token::parse(asked.token.as_bytes()).map_err(status_of)?;
+        self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
         let id = token.id();
         let attempt = self.attempts.attempt(
             &id,
@@ -312,11 +317,19 @@ impl Join {
         self.ctx.linearizable().await?;
         let key = known().and_then(|_| enroll::verify(proof.as_ref(), "").map_err(status_of));
         attempt.finish(key.is_ok());
-        let must_stay_out = *cluster_id == self.ctx.cluster_id() || (1..=founded).contains(last_write);
+        // Times of two clocks are compared only if those agree, and this one has not been set back since the restore.
+        let clocks_agree =
+            founded <= now() && proof.iter().any(|it| it.time.abs_diff(now()) <= MAX_SKEW_SECS);
+        let must_stay_out =
+            *cluster_id == self.ctx.cluster_id() || clocks_agree && (1..=founded).contains(last_write);
         if must_stay_out && known().is_err_and(|it| it.code() == tonic::Code::NotFound) {
             return Err(records::removed());
         }
         let (identity, enrolled) = self.enrolled(key?, certificate)?;
+        if identity.kind != Kind::Member {
+            // The caller then asks the next member, until it reaches the restored one.
+            self.ctx.refuse_if_superseded(tonic::Code::Unavailable)?;
+        }
         let authorities = &self.keychain()?.authorities;
         let (life_secs, newest) = (authorities.certificate_secs, authorities.newest());
         // A host can ask for certificates at will, so only one that is due or from a new CA is worth a write.

@@ -9,6 +9,7 @@ mod enrollment;
 mod nodes;
 pub(crate) mod records;
 mod rejoin;
+mod split;
 mod tokens;
 
 use std::sync::atomic::AtomicBool;
@@ -59,6 +60,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         let ctx = Arc::downgrade(ctx);
         tls.accept_only(move |holder| ctx.upgrade().is_some_and(|ctx| kind_of(&ctx, holder).is_some()));
         tasks.spawn(join.clone().maintain(node.clone()));
+        tasks.spawn(join.clone().watch_for_successor());
+        tasks.spawn(join.clone().watch_former_members(node.clone()));
     }
     join
 }

@@ -1,4 +1,4 @@
-//! The JSON records below `/_cfgstore/join/`: `ca`, `token/ID` and `key/FINGERPRINT`. They contain no secret.
+//! The JSON records below `/_cfgstore/join/`: `ca`, `successor`, `token/ID` and `key/FINGERPRINT`. They contain no secret.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -119,7 +119,7 @@ pub(crate) struct Records {
     pub identities: BTreeMap<String, Identity>,
 }
 
-fn key_of(folder: &str, name: &str) -> Bytes {
+pub(super) fn key_of(folder: &str, name: &str) -> Bytes {
     [JOIN_PREFIX, folder.as_bytes(), name.as_bytes()].concat().into()
 }
 
@@ -288,7 +288,7 @@ impl Join {
         ))
     }
 
-    async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
+    pub(super) async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
         let (caller, command) = (Caller::internal(), Command::ServerTxn(txn));
         let done = self
             .ctx

@@ -54,7 +54,7 @@ pub(super) async fn run(schedules: Arc<Schedules>) {
     let (mut warned_about, mut delayed) = (None, HashMap::<(i64, bool), Instant>::new());
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let Some(mandate) = ctx.member.mandate() else {
+        let Some(mandate) = ctx.member.mandate().filter(|_| ctx.successor().is_none()) else {
             continue;
         };
         let (state, cluster_id) = (ctx.member.state(), ctx.cluster_id());

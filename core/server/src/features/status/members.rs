@@ -27,7 +27,9 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
         let start = "start the missing members. Only if they are lost for good,";
         let remedy = match status.has_tokens {
             _ if reached > total / 2 => "if this lasts, check the members' logs and network".to_owned(),
-            true => format!("{start} run `cfgctl backup create` and `cfgctl backup restore` on one survivor"),
+            true => format!(
+                "{start} run `cfgctl backup create` and `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
+            ),
             false => format!("{start} restart one survivor with --force-new-cluster"),
         };
         status.findings.push(Topic::Leader.problem(message, &remedy));

@@ -83,6 +83,7 @@ impl StatusService {
             let mut status = pb::ClusterStatus::default();
             let name = Some(user.strip_prefix(HOST_USER_PREFIX).unwrap_or_default());
             status.findings = hosts::faults(&ctx.member.state(), &Processes::new(&ctx, &entries), name);
+            status.findings.extend(ctx.superseded_finding());
             Response::new(conclude(status))
         };
         self.ctx.short_work.run(judge).await
@@ -142,6 +143,10 @@ impl StatusService {
         status
             .findings
             .extend(unsaved.map(|it| Topic::Secrets.warning(it, "")));
+        // The other findings would advise repairs of a cluster that is about to be given up.
+        if let Some(finding) = ctx.superseded_finding() {
+            status.findings = vec![finding];
+        }
         conclude(status)
     }
 }

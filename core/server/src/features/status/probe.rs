@@ -53,6 +53,7 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     {
         findings.push(Topic::Member.warning(format!("its console needs attention: {cause}"), &remedy));
     }
+    findings.extend(ctx.split_finding());
     let locked = ctx.secrets.locked_warning(&state);
     findings.extend(locked.map(|it| Topic::Secrets.problem(it, "")));
     let held = lines(secrets::value(&state, CHECKS_KEY)).filter(|it| !ctx.secrets.masters(it).is_empty());

@@ -1,0 +1,100 @@
+//! What a member knows of another cluster that a restore has split from its own. `features/join/split.rs` finds it.
+
+use std::time::{Duration, Instant};
+
+use cfgstore_client::cause;
+use cfgstore_client::health::{Finding, Topic};
+use cfgstore_common::IgnorePoison;
+use cfgstore_store::{Caller, Command};
+use serde::{Deserialize, Serialize};
+use tonic::{Code, Status};
+
+use super::Context;
+
+/// Holds the [`Successor`] as JSON.
+pub(crate) const SUCCESSOR_KEY: &[u8] = b"/_cfgstore/join/successor";
+/// A restored member repeats its announcement well within this time.
+const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(30);
+
+/// A member of this cluster that was restored, and has gone on as a cluster of its own.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Successor {
+    pub name: String,
+    /// The key of its identity's record. Its removal from this cluster deletes that, and so lets writes resume.
+    pub record: String,
+}
+
+#[derive(Default)]
+pub(crate) struct Split {
+    /// As this member has seen it. Storing it takes a majority.
+    pub successor: Option<Successor>,
+    /// On a restored member: the former members that still run.
+    pub remnants: Vec<String>,
+    /// Where a restored member has last announced itself, and when.
+    pub copy: Option<(String, Instant)>,
+}
+
+impl Context {
+    fn is_registered(&self, successor: &Successor) -> bool {
+        self.member.state().get(successor.record.as_bytes()).is_some()
+    }
+
+    pub(crate) fn stored_successor(&self) -> Option<Successor> {
+        let stored = serde_json::from_slice(self.member.state().get(SUCCESSOR_KEY)?.value());
+        stored.ok().filter(|it| self.is_registered(it))
+    }
+
+    pub(crate) fn successor(&self) -> Option<Successor> {
+        // A cluster that is set up by hand may have the records of a restored snapshot.
+        self.config.node.as_ref()?;
+        let seen = self.split.lock().ignore_poison().successor.clone();
+        self.stored_successor()
+            .or(seen.filter(|it| self.is_registered(it)))
+    }
+
+    pub(crate) fn refuse_if_superseded(&self, code: Code) -> Result<(), Status> {
+        self.superseded_finding().map_or(Ok(()), |it| {
+            let hint = "run `sudo cfgctl cluster status` on a member";
+            Err(cause!("{}", it.message).hint(hint).into_status(code))
+        })
+    }
+
+    /// A superseded cluster still lets people log in, release locks, withdraw rights and remove members.
+    pub(super) fn check_superseded(&self, caller: &Caller, command: &Command) -> Result<(), Status> {
+        match command {
+            Command::Auth(_) | Command::Alarm(_) | Command::LeaseRevoke(_) => Ok(()),
+            Command::ServerTxn(_) if *caller == Caller::internal() => Ok(()),
+            _ => self.refuse_if_superseded(Code::FailedPrecondition),
+        }
+    }
+
+    pub(crate) fn superseded_finding(&self) -> Option<Finding> {
+        let name = self.successor()?.name;
+        let message =
+            format!("this cluster accepts no writes, because a restore on {name} has superseded it");
+        let remedy = format!(
+            "save its data with `cfgctl backup create` here, and compare that on {name} with `cfgctl backup restore FILE \
+             --prefix / --dry-run`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
+             each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/lost-cluster.md"
+        );
+        Some(Topic::Restore.problem(message, &remedy))
+    }
+
+    pub(crate) fn split_finding(&self) -> Option<Finding> {
+        let split = self.split.lock().ignore_poison();
+        let remedy = "if one is a test copy, stop it or cut it off. Otherwise run `cfgctl backup create` and `cfgctl join \
+                      TOKEN --set-aside` on each member that you give up, with tokens of the cluster that you keep; see \
+                      docs/lost-cluster.md";
+        if !split.remnants.is_empty() {
+            let at = split.remnants.join(", ");
+            let message = format!("members from before the restore run as another cluster at {at}");
+            return Some(Topic::Restore.problem(message, remedy));
+        }
+        let (at, _) = split
+            .copy
+            .as_ref()
+            .filter(|it| it.1.elapsed() < ANNOUNCEMENT_LASTS)?;
+        let message = format!("another cluster, restored from a backup of this one, runs at {at}");
+        Some(Topic::Restore.warning(message, remedy))
+    }
+}
