@@ -57,4 +57,4 @@ def test_during_a_later_step(world, step, shift):
     restart(None, a, web)
     eventually(lambda: web.ctl("put", "/a", "0"))
     check_joins(world, a)
-    eventually(lambda: "expire" not in a.ctl("cluster", "status"))
+    eventually(lambda: "certificate" not in a.ctl("cluster", "status"))

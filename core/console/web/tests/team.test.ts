@@ -20,8 +20,8 @@ async function start({ defer }: Task, port: number, flags: string[] = []): Promi
 for (const isProxied of [false, true]) {
   test(`the printed login works ${isProxied ? "behind nginx" : "with a certificate"}`, OWN, async (task) => {
     const [member, dir] = [await start(task, await freePort()), temporaryDirectory()];
-    const url = `https://localhost:${member.port}`;
-    await member.cfgctl("tls", "init", `--dir=${dir}`, "--member=web=localhost");
+    const url = `https://127.0.0.1:${member.port}`;
+    await member.cfgctl("tls", "init", `--dir=${dir}`, "--member=web=127.0.0.1");
     await member.cfgctl("put", "/fee", "111");
     const options = isProxied
       ? ["--behind-proxy", `--listen=127.0.0.1:${await freePort()}`]
