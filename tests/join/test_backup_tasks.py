@@ -56,13 +56,14 @@ def test_only_the_permanent_keys_of_the_prefix_return(world):
     assert "nothing to restore" in a.ctl(*RESTORE)
 
 
+@pytest.mark.long
 def test_a_prefix_that_exceeds_a_request_returns_in_parts(world):
-    a, keys, value = world.store("--max-request-bytes=65536"), [f"/shop/{n}" for n in range(3)], f'"{"x" * 40000}"'
+    a, keys, value = world.store("--max-request-bytes=65536"), [f"/shop/{n}" for n in range(15)], f'"{"x" * 40000}"'
     put(a, value, *keys)
     backup(a)
     delete(a, *keys)
-    assert "3 revisions" in a.try_ctl(*RESTORE, "--yes").stderr
-    assert values(a, *keys) == [value] * 3
+    assert "2 revisions" in a.try_ctl(*RESTORE, "--yes").stderr
+    assert values(a, *keys) == [value] * len(keys)
 
 
 def test_a_laptop_proposes_to_restore_a_protected_prefix(world):
@@ -72,7 +73,7 @@ def test_a_laptop_proposes_to_restore_a_protected_prefix(world):
     put(a, "2", "/shop/n")
     a.ctl("env", "rotate", PROD)
     a.ctl("env", "set", PROD, "DB_PASSWORD=wrong")
-    a.ctl("protect", "set", "/shop/", "--approvals=1")
+    a.ctl("protect", "set", "/shop/", "--approvals=1", "--role=root")
     laptop.ctl("login", user_token(a), "--name=production")
     assert "name a file" in laptop.ctl(*RESTORE, code=2)
     assert "--propose" in laptop.ctl(*RESTORE, file, "--yes", code=9)
@@ -184,6 +185,7 @@ def test_old_backups_give_way_only_if_that_makes_enough_room(world):
     assert sorted(small.iterdir()) == files[1:]
 
 
+@pytest.mark.long
 def test_the_status_follows_the_hook_through_a_restore(world):
     hook = world.dir / "hook"
     hook.write_text("seq 100000 >&2; printf 'no \\033[31mbucket\\n' >&2; exit 3")

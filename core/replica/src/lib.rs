@@ -75,6 +75,6 @@ pub use leadership::Mandate;
 pub use member::{Applied, Member};
 pub use peer::notices::Notices;
 pub use raft::network::ALREADY_LOGGED;
-pub use restore::{RestoredMember, restore};
+pub use restore::{RestoredMember, read_restored, restore};
 pub use stats::{Counters, Histogram, PeerCounters, Recorder, TransferCounters};
 pub use status::{DiskUsage, MemberStatus};

@@ -165,7 +165,7 @@ pub(crate) struct SnapshotDir {
     newer: Option<(PathBuf, u32)>,
 }
 
-fn file_name(log_id: LogId) -> String {
+pub(crate) fn file_name(log_id: LogId) -> String {
     format!("{:016x}-{:016x}.snap", log_id.index, log_id.term)
 }
 

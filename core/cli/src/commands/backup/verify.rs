@@ -1,17 +1,15 @@
 //! `cfgctl backup verify`.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use cfgstore_backup::{Jump, Manifest, Restore, own_master_keys, read_recovery_key};
 use cfgstore_client::environment::Stored;
 use cfgstore_client::seal::is_envelope;
 use cfgstore_common::listed;
 use cfgstore_join::Folder;
-use cfgstore_replica::{Member, MemberConfig};
-use cfgstore_store::{KeyRange, State};
+use cfgstore_replica::{MemberConfig, read_restored};
+use cfgstore_store::KeyRange;
 use serde_json::json;
 
 use super::{failed, host_paths, look_up, newest, plan::select};
@@ -31,35 +29,17 @@ pub async fn run(connection: &Connection, wish: BackupVerify, out: &mut Output) 
     };
     let (manifest, snapshot) = cfgstore_backup::open(&path, false)?;
     // The member's keys must not hide that a recovery key is outdated.
-    let mut restore = match &wish.recovery_key {
-        Some(file) => Restore::new(
-            snapshot.load()?,
-            Some(read_recovery_key(file)?),
-            Default::default(),
-        )?,
-        None => Restore::new(
-            snapshot.load()?,
-            None,
-            own_master_keys(host_paths(connection)?.data_dir()),
-        )?,
+    let recovery_key = wish.recovery_key.as_deref().map(read_recovery_key).transpose()?;
+    let own = match recovery_key {
+        Some(_) => Default::default(),
+        None => own_master_keys(host_paths(connection)?.data_dir()),
     };
-    // No master key is written to the temporary directory.
-    let (masters, mut signals) = (std::mem::take(&mut restore.masters), Signals::new()?);
-    let (parent, private) = (std::env::temp_dir(), PermissionsExt::from_mode(0o700));
-    let dir = tempfile::Builder::new().permissions(private).tempdir();
-    let dir = dir.map_err(failed(&parent))?;
-    let state = tokio::select! {
-        state = rehearse(&mut restore, &manifest, dir.path()) => state?,
-        signal = signals.next() => return Err(Failure::interrupted(signal, "nothing is verified")),
-    };
-    restore.masters = masters;
-
+    let mut restore = Restore::new(snapshot.load()?, recovery_key, own)?;
+    rehearse(&mut restore, &manifest)?;
+    let state = restore.loaded.store.state();
     let (all, mut secrets, mut sealed, mut locked) = (select(&state, ""), 0, 0, Vec::new());
-    for (key, value) in all
-        .iter()
-        .map(|it| (it.key(), it.value()))
-        .filter(|it| is_envelope(it.1))
-    {
+    for record in all.iter().filter(|it| is_envelope(it.value())) {
+        let (key, value) = (record.key(), record.value());
         let opens = if let Some(environment) = state.environment_of(KeyRange::Single(key)) {
             secrets += 1;
             let keys = restore.data_keys(environment);
@@ -97,17 +77,19 @@ pub async fn run(connection: &Connection, wish: BackupVerify, out: &mut Output) 
     Ok(ExitCode::from(u8::from(!is_ok)))
 }
 
-/// Returns what a member finds in the restored directory. It has no listeners, peers or notifications.
-async fn rehearse(restore: &mut Restore, manifest: &Manifest, dir: &Path) -> Result<Arc<State>, Failure> {
-    let config = MemberConfig::new(dir);
-    restore.write(Jump::Beyond(0), &config)?;
+/// Restores into a temporary directory, and replaces the loaded store with what a member would find there.
+fn rehearse(restore: &mut Restore, manifest: &Manifest) -> Result<(), Failure> {
+    // The directory gets no master key, and an interruption must not leave it behind.
+    let (masters, _ignored) = (std::mem::take(&mut restore.masters), Signals::new()?);
+    let private = PermissionsExt::from_mode(0o700);
+    let dir = tempfile::Builder::new().permissions(private).tempdir();
+    let dir = dir.map_err(failed(&std::env::temp_dir()))?;
+    let config = MemberConfig::new(dir.path());
+    let member = restore.write(Jump::Beyond(0), &config)?;
     if let Some((keychain, (name, address))) = manifest.keychain.as_ref().zip(manifest.members.first()) {
-        Folder::of_host(dir).found(name, address.clone(), keychain)?;
+        Folder::of_host(dir.path()).found(name, address.clone(), keychain)?;
     }
-    let member = Member::open(config).await;
-    let member =
-        member.map_err(|error| Failure::new(&format!("the restored store does not open: {error}")))?;
-    let state = member.state();
-    let _ = member.shutdown().await;
-    Ok(state)
+    let store = read_restored(&config, member).map_err(|error| Failure::new(&error.to_string()))?;
+    (restore.loaded.store, restore.masters) = (store, masters);
+    Ok(())
 }

@@ -31,6 +31,11 @@ pub(super) fn own_report(ctx: &Context, mirror: &Mirror) -> pb::MemberReport {
     let backups = ctx.config.supervisor.as_ref().map(|it| &it.backups);
     let backups = backups.map(|it| it.borrow().clone()).unwrap_or_default();
     let mut findings = Vec::from_iter(backups.problems.iter().map(|it| Topic::Backup.problem(it, "")));
+    if backups.is_enabled && !backups.has_hook {
+        let remedy = "put ETCD_ON_BACKUP=COMMAND in a member's /etc/cfgstore/member.env, and run \
+                      `systemctl restart cfgstored`; see docs/backup.md";
+        findings.push(Topic::Backup.advice("backups never leave the machine that takes them", remedy));
+    }
     let mut warnings = certificates.warnings(false);
     warnings.extend(ctx.transport_warnings.iter().cloned().map(Into::into));
     let shown = mirror.status(&ctx.config.data_dir, &LocalAccess::Owner);
