@@ -6,14 +6,13 @@ mod variables;
 mod verify;
 
 use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use cfgstore_backup::{Backup, Overview, default_dir, list, open_file};
 use cfgstore_backup::{Jump, Restore, first_member, own_master_keys, read_recovery_key};
-use cfgstore_client::{Address, Client, ErrorKind, cause, host::HostPaths, trust};
+use cfgstore_client::{Address, Client, ErrorKind, cause, host::HostPaths};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_replica::MemberConfig;
 use serde_json::json;
@@ -22,8 +21,7 @@ use crate::arguments::{BackupCommand, BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::question;
-use crate::sys::host::Account;
-use crate::views::local::LocalServer;
+use crate::views::local::{LocalServer, become_owner, failed, host_paths, lock, lock_stopped};
 use crate::views::restore::warn_of_locked;
 use crate::{clients, stderr, time};
 
@@ -70,14 +68,6 @@ fn confirm(effect: &str, output: &mut Output) -> Result<(), Failure> {
     Ok(question::confirm("Write it?")?)
 }
 
-fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
-    let options = clients::options(connection, false)?;
-    Ok(match (&options.address, &connection.data_dir) {
-        (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
-        _ => options.host_paths(),
-    })
-}
-
 /// Finds this host's backups without starting its server.
 async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
     let (options, mut overview) = (clients::options(connection, false)?, Overview::default());
@@ -96,22 +86,11 @@ async fn look_up(connection: &Connection) -> Result<Overview, Failure> {
     }
 }
 
-fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
-}
-
-/// Returns no server if none runs. Root becomes the store's user, whose files and links it must not touch as root.
+/// Returns no server if none runs.
 async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer>, Overview), Failure> {
     let options = clients::options(connection, false)?;
     let server = LocalServer::connect(connection).await;
-    let paths = host_paths(connection)?;
-    let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
-    let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
-    if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
-        trust::check(paths.data_dir()).map_err(|error| Failure::invalid(error.to_string()))?;
-        let account = Account::with_id(owner);
-        account.assume().map_err(failed(paths.data_dir()))?;
-    }
+    let paths = become_owner(connection)?;
     let is_local = matches!(options.address, Address::Embedded | Address::Unix(_));
     let overview = match &server {
         Ok(server) => server.call("backups", &json!({})).await?,
@@ -123,14 +102,6 @@ async fn connect_as_owner(connection: &Connection) -> Result<(Option<LocalServer
         Err(_) => return server.map(|_| Default::default()),
     };
     Ok((server.ok(), overview))
-}
-
-fn lock(path: &Path, if_taken: &str) -> Result<File, Failure> {
-    let file = File::open(path).map_err(failed(path))?;
-    match cfgstore_os::try_lock(&file) {
-        Ok(false) => Err(Failure::unreachable(if_taken.to_owned())),
-        _ => Ok(file),
-    }
 }
 
 fn newest(present: &Overview) -> Result<PathBuf, Failure> {
@@ -203,8 +174,7 @@ async fn restore(connection: &Connection, wish: BackupRestore, output: &mut Outp
     if let Some(server) = &server {
         server.switch("restore", &json!({})).await?;
     } else {
-        let hung = "the server runs but does not answer; stop it, and repeat the command";
-        let _stopped = lock(&HostPaths::new(&present.data_dir).lock(), hung)?;
+        let _stopped = lock_stopped(&HostPaths::new(&present.data_dir))?;
         data_dir::commit(&staged, Replace::Store).map_err(|it| failed(&it.0)(it.1))?;
         text.push_str("\nThis takes effect when the server starts: `systemctl start cfgstored`.");
     }

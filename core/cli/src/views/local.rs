@@ -40,13 +40,17 @@ pub fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
     move |error| Failure::invalid(cause!("cannot use {}", path.display()).because(error.to_string()))
 }
 
-/// Returns the paths of this host's store. Root becomes the store's user, whose files and links it must not touch as root.
-pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
+pub fn host_paths(connection: &Connection) -> Result<HostPaths, Failure> {
     let options = clients::options(connection, false)?;
-    let paths = match (&options.address, &connection.data_dir) {
+    Ok(match (&options.address, &connection.data_dir) {
         (Address::Unix(socket), None) => HostPaths::new(socket.with_file_name("")),
         _ => options.host_paths(),
-    };
+    })
+}
+
+/// Root becomes the store's user, whose files and links it must not touch as root.
+pub fn become_owner(connection: &Connection) -> Result<HostPaths, Failure> {
+    let paths = host_paths(connection)?;
     let files = [paths.data_dir().metadata(), paths.lock().symlink_metadata()];
     let owner = files.iter().flatten().map(|it| it.uid()).find(|uid| *uid != 0);
     if let (0, Some(owner)) = (cfgstore_os::effective_user_id(), owner) {
