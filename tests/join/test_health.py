@@ -75,6 +75,7 @@ def dead_member(world, a):
 
 def manual_cluster(world):
     world.members = world.cluster(3)
+    world.agent(world.members)
     return world.members[0]
 
 
@@ -88,7 +89,7 @@ def dead_member_of_a_manual_cluster(world, a):
 def lost_majority(world, a):
     for member in grow(world, a):
         member.kill()
-    follow((yield ["problem leader", "problem member: member b", "problem member: member c"]), a, a)
+    follow((yield ["problem leader", "problem member", "problem member"]), a, a)
 
 
 @failure("CfgstoreNoSpace")
