@@ -18,7 +18,7 @@ async function rows(tab, name) {
 
 for await (const _ of createInterface({ input: process.stdin })) {
   const [hosts, nodes] = [await rows("Hosts", "Hosts"), await rows("Health", "Members and hosts")];
-  const notices = await page.locator(".notice.tone-bad, .notice.tone-warn").allInnerTexts();
+  const notices = await page.locator(".notice.tone-bad, .notice.tone-warn", { hasText: "Next:" }).allInnerTexts();
   const healthy = (await page.locator(".cluster-figures").innerText()).includes("Healthy");
   process.stdout.write(`${JSON.stringify({ hosts, nodes, notices, healthy })}\n`);
 }
