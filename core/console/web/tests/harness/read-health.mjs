@@ -13,7 +13,7 @@ async function rows(tab, name) {
   await page.getByRole("link", { name: tab, exact: true }).click();
   const table = page.getByRole("table", { name, exact: true });
   await table.waitFor();
-  return table.evaluate(({ tBodies }) => [...tBodies[0].rows].map(({ cells }) => [...cells].map((it) => it.innerText)));
+  return Promise.all((await table.locator("tbody tr").all()).map((row) => row.locator("td").allInnerTexts()));
 }
 
 for await (const _ of createInterface({ input: process.stdin })) {
