@@ -87,6 +87,7 @@ def test_restores_on_both_sides_are_reported_and_stop_neither(world):
         member.ctl("put", "/fee", "3")
 
 
+@pytest.mark.long
 def test_a_copy_on_a_spare_machine_never_stops_the_original(world):
     a, spare = create(world.store()), world.store()
     b = add_member(a, world.store())
@@ -104,6 +105,7 @@ def test_a_copy_on_a_spare_machine_never_stops_the_original(world):
     a.ctl("put", "/fee", "2")
 
 
+@pytest.mark.long
 def test_a_stranger_at_the_address_of_a_member_is_ignored(world):
     a, stranger = create(world.store()), world.store()
     b = add_member(a, world.store())

@@ -73,8 +73,8 @@ impl Context {
         let message =
             format!("this cluster accepts no writes, because a restore on {name} has superseded it");
         let remedy = format!(
-            "save its data with `cfgctl backup create` here, and compare that on {name} with `cfgctl backup restore FILE \
-             --prefix / --dry-run`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
+            "save its data with `cfgctl backup create` here, and copy what you need on {name} with `cfgctl backup restore FILE \
+             --prefix PREFIX`. Then run `cfgctl token create member` on {name} and `cfgctl join TOKEN --set-aside` on \
              each old member. To keep this cluster instead, run `cfgctl cluster remove {name}` here; see docs/lost-cluster.md"
         );
         Some(Topic::Restore.problem(message, &remedy))

@@ -143,7 +143,7 @@ async fn member(name: &str, peer_url: &str, cluster: &str, state: &str) -> (Test
     );
     let server = TestServer::start_with(|config| {
         let usual = std::mem::replace(config, Flags::parse_from(flags.split(' ')).into_config().unwrap());
-        (config.data_dir, config.shutdown_grace) = (usual.data_dir, usual.shutdown_grace);
+        (config.data_dir, config.shutdown_grace) = (usual.host.data_dir, usual.host.shutdown_grace);
     })
     .await;
     let session = Session::new(server.channel.clone());
