@@ -34,7 +34,9 @@
    <file name="bindings/python/src/lib.rs" role="src"/>
    <file name="core/backup/Cargo.toml" role="src"/>
    <file name="core/backup/src/archive.rs" role="src"/>
+   <file name="core/backup/src/first_member.rs" role="src"/>
    <file name="core/backup/src/lib.rs" role="src"/>
+   <file name="core/backup/src/restore.rs" role="src"/>
    <file name="core/check/Cargo.toml" role="src"/>
    <file name="core/check/src/change.rs" role="src"/>
    <file name="core/check/src/facts.rs" role="src"/>
@@ -87,7 +89,10 @@
    <file name="core/cli/src/arguments/zookeeper.rs" role="src"/>
    <file name="core/cli/src/clients.rs" role="src"/>
    <file name="core/cli/src/commands/backup.rs" role="src"/>
-   <file name="core/cli/src/commands/backup/first_member.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/plan.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/prefix.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/variables.rs" role="src"/>
+   <file name="core/cli/src/commands/backup/verify.rs" role="src"/>
    <file name="core/cli/src/commands/browse.rs" role="src"/>
    <file name="core/cli/src/commands/browse/list.rs" role="src"/>
    <file name="core/cli/src/commands/browse/search.rs" role="src"/>
@@ -102,6 +107,7 @@
    <file name="core/cli/src/commands/change/text.rs" role="src"/>
    <file name="core/cli/src/commands/change_sets.rs" role="src"/>
    <file name="core/cli/src/commands/cluster_status.rs" role="src"/>
+   <file name="core/cli/src/commands/console.rs" role="src"/>
    <file name="core/cli/src/commands/doctor.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/cluster.rs" role="src"/>
    <file name="core/cli/src/commands/doctor/environment.rs" role="src"/>
@@ -239,6 +245,7 @@
    <file name="core/cli/src/views/change_set/text.rs" role="src"/>
    <file name="core/cli/src/views/check.rs" role="src"/>
    <file name="core/cli/src/views/difference.rs" role="src"/>
+   <file name="core/cli/src/views/health.rs" role="src"/>
    <file name="core/cli/src/views/hints.rs" role="src"/>
    <file name="core/cli/src/views/host_copy.rs" role="src"/>
    <file name="core/cli/src/views/hosts.rs" role="src"/>
@@ -329,6 +336,7 @@
    <file name="core/client/src/data/txn.rs" role="src"/>
    <file name="core/client/src/error.rs" role="src"/>
    <file name="core/client/src/fork.rs" role="src"/>
+   <file name="core/client/src/health.rs" role="src"/>
    <file name="core/client/src/kinds.rs" role="src"/>
    <file name="core/client/src/lib.rs" role="src"/>
    <file name="core/client/src/lock.rs" role="src"/>
@@ -336,6 +344,7 @@
    <file name="core/client/src/lock/dependent.rs" role="src"/>
    <file name="core/client/src/lock/keeper.rs" role="src"/>
    <file name="core/client/src/lock/lease.rs" role="src"/>
+   <file name="core/client/src/lock/mark.rs" role="src"/>
    <file name="core/client/src/lock/take.rs" role="src"/>
    <file name="core/client/src/message.rs" role="src"/>
    <file name="core/client/src/message/legacy.rs" role="src"/>
@@ -429,6 +438,7 @@
    <file name="core/console/src/local/sessions.rs" role="src"/>
    <file name="core/console/src/page.rs" role="src"/>
    <file name="core/console/src/server.rs" role="src"/>
+   <file name="core/console/src/team.rs" role="src"/>
    <file name="core/console/web/.gitignore" role="src"/>
    <file name="core/console/web/.npmrc" role="src"/>
    <file name="core/console/web/build.mjs" role="src"/>
@@ -700,10 +710,13 @@
    <file name="core/daemon/src/hooks/runs.rs" role="src"/>
    <file name="core/daemon/src/host/automatic.rs" role="src"/>
    <file name="core/daemon/src/host/commands.rs" role="src"/>
+   <file name="core/daemon/src/host/console.rs" role="src"/>
+   <file name="core/daemon/src/host/join.rs" role="src"/>
+   <file name="core/daemon/src/host/leave.rs" role="src"/>
    <file name="core/daemon/src/host/mod.rs" role="src"/>
    <file name="core/daemon/src/host/running.rs" role="src"/>
    <file name="core/daemon/src/host/settings.rs" role="src"/>
-   <file name="core/daemon/src/host/switch.rs" role="src"/>
+   <file name="core/daemon/src/host/superseded.rs" role="src"/>
    <file name="core/daemon/src/lib.rs" role="src"/>
    <file name="core/daemon/src/listeners/console.rs" role="src"/>
    <file name="core/daemon/src/listeners/consul.rs" role="src"/>
@@ -890,6 +903,7 @@
    <file name="core/local/src/store/status.rs" role="src"/>
    <file name="core/local/src/store/write.rs" role="src"/>
    <file name="core/local/src/sys.rs" role="src"/>
+   <file name="core/local/src/unused_token.rs" role="src"/>
    <file name="core/mirror/Cargo.toml" role="src"/>
    <file name="core/mirror/benches/mirror.rs" role="src"/>
    <file name="core/mirror/formats/mirror.md" role="src"/>
@@ -963,6 +977,8 @@
    <file name="core/oidc/src/provider.rs" role="src"/>
    <file name="core/os/Cargo.toml" role="src"/>
    <file name="core/os/src/accounts.rs" role="src"/>
+   <file name="core/os/src/data_dir/mod.rs" role="src"/>
+   <file name="core/os/src/data_dir/switch.rs" role="src"/>
    <file name="core/os/src/durable.rs" role="src"/>
    <file name="core/os/src/files.rs" role="src"/>
    <file name="core/os/src/lib.rs" role="src"/>
@@ -1242,6 +1258,7 @@
    <file name="core/server/src/config/compaction.rs" role="src"/>
    <file name="core/server/src/config/discovery.rs" role="src"/>
    <file name="core/server/src/config/exposure.rs" role="src"/>
+   <file name="core/server/src/config/host.rs" role="src"/>
    <file name="core/server/src/config/labels.rs" role="src"/>
    <file name="core/server/src/config/mod.rs" role="src"/>
    <file name="core/server/src/config/services.rs" role="src"/>
@@ -1249,6 +1266,7 @@
    <file name="core/server/src/config/zookeeper.rs" role="src"/>
    <file name="core/server/src/context.rs" role="src"/>
    <file name="core/server/src/context/propose.rs" role="src"/>
+   <file name="core/server/src/context/split.rs" role="src"/>
    <file name="core/server/src/context/tree_writes.rs" role="src"/>
    <file name="core/server/src/context/validation.rs" role="src"/>
    <file name="core/server/src/context/variables.rs" role="src"/>
@@ -1298,6 +1316,8 @@
    <file name="core/server/src/features/join/mod.rs" role="src"/>
    <file name="core/server/src/features/join/nodes.rs" role="src"/>
    <file name="core/server/src/features/join/records.rs" role="src"/>
+   <file name="core/server/src/features/join/rejoin.rs" role="src"/>
+   <file name="core/server/src/features/join/split.rs" role="src"/>
    <file name="core/server/src/features/join/tokens.rs" role="src"/>
    <file name="core/server/src/features/keys/mod.rs" role="src"/>
    <file name="core/server/src/features/mod.rs" role="src"/>
@@ -1331,10 +1351,12 @@
    <file name="core/server/src/features/secrets/mod.rs" role="src"/>
    <file name="core/server/src/features/sign_on.rs" role="src"/>
    <file name="core/server/src/features/sign_on/names.rs" role="src"/>
+   <file name="core/server/src/features/status/address.rs" role="src"/>
    <file name="core/server/src/features/status/hosts.rs" role="src"/>
    <file name="core/server/src/features/status/members.rs" role="src"/>
    <file name="core/server/src/features/status/mod.rs" role="src"/>
    <file name="core/server/src/features/status/probe.rs" role="src"/>
+   <file name="core/server/src/features/status/processes.rs" role="src"/>
    <file name="core/server/src/framing.rs" role="src"/>
    <file name="core/server/src/grpc/channel.rs" role="src"/>
    <file name="core/server/src/grpc/deadline.rs" role="src"/>
@@ -1343,7 +1365,9 @@
    <file name="core/server/src/grpc/request.rs" role="src"/>
    <file name="core/server/src/grpc/response.rs" role="src"/>
    <file name="core/server/src/grpc/unread.rs" role="src"/>
+   <file name="core/server/src/host/decryption.rs" role="src"/>
    <file name="core/server/src/host/guard.rs" role="src"/>
+   <file name="core/server/src/host/handover.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>
    <file name="core/server/src/host/last_copy.rs" role="src"/>
    <file name="core/server/src/host/member_source.rs" role="src"/>
@@ -1368,6 +1392,7 @@
    <file name="core/server/src/http/vars.rs" role="src"/>
    <file name="core/server/src/lib.rs" role="src"/>
    <file name="core/server/src/listeners/accept.rs" role="src"/>
+   <file name="core/server/src/listeners/adoption.rs" role="src"/>
    <file name="core/server/src/listeners/endpoint.rs" role="src"/>
    <file name="core/server/src/listeners/mod.rs" role="src"/>
    <file name="core/server/src/listeners/socket.rs" role="src"/>
