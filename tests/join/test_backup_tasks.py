@@ -3,13 +3,14 @@
 import json
 import os
 import shutil
+import time
 from pathlib import Path
 
 import pytest
 from environments.keys import PASSWORD, PROD, declare, decrypt, envelope, refusal, reveal
 from harness import eventually, run
 
-from join.joining import add_host, create
+from join.joining import add_host, create, shifted_clock
 from join.test_backups import FIXTURE, warnings
 from join.test_login import Machine, user_token
 
@@ -164,7 +165,7 @@ def test_a_laptop_starts_no_store_in_place_of_its_context(world):
     laptop = Machine(world)
     assert "has no store" in laptop.ctl("backup", "create", code=3)
     laptop.ctl("login", user_token(create(world.store())), "--name=production")
-    for command in ("backup", "create"), ("backup", "list"), (*RESTORE[:2], FIXTURE), ("mirror", "save", "seed"):
+    for command in ("backup", "create"), ("mirror", "save", "seed"):
         said = laptop.ctl(*command, code=3)
         assert all(text in said for text in ("has no store", "production"))
     assert "only on this host" in laptop.ctl("env", "link", PROD, world.dir, "--context=production", code=2)
@@ -196,8 +197,48 @@ def test_the_status_follows_the_hook_through_a_restore(world):
     for host in a, b:
         host.ctl("backup", "restore", file)
     eventually(lambda: "lost the --on-backup" in warnings(b))
-    assert (b.dir / "lost-backup-hook").read_text() == f"sh {hook}\n"
+    assert (b.dir / "lost-backup-hook").read_text() == "sh\n"
     run("sh", "-c", warnings(b).split("`")[1].removeprefix("sudo "))
     eventually(lambda: "100000 no ?[31mbucket" in warnings(a))
     assert len(warnings(a)) < 500
     eventually(lambda: not warnings(b))
+
+
+def test_a_failing_hook_neither_fails_an_application_host_nor_shows_it_the_output(world):
+    a = create(world.store("--on-backup=ls /sftp:hunter22"))
+    web = add_host(a, world.store())
+    eventually(lambda: "hunter22" in a.try_ctl("cluster", "status").stdout)
+    shown = web.ctl("cluster", "status")
+    assert "--on-backup failed" in shown and "hunter22" not in shown
+
+
+def test_what_became_a_secret_does_not_return_as_plaintext(world):
+    a, keyring = declare(world.store()), f"--keyring={world.dir}/keyring"
+    a.ctl("env", "set", PROD, "PARTNER=opensesame")
+    put(a, '"opensesame"', "/shop/pin")
+    file = backup(a)
+    a.ctl("env", "set", PROD, "PARTNER=opensesame", "--secret")
+    a.ctl("env", "unset", PROD, "PARTNER")
+    a.ctl("keys", "new", keyring, "--pattern=/shop/pin")
+    a.ctl("keys", "reseal", keyring)
+    assert "opensesame" not in a.ctl(*RESTORE, file, "--yes") + a.ctl("env", "list", PROD) + values(a, "/shop/pin")[0]
+    assert a.ctl("env", "get", PROD, "PARTNER") == "opensesame\n"
+
+
+def test_a_sale_that_ran_during_the_backup_is_named(world):
+    a = world.store()
+    put(a, "5", "/shop/fee")
+    a.ctl("put", "/shop/fee", "0", "--propose", "--comment=Sale")
+    start, end = (time.strftime("%FT%TZ", time.gmtime(time.time() + 60 * it)) for it in (10, 120))
+    a.ctl("change", "schedule", "1", "--at", start, "--until", end)
+
+    def backup_after(shift, fee):
+        a.variables = shifted_clock(shift)
+        a.restart()
+        eventually(lambda: values(a, "/shop/fee") == [fee])
+        return backup(a)
+
+    during, after = backup_after("+11m", "0"), backup_after("+3h", "5")
+    delete(a, "/shop/fee")
+    assert "change set 1" in refusal(a, *RESTORE, during, "--yes", "--strict")
+    a.ctl(*RESTORE, after, "--yes", "--strict")

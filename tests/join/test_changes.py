@@ -92,7 +92,7 @@ def test_a_host_becomes_a_member_and_a_host_again(world, a, is_restored):
         assert roles(a, web) == ["cfgstore:all-keys", "cfgstore:decrypt:shop/prod"]
         assert "rotate-ca" in web.ctl("join", token(a, "--prefix=/shop/"))
     assert web.name not in a.ctl("member", "list") and roles(a, web) == ["prefix:/shop/"]
-    assert not (web.dir / "cluster/keychain.json").exists()
+    assert not (web.dir / "cluster/keychain.json").exists() and not list(web.dir.glob("**/master-keys/*"))
     web.ctl("put", "/shop/m", "1")
     eventually(lambda: a.ctl("put", "/shop/m", "2", "--wait") and a.ctl("cluster", "status"))
 
@@ -120,8 +120,11 @@ def test_hosts_follow_a_restore_to_another_address(world, a):
     web = add_host(a, world.store(), "--prefix=/shop/")
     scaled = world.host("scaled", variables={TOKEN: token(a)}).start()
     file, new = a.ctl("backup", "create").strip(), world.store()
+    late = add_host(a, world.store(), "--prefix=/shop/")
     a.kill()
     new.ctl("backup", "restore", file, "--name=new", *placement(new))
+    assert "no rights to keep" in late.try_ctl("join", token(new), "--keep-rights").stderr
+    assert late.name in late.ctl("join", token(new, "--prefix=/shop/"))
     with reading(world, web):
         web.ctl("join", token(new), "--keep-rights")
     scaled.variables[TOKEN] = token(new, "--prefix=/shop/")
@@ -189,6 +192,21 @@ def test_a_copy_cannot_change_or_remove_the_original(world, a):
     assert (roles(a, web), roles(a, copy)) == (["cfgstore:all-keys"], ["prefix:/shop/"])
 
 
+def test_a_copy_with_another_token_in_its_environment_becomes_another_host(world, a):
+    web = world.host("web", variables={TOKEN: token(a, "--prefix=/shop/")}).start()
+    copy = copy_of(world, web, **{TOKEN: token(a, "--prefix=/blog/")})
+    web.stop()
+    copy.start()
+    eventually(lambda: copy.try_ctl("put", "/blog/n", "1").returncode == 0)
+    assert roles(a, web.start()) == ["prefix:/shop/"]
+
+
+def test_a_member_does_not_restore_a_prefix_of_its_previous_cluster(world, a):
+    a.ctl("backup", "create")
+    a.ctl("join", token(create(world.store()), "member"), "--set-aside", *placement(a))
+    assert "found no backup" in a.try_ctl("backup", "restore", "--prefix=/shop/", "--yes").stderr
+
+
 def test_machines_leave_and_return(world):
     a, b, c = three_members(world)
     a.ctl("put", "/shop/n", "1")
@@ -205,5 +223,7 @@ def test_machines_leave_and_return(world):
     assert add_host(c, a).php(READ) == "2"
     c.stop()
     assert "--force" in a.try_ctl("leave").stderr and a.php(READ) == "2"
-    assert f"cluster remove {a.name}" in a.ctl("leave", "--force")
-    a.ctl("put", "/own", "1")
+    a.stop()
+    assert f"cluster remove {a.name}" in run(a.build / "cfgctl", "--timeout=1", "leave", "--force", env=a.env()).stdout
+    assert a.php(READ, "cfgstore.timeout=0.2") == "refused"
+    a.start().ctl("put", "/own", "1")

@@ -61,7 +61,10 @@ def test_a_mistake_changes_nothing_and_a_renewal_keeps_connections(world, member
     password, browser = enable(member, *options(port, cert, key))["password"], connect(port, cert)
     assert log_in(browser, password) == 200
     harness.run("openssl", "pkey", "-in", key, "-aes128", "-passout", "pass:word", "-out", world.dir / "encrypted")
+    lines = renewed[0].read_text().splitlines(keepends=True)
+    (world.dir / "chain").write_text(cert.read_text().strip() + "".join(lines[:2] + lines[3:]))
     for cause, arguments in {
+        "damaged": options(port, world.dir / "chain", key),
         "must contain certificates": options(port, key, cert),
         "does not belong": options(port, cert, renewed[1]),
         "no unencrypted": options(port, cert, world.dir / "encrypted"),

@@ -93,7 +93,9 @@ impl Restore {
 pub fn read_recovery_key(file: &Path) -> Result<MasterKeys> {
     MasterKeys::read(file).map_err(|error| {
         let hint = "name the file that `cfgctl env recovery-key` wrote";
-        invalid(cause!("cannot use {} as the recovery key: {error}", file.display()).hint(hint))
+        let is_key = MasterKeys::parse(file.as_os_str().as_encoded_bytes()).is_ok();
+        let shown = if is_key { "this text".as_ref() } else { file };
+        invalid(cause!("cannot use {} as the recovery key: {error}", shown.display()).hint(hint))
     })
 }
 

@@ -117,8 +117,7 @@ pub fn require_store(connection: &Connection) -> Result<(), Failure> {
     {
         return Ok(());
     }
-    let hint = "run this on a member, or save a cluster from here with `cfgctl snapshot save FILE`; to restore a \
-                store on this host, add --context local";
+    let hint = "run this on a member, or save a cluster from here with `cfgctl snapshot save FILE`";
     Err(Failure::unreachable(
         cause!("this host has no store in {}", dir.display()).hint(hint),
     ))

@@ -88,7 +88,7 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
                 let login = token.map(|_| format!("${TOKEN_VARIABLE}")).or(context);
                 login
                     .inspect(|it| stderr::say(&format!("note: this command acts on this host, not on {it}")))
-                    .filter(|_| ["backup", "mirror"].contains(&command[0]))
+                    .filter(|_| command[0] == "mirror")
                     .map_or(Ok(None), |_| require_store(connection).map(|()| None))
             }
         },

@@ -85,7 +85,12 @@ impl Login {
         let is_whole =
             || ["node.json", "node.key", "ca.crt"].map(|it| folder.0.join(it).exists()) == [true; 3];
         let is_fresh = || age().is_some_and(|age| age < period) && !is_half_over(&folder.certificate());
-        if is_whole() && is_fresh() {
+        let has_ended = || {
+            folder
+                .node()
+                .is_ok_and(|it| (1..=cfgstore_join::now()).contains(&it.ends))
+        };
+        if is_whole() && is_fresh() && !has_ended() {
             return Ok(());
         }
         let renew = async {
@@ -120,7 +125,7 @@ impl Login {
         let name = &self.name;
         let message = match error.kind {
             ErrorKind::Denied if self.token.is_some() => format!(
-                "{name} has expired, is used up or was revoked; replace it with one from `cfgctl token create user`"
+                "{name} has expired, is used up or was revoked; replace it with one from `cfgctl token create user`, or use `cfgctl token extend`"
             ),
             ErrorKind::Denied | ErrorKind::NotFound => format!(
                 "the login of context {name} has ended or was revoked; get a token from the console or an \

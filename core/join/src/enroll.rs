@@ -25,7 +25,7 @@ pub const LEAVE: &str = "leave";
 /// Returns the refusal for a machine that was copied, or is the copy.
 pub fn shared_identity(name: &str) -> Message {
     cause!("another machine also runs as {name}, so one is a copy of the other")
-        .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`")
+        .hint("on the copy, run `cfgctl join TOKEN --name NEW` or `cfgctl leave --force`; if the copy is gone, restart cfgstored here")
 }
 
 /// Returns a client for the member at `host:port`.

@@ -55,11 +55,17 @@ pub struct Leave {
     pub force: bool,
 }
 
+/// Keeps the console that one cluster's administrator has enabled from opening on the next cluster.
+pub fn close_console(dir: &Path) {
+    let _ = std::fs::remove_dir_all(dir.join(data_dir::CONSOLE));
+}
+
 /// Makes the next server start as a single host. The directory must be locked, and no server may run.
 pub fn commit_leave(dir: &Path) -> cfgstore_client::Result<()> {
     let staged = data_dir::stage(dir, Stage::New)?;
     cfgstore_os::replace_file(&staged.join(data_dir::LEFT), b"", 0o600).map_err(internal)?;
     data_dir::commit(&staged, Replace::Store)?;
+    close_console(dir);
     // An agent's copies would only keep the cluster's secrets on this disk. A member has no such files.
     for copy in [data_dir::LAST_COPY, data_dir::LAST_KEYS] {
         let _ = std::fs::remove_file(dir.join(copy));
@@ -107,4 +113,7 @@ pub struct Role {
     pub is_autostarted: bool,
     /// Why the last change failed after its call had been answered.
     pub refusal: Option<String>,
+    /// An older server ignores the token on a host that has joined.
+    #[serde(default)]
+    pub can_rejoin: bool,
 }

@@ -32,6 +32,8 @@ pub struct BackupState {
     pub newest: Option<u64>,
     /// Each says what is wrong and what to do.
     pub problems: Vec<String>,
+    /// The part of a problem that the command has printed. It may contain a password.
+    pub hook_error: Option<String>,
 }
 
 /// Passes local calls to the program, and keeps the data directory locked between two of its servers, so that no client

@@ -56,6 +56,14 @@ impl KeyFiles {
     /// Returns a warning if the certificate's renewal is overdue.
     pub fn check_for_browsers(&self, pem: &[String; 2], host: &str) -> Result<Option<String>, SettingsError> {
         let chain = parse_chain(&self.cert_file, pem[0].as_bytes())?;
+        if chain.len() != pem[0].matches("END CERTIFICATE-").count()
+            || chain.iter().any(|it| Certificate::parse(it).is_err())
+        {
+            return Err(SettingsError::file(
+                &self.cert_file,
+                "one of its certificates is damaged; copy them again",
+            ));
+        }
         let pair = pair(&self.cert_file, chain, &self.key_file, pem[1].as_bytes())?;
         let refuse = |reason| SettingsError::file(&self.cert_file, reason);
         let invalid = |error| refuse(explain_certificate(&error));

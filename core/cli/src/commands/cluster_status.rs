@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use cfgstore_client::Client;
-use cfgstore_client::health::NodeState;
+use cfgstore_client::health::{Finding, Level, NodeState, Topic};
 use cfgstore_join::pb::{ClusterStatus, NodeStatus};
 use serde_json::{Value, json};
 
@@ -15,7 +15,14 @@ use crate::views::health;
 const MAX_HOST_ROWS: usize = 8;
 
 pub async fn run(client: &Client, output: &mut Output) -> Result<ExitCode, Failure> {
-    let status = health::find(client).await?;
+    let mut status = health::find(client).await?;
+    // Deployments ask on application hosts whether those can work, and a member's upkeep has never failed them.
+    let is_upkeep = |it: &Finding| matches!(Topic::of(&it.topic), Some(Topic::Backup | Topic::Certificate));
+    let mut problems = status
+        .findings
+        .iter()
+        .filter(|it| it.level == Level::Problem.name());
+    status.healthy |= status.members.is_empty() && problems.all(is_upkeep);
     let printed = match output.is_json() {
         true => output.json(&to_json(&status)),
         false => print(&status, output),

@@ -107,7 +107,13 @@ fn request(asked: &EnableConsole) -> Result<Enable, Failure> {
 fn read(path: &Path) -> Result<String, Failure> {
     let failed = |error| Failure::invalid(cause!("cannot read {}: {error}", quoted(path)));
     let bytes = read_file(path, MAX_FILE_BYTES).map_err(failed)?;
-    Ok(String::from_utf8_lossy(&decode_or_keep(&bytes)).into_owned())
+    // A chain is often pasted, or joined from files with a byte order mark or without a final line break.
+    let text = String::from_utf8_lossy(&decode_or_keep(&bytes)).replace("-----BEGIN", "\n-----BEGIN");
+    Ok(text
+        .replace('\u{feff}', "")
+        .lines()
+        .flat_map(|line| [line.trim(), "\n"])
+        .collect())
 }
 
 /// Returns the password. An existing user is never promoted, because somebody else may have its login.

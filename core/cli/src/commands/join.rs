@@ -5,6 +5,8 @@ use std::time::Duration;
 use cfgstore_client::{Address, Client};
 use cfgstore_join::local::{self, Role};
 use cfgstore_join::{Folder, Kind, pb};
+use cfgstore_local::links;
+use cfgstore_mirror::{Publisher, PublisherOptions};
 use serde_json::json;
 
 use crate::arguments::{ClusterCreate, Connection, Join};
@@ -15,8 +17,8 @@ use crate::views::local::{LocalServer, become_owner, lock_stopped};
 use crate::{clients, input, question};
 
 const ROTATION_POLLS: usize = 15;
-const FORMER_MEMBER: &str =
-    "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.";
+const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
+     They are in set-aside/ in its data directory, which may also have the master key of the secrets, and in its backups.";
 
 fn known_secrets(environments: &[String]) -> Option<String> {
     (!environments.is_empty()).then(|| format!(
@@ -88,7 +90,11 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
     cfgstore_client::join_token::ignore();
     let progress = Progress::spinner(output, "Joining the cluster");
     let server = LocalServer::connect(connection).await?;
-    let present = server.role().await?.node.and_then(|it| it.address);
+    let before = server.role().await?;
+    if before.node.is_some() && !before.can_rejoin {
+        output.warn("warning: the running cfgstored is too old to change this host's rights; restart it after its upgrade");
+    }
+    let present = before.node.and_then(|it| it.address);
     let was_member = present.is_some();
     request.address = join.placement.address_with(&present.unwrap_or_default());
     let (role, changed) = server.switch("join", &request).await?;
@@ -112,10 +118,23 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
             text.push_str(&format!("\nRoles {what}: {}", roles.join(", ")));
         }
     }
+    let lost = changed
+        .revoked
+        .iter()
+        .filter_map(|it| it.strip_prefix("cfgstore:decrypt:"));
+    let lost = Vec::from_iter(lost.map(str::to_owned));
+    text.extend(known_secrets(&lost));
+    warn_of_links(
+        output,
+        |it| lost.iter().any(|lost| lost == it),
+        "join with a token that has its --env",
+    );
     if was_member && node.kind == Kind::Host {
         text.push_str(FORMER_MEMBER);
     }
-    if node.kind == Kind::Member && server.0.members().await.is_ok_and(|list| list.members.len() == 2) {
+    if (was_member || node.kind == Kind::Member)
+        && server.0.members().await.is_ok_and(|list| list.members.len() == 2)
+    {
         text.push_str("\nAdd a third member, so that the cluster survives the loss of any one.");
     }
     output.print(text, json!({ "name": node.name, "kind": node.kind, "granted": changed.granted, "revoked": changed.revoked }))
@@ -144,13 +163,27 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             (None, Some((lock_stopped(&paths)?, paths)), Some(node))
         }
     };
+    warn_of_links(
+        output,
+        |_| node.is_some(),
+        "import it here, or run `cfgctl env unlink`",
+    );
     if node.is_some() && question::is_typed_at_shell() {
         output.warn("warning: this host's programs lose the cluster's keys and their locks");
         question::confirm_warning("Leave the cluster?")?;
     }
-    stopped
-        .iter()
-        .try_for_each(|(_, paths)| local::commit_leave(paths.data_dir()))?;
+    if let Some((_, paths)) = &stopped {
+        local::commit_leave(paths.data_dir())?;
+        // The server of a retired machine never starts again to replace them.
+        for link in paths
+            .rule_links()
+            .into_iter()
+            .chain([paths.mirror_link()])
+            .filter(|it| it.exists())
+        {
+            let _ = Publisher::open(PublisherOptions::linked(link)).and_then(Publisher::remove);
+        }
+    }
     let (state, changed) = match &server {
         None => (
             "This takes effect when the server starts: `systemctl start cfgstored`.",
@@ -179,6 +212,17 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     }
     text.extend(known_secrets(&changed.environments));
     output.print(text, json!({ "left": true, "name": node.name }))
+}
+
+fn warn_of_links(output: &mut Output, is_lost: impl Fn(&str) -> bool, remedy: &str) {
+    let all = links::parse(&links::read(&links::file()).unwrap_or_default());
+    for link in all.iter().filter(|it| is_lost(it.environment())) {
+        output.warn(&format!(
+            "warning: PHP in {:?} fails without {}; {remedy}",
+            link.directory,
+            link.environment()
+        ));
+    }
 }
 
 fn warn_of_rights(role: &Role, output: &mut Output) {

@@ -54,7 +54,11 @@ impl Files {
     pub fn manifest(&self, state: &State) -> io::Result<Manifest> {
         let (config, mut manifest) = (&self.ctx.config, Manifest::default());
         manifest.time_ms = now_unix_ms() as i64;
-        manifest.hook = self.hook.clone();
+        // Its arguments may contain a password.
+        manifest.hook = self
+            .hook
+            .iter()
+            .find_map(|it| Some(it.split_whitespace().next()?.to_owned()));
         manifest.is_manual_cluster = config.node.is_none() && !config.peer_urls.is_empty();
         if let Some(node) = &config.node {
             let keychain = Folder::of_host(&config.data_dir).keychain();
@@ -73,10 +77,12 @@ impl Files {
         let mut free = cfgstore_os::free_bytes(&rustix::fs::fstatvfs(dir)?).unwrap_or(needed);
         let (own, mut surplus) = (self.own()?, Vec::new());
         let kept = own.iter().position(|it| it.kind != super::UNCONFIRMED);
-        let mut oldest = own.iter().skip(kept.unwrap_or(0) + 1).rev();
+        let mut older = Vec::from_iter(own.iter().skip(kept.unwrap_or(0) + 1));
+        // Somebody had a reason for each manual one, so those go last.
+        older.sort_by_key(|it| it.kind != super::MANUAL);
         while free < needed {
             let full = || io::Error::other(format!("{} MiB must be free", needed >> 20));
-            let file = &oldest.next().ok_or_else(full)?.file;
+            let file = &older.pop().ok_or_else(full)?.file;
             free += file.symlink_metadata()?.len();
             surplus.push(file);
         }

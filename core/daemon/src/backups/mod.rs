@@ -27,6 +27,7 @@ const TICK: Duration = Duration::from_secs(2);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(1_800);
+const MANUAL: &str = "manual";
 const SCHEDULED: &str = "scheduled";
 /// Taken without a majority, so its data may be of any age.
 const UNCONFIRMED: &str = "unconfirmed";
@@ -43,6 +44,11 @@ pub(crate) struct Backups {
 fn chosen_dir(flags: &BackupFlags) -> Option<PathBuf> {
     let of_unit = std::env::var_os("CFGSTORE_BACKUP_DIR").map(PathBuf::from);
     std::path::absolute(flags.backup_dir.clone().or(of_unit)?).ok()
+}
+
+/// A status carries only printable ASCII.
+fn to_ascii(text: &str) -> String {
+    text.replace(|c| !matches!(c, ' '..='~'), "?")
 }
 
 /// Answers the local call `backups`. An agent has no `backups`.
@@ -92,7 +98,7 @@ impl Backups {
     /// Takes a backup now, even without a majority. Returns the file, and whether its data is known to be current.
     pub async fn create(&self) -> Result<(PathBuf, bool), String> {
         let is_confirmed = self.is_confirmed().await;
-        let kind = if is_confirmed { "manual" } else { UNCONFIRMED };
+        let kind = if is_confirmed { MANUAL } else { UNCONFIRMED };
         Ok((self.on_disk(|files| files.write(kind)).await?, is_confirmed))
     }
 
@@ -134,7 +140,7 @@ impl Backups {
         while file.exists() {
             let problem = format!(
                 "none has left this machine since the restore, which lost the --on-backup command; set it again \
-                 from {file:?}, or do without it: `sudo rm {file:?}`"
+                 ({file:?} names its program), or do without it: `sudo rm {file:?}`"
             );
             self.report("hook", Some(problem));
             sleep(TICK).await;
@@ -202,6 +208,8 @@ impl Backups {
                 Some(_) => delay = MAX_RETRY_DELAY.min(2 * delay),
                 None => (copied, delay) = (file.clone(), TICK),
             }
+            self.state
+                .send_modify(|state| state.hook_error = cause.as_deref().map(to_ascii));
             let explain = |cause| format!("--on-backup failed ({cause}); try it as the server's user");
             self.report("hook", cause.map(explain));
         }
@@ -211,8 +219,7 @@ impl Backups {
         let mut problems = self.problems.lock().ignore_poison();
         let previous = problems.remove(source);
         if let Some(problem) = problem {
-            // A status carries only printable ASCII.
-            let problem = format!("{WARNING_PREFIX}{problem}").replace(|c| !matches!(c, ' '..='~'), "?");
+            let problem = to_ascii(&format!("{WARNING_PREFIX}{problem}"));
             if previous.as_ref() != Some(&problem) {
                 tracing::error!(target: LOG, "{problem}");
             }

@@ -3,7 +3,7 @@
 use cfgstore_client::{ErrorKind, Result, cause};
 use cfgstore_common::namespace::{CHANGE_PREFIX, JOBS, is_reserved};
 use cfgstore_join::enroll::{self, Cluster};
-use cfgstore_join::local::{Changed, Join};
+use cfgstore_join::local::{Changed, Join, close_console};
 use cfgstore_join::{Address, Folder, Kind, Node, Token, check_name, dial, pb};
 use cfgstore_os::data_dir::{self, Replace, Stage};
 use cfgstore_server::host_name;
@@ -100,7 +100,7 @@ pub(super) async fn prepare(
         token,
     };
     let Some(node) = host.node()? else {
-        return joining.enroll().await.map(Some);
+        return joining.enroll(None).await.map(Some);
     };
     let Relation { is_foreign, record } = relation(&host.folder(), &node, &joining.cluster).await?;
     let working = running
@@ -127,7 +127,7 @@ pub(super) async fn prepare(
         .name
         .as_ref()
         .is_some_and(|it| !it.eq_ignore_ascii_case(&node.name));
-    if is_foreign || is_renamed && record.is_ok() {
+    if is_foreign && !node.is_superseded || is_renamed && record.is_ok() {
         changed.warnings.push(format!(
             "the cluster at {} still lists {1}; unless this machine is a copy of that one, run `cfgctl cluster remove {1}` there",
             node.endpoints().join(", "),
@@ -135,6 +135,14 @@ pub(super) async fn prepare(
         ));
     }
     match record {
+        // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
+        Ok(record)
+            if running.is_none()
+                && node.is_ephemeral
+                && !["", &joining.token.id()].contains(&&*record.token_id) =>
+        {
+            joining.enroll(None).await.map(Some)
+        }
         Ok(record) if !is_renamed => joining.update(node, record, changed).await,
         Ok(_) if working.is_some() => Err(invalid(
             cause!("this host is the member {}", node.name).hint("omit --name, or first run `cfgctl leave`"),
@@ -143,7 +151,18 @@ pub(super) async fn prepare(
         Err(error) if running.is_none() && !(node.is_ephemeral && error.kind == ErrorKind::NotFound) => {
             Err(error)
         }
-        _ => joining.enroll().await.map(Some),
+        _ if joining.request.keep_rights => Err(invalid(
+            cause!("the cluster does not know this host, so it has no rights to keep")
+                .hint("omit --keep-rights, and use a token with the --prefix and --env that it needs"),
+        )),
+        _ if is_related => joining
+            .enroll(Some(&node).filter(|it| !it.is_ephemeral))
+            .await
+            .map(Some),
+        _ => {
+            let (commit, dir) = (joining.enroll(None).await?, host.data_dir.clone());
+            Ok(Some(Box::new(move || commit().map(|()| close_console(&dir)))))
+        }
     }
 }
 
@@ -192,8 +211,8 @@ impl Joining<'_> {
         Ok(false)
     }
 
-    /// Registers a new identity.
-    async fn enroll(&self) -> Result<Commit> {
+    /// Registers a new identity, by default with the name and address of the `previous` one.
+    async fn enroll(&self, previous: Option<&Node>) -> Result<Commit> {
         let ctx = self.running.and_then(Running::context);
         let own_store = ctx
             .filter(|it| !self.request.set_aside && it.config.node.is_none())
@@ -208,8 +227,17 @@ impl Joining<'_> {
         check_store()?;
         let wish = Node {
             kind: self.token.kind,
-            name: self.request.name.clone().unwrap_or_else(host_name),
-            address: self.address(None)?,
+            name: self
+                .request
+                .name
+                .clone()
+                .or(previous.map(|it| it.name.clone()))
+                .unwrap_or_else(host_name),
+            address: self.address(
+                previous
+                    .and_then(|it| it.address.as_ref())
+                    .filter(|it| it.is_local()),
+            )?,
             // An agent's settings need some member, and the response has the real ones.
             members: vec![Address {
                 host: self.cluster.own_ip.to_string(),
@@ -270,11 +298,10 @@ impl Joining<'_> {
             {
                 Err(error) if error.kind == ErrorKind::Unsupported => {
                     let message = "the members are too old to change a host's role or rights; upgrade them, and repeat the command";
-                    changed.warnings.push(
-                        keeps_role
-                            .then(|| message.to_owned())
-                            .ok_or_else(|| refused(message))?,
-                    );
+                    if !keeps_role || self.running.is_none() {
+                        return Err(refused(message));
+                    }
+                    changed.warnings.push(message.to_owned());
                 }
                 result => enrolled = result?,
             }
@@ -289,8 +316,11 @@ impl Joining<'_> {
             let next = Folder::of_host(&staged);
             folder.copy_as_agent(node, &next)?;
             next.save_enrolled(enrolled, wish)?;
+            let dir = self.host.data_dir.clone();
             return Ok(Some(Box::new(move || {
-                Ok(data_dir::commit(&staged, Replace::Store)?)
+                data_dir::commit(&staged, Replace::Store)?;
+                erase_master_keys(&dir);
+                Ok(())
             })));
         }
         // A member keeps its own files current. An agent restarts, so that its mirror has the new rights on return.
@@ -318,6 +348,11 @@ impl Joining<'_> {
             )),
         }
     }
+}
+
+/// The cluster lets a member go only if another one has these keys. They cannot be rotated, so no copy should stay behind.
+pub(super) fn erase_master_keys(dir: &std::path::Path) {
+    let _ = std::fs::remove_dir_all(dir.join(data_dir::MASTER_KEYS));
 }
 
 /// Returns the address of a member that is cut off and does not have it. Fails if the original runs there.

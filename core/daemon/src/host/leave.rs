@@ -7,7 +7,7 @@ use cfgstore_join::local::{Changed, Leave, commit_leave};
 
 use super::automatic::token_of_environment;
 use super::commands::{Commit, invalid, refused};
-use super::join::lost_address;
+use super::join::{erase_master_keys, lost_address};
 use super::{Host, Running};
 
 pub(super) async fn prepare(
@@ -25,6 +25,7 @@ pub(super) async fn prepare(
         };
     };
     host.settings(None).map_err(refused)?;
+    let mut is_confirmed = false;
     if !request.force {
         if !matches!(token_of_environment(), Ok(None)) {
             let message = cause!("cfgstored has {VARIABLE}, and would join again at once");
@@ -40,7 +41,7 @@ pub(super) async fn prepare(
         }
         lost_address(&node, Some(running)).await?;
         match enroll::leave(&host.folder(), running.member_id()).await {
-            Ok(removed) => changed.environments = removed.environments,
+            Ok(removed) => (changed.environments, is_confirmed) = (removed.environments, true),
             Err(error) if enroll::is_unregistered(&error) => {}
             Err(error) if error.kind == cfgstore_client::ErrorKind::InvalidArgument => return Err(error),
             Err(error) => {
@@ -54,5 +55,11 @@ pub(super) async fn prepare(
         }
     }
     let data_dir = host.data_dir.clone();
-    Ok(Some(Box::new(move || commit_leave(&data_dir))))
+    Ok(Some(Box::new(move || {
+        commit_leave(&data_dir)?;
+        if is_confirmed {
+            erase_master_keys(&data_dir);
+        }
+        Ok(())
+    })))
 }

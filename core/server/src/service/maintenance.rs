@@ -131,9 +131,12 @@ impl Maintenance {
         let is_root = access.is_ok_and(|access| access.check_root().is_ok());
         warnings.extend(self.0.certificates.warnings(is_root));
         if let Some(supervisor) = &self.0.config.supervisor {
-            let problems = supervisor.backups.borrow().problems.clone();
-            let code = Some(ErrorCode::BackupProblem);
-            warnings.extend(problems.into_iter().map(|message| Warning { code, message }));
+            let (backups, code) = (supervisor.backups.borrow(), Some(ErrorCode::BackupProblem));
+            let shown = backups.problems.iter().map(|it| match &backups.hook_error {
+                Some(private) if !is_root => it.replace(private, "only administrators see why"),
+                _ => it.clone(),
+            });
+            warnings.extend(shown.map(|message| Warning { code, message }));
         }
         if is_root {
             let warning = |code, message| Warning {

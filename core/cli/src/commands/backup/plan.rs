@@ -16,7 +16,10 @@ use super::variables;
 use crate::failure::Failure;
 use crate::prefixes::closed;
 use crate::value::to_line;
-use crate::views::check::unless_refused;
+use crate::views::{
+    check::{temporary, unless_refused},
+    secrets::HIDDEN,
+};
 
 /// Returns the users' permanent keys of a prefix. `/shop` is that key and the folder `/shop/`, but not `/shopping`.
 pub fn select<'a>(state: &'a State, prefix: &str) -> Vec<&'a Record> {
@@ -42,7 +45,11 @@ pub struct Plan {
     /// The store's keys at `revision`.
     pub present: BTreeMap<Bytes, KeyValue>,
     pub revision: i64,
+    /// The temporary change sets that ran when the backup was taken, each with a restored key.
+    pub temporary: Vec<(i64, Bytes)>,
     pub warnings: Vec<String>,
+    /// The keys whose last value in the history is encrypted. They may have been deleted since.
+    secrets: HashSet<Bytes>,
 }
 
 impl Plan {
@@ -58,11 +65,17 @@ impl Plan {
             plan.present
                 .extend(found.kvs.into_iter().map(|it| (it.key.clone(), it)));
             let history = unless_refused(client.history(&HistoryQuery::of(range)).await)?;
-            let removed = history
-                .into_iter()
-                .flatten()
-                .filter(|it| is_placeholder(&it.value));
-            redacted.extend(removed.map(|it| (it.key, it.revision)));
+            let mut history = Vec::from_iter(history.into_iter().flatten());
+            history.sort_by_key(|it| it.revision);
+            for it in history {
+                if is_placeholder(&it.value) {
+                    redacted.insert((it.key, it.revision));
+                } else if is_envelope(&it.value) {
+                    plan.secrets.insert(it.key);
+                } else if !it.value.is_empty() {
+                    plan.secrets.remove(&it.key);
+                }
+            }
         }
         if cluster_id != backup.loaded.source.cluster_id {
             plan.warnings
@@ -83,6 +96,11 @@ impl Plan {
                 note("keys that now have a lease are left alone", &key);
             } else if redacted.contains(&(key.clone(), record.mod_revision())) {
                 note("values that were redacted are not restored", &key);
+            } else if environment.is_none()
+                && !is_envelope(record.value())
+                && (plan.secrets.contains(&key) || before.as_deref().is_some_and(is_envelope))
+            {
+                note("keys that were sealed since do not return as plaintext", &key);
             } else if before != after {
                 plan.changes.push(KeyDifference {
                     key,
@@ -93,8 +111,10 @@ impl Plan {
             }
         }
         plan.adapt_variables(client, backup).await?;
+        let is_restored = |it: &KeyDifference| plan.changes.iter().any(|own| own.key == it.key);
+        plan.temporary = temporary(client, &Range::prefix(prefix), state.revision(), is_restored).await;
         for KeyDifference { key, after, .. } in &plan.changes {
-            if after.as_deref().is_some_and(is_envelope)
+            if after.as_ref().is_some_and(|it| is_envelope(it) || *it == HIDDEN)
                 && state.get(key).is_some_and(|it| !is_envelope(it.value()))
             {
                 note(
@@ -129,7 +149,10 @@ impl Plan {
         let state = backup.loaded.store.state();
         for changes in self.changes.chunk_by_mut(belong_together) {
             if let Some(name) = state.environment_of(KeyRange::Single(&changes[0].key)) {
-                variables::adapt(client, backup, name, !self.missing.contains_key(name), changes).await?;
+                let (exists, was_secret) = (!self.missing.contains_key(name), |key: &[u8]| {
+                    self.secrets.contains(key)
+                });
+                variables::adapt(client, backup, name, exists, was_secret, changes).await?;
             }
         }
         self.changes.retain(|it| it.before != it.after);

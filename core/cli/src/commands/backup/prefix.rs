@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use cfgstore_backup::{Restore, list, read_recovery_key};
+use cfgstore_backup::{Restore, list, own_master_keys, read_recovery_key};
+use cfgstore_client::environment::Declaration;
 use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Txn, cause};
 use serde_json::json;
 
 use super::plan::{Plan, belong_together, select};
-use super::{confirm, failed, look_up};
+use super::{confirm, failed, host_paths, look_up};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -27,8 +28,8 @@ pub async fn run(
     out: &mut Output,
 ) -> Result<ExitCode, Failure> {
     check_prefix("a restore", prefix)?;
-    let (file, source, backup) = find(connection, wish, prefix).await?;
     let (client, intent) = (&clients::connect_as_stored(connection)?, &wish.intent);
+    let (file, source, backup) = find(connection, client, wish, prefix).await?;
     let mut plan = Plan::new(client, &backup, prefix).await?;
     let shown = Vec::from_iter(plan.changes.iter().map(|it| for_log(client, b"", it)));
     let created = Vec::from_iter(plan.missing.keys().map(ToString::to_string));
@@ -82,6 +83,7 @@ pub async fn run(
 /// Returns a backup with its path and description. The newest ones may have been taken after the deletion.
 async fn find(
     connection: &Connection,
+    client: &Client,
     wish: &BackupRestore,
     prefix: &str,
 ) -> Result<(PathBuf, String, Restore), Failure> {
@@ -89,7 +91,10 @@ async fn find(
     let mut files = Vec::from_iter(wish.file.clone());
     if files.is_empty() {
         let dir = look_up(connection).await?.backup_dir;
-        files.extend(list(&dir).map_err(failed(&dir))?.into_iter().map(|it| it.file));
+        // The directory also has the backups of clusters to which this machine once belonged.
+        let store = format!("{:x}", client.status().await?.cluster_id);
+        let all = list(&dir).map_err(failed(&dir))?;
+        files.extend(all.into_iter().filter(|it| it.store == store).map(|it| it.file));
     }
     for file in files {
         let (manifest, snapshot) = cfgstore_backup::open(&file, false)?;
@@ -97,12 +102,14 @@ async fn find(
             snapshot.load()?,
             format!("the backup of {}", time::utc(manifest.time_ms)),
         );
-        if !select(&loaded.store.state(), prefix).is_empty() {
-            return Ok((
-                file,
-                source,
-                Restore::new(loaded, recovery_key, Default::default())?,
-            ));
+        // An environment that was created again has its declaration, and nothing else.
+        if select(&loaded.store.state(), prefix)
+            .iter()
+            .any(|it| Declaration::parse(it.value()).is_none())
+        {
+            // A machine that has left its cluster still has that one's keys.
+            let own = own_master_keys(host_paths(connection)?.data_dir());
+            return Ok((file, source, Restore::new(loaded, recovery_key, own)?));
         }
         stderr::say(&format!("note: {source} has no permanent keys in {prefix:?}"));
     }
@@ -141,7 +148,7 @@ async fn review(client: &Client, plan: &Plan, wish: &BackupRestore) -> Result<()
         .iter()
         .filter(|it| !plan.lacks_environment_of(&it.key));
     let mut check = Check::of_stored(client, changes, intent.strict);
-    check.is_change_set = intent.proposes;
+    (check.is_change_set, check.temporary) = (intent.proposes, plan.temporary.clone());
     Ok(check.report().await?)
 }
 

@@ -18,6 +18,7 @@ pub async fn adapt(
     backup: &Restore,
     environment: &Name,
     exists: bool,
+    was_secret: impl Fn(&[u8]) -> bool,
     changes: &mut [KeyDifference],
 ) -> Result<(), Failure> {
     let (state, record) = (
@@ -45,7 +46,9 @@ pub async fn adapt(
                     message.hint("add the backup's --recovery-key FILE"),
                 ));
             }
-            _ if is_managed(value) || before.as_deref().is_some_and(is_managed) => Secrecy::Secret,
+            _ if is_managed(value) || was_secret(key) || before.as_deref().is_some_and(is_managed) => {
+                Secrecy::Secret
+            }
             Some(text) if is_secret_variable(&name, text) => Secrecy::Automatic,
             _ => Secrecy::Plain,
         };

@@ -57,7 +57,11 @@ pub async fn run(connection: &Connection, wish: BackupVerify, out: &mut Output) 
     if sealed > 0 && keyring.is_none() {
         untried.push("the sealed values were not decrypted; add --keyring FILE");
     }
+    if all.is_empty() {
+        untried.push("the backup has no keys; check that it is of the right store");
+    }
     let verdict = match () {
+        () if all.is_empty() => "It restores, but is empty.".into(),
         () if !locked.is_empty() => format!("Failed: cannot decrypt {}", listed(locked.clone())),
         () if !untried.is_empty() => "The data restores, but its secrets may not on a new machine.".into(),
         () => "Verified: it restores, and every secret in it can be decrypted.".into(),
