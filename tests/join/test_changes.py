@@ -72,6 +72,8 @@ def test_a_repetition_changes_nothing_and_takes_no_use(world, a):
     a.ctl("user", "grant-role", "host:web", "cfgstore:all-keys")
     a.ctl("token", "revoke", own)
     web.ctl("join", own)
+    web.ctl("join", token(a, "--prefix=/shop/"))
+    assert "revoked" in web.try_ctl("join", own).stderr
     assert len(roles(a, web)) == 2 and web.log().count("restarting the server") == 1
     a.ctl("join", shared)
     web.ctl("join", shared, *placement(web))
@@ -90,7 +92,8 @@ def test_a_host_becomes_a_member_and_a_host_again(world, a, is_restored):
         web.ctl("join", token(a, "member"), *placement(web))
         eventually(lambda: web.name in voters(a))
         assert roles(a, web) == ["cfgstore:all-keys", "cfgstore:decrypt:shop/prod"]
-        assert "rotate-ca" in web.ctl("join", token(a, "--prefix=/shop/"))
+        assert "tolerates no failure" in web.try_ctl("join", token(a)).stderr
+        assert "rotate-ca" in web.ctl("join", token(a, "--prefix=/shop/"), "--set-aside")
     assert web.name not in a.ctl("member", "list") and roles(a, web) == ["prefix:/shop/"]
     assert not (web.dir / "cluster/keychain.json").exists() and not list(web.dir.glob("**/master-keys/*"))
     web.ctl("put", "/shop/m", "1")

@@ -3,7 +3,7 @@
 import pytest
 from harness import ROOT, Cluster, eventually, run
 
-from join.joining import add_host, add_member, create, three_members, voters
+from join.joining import add_host, add_member, create, three_members, token, voters
 
 
 def exchange(writer, reader, value):
@@ -98,4 +98,9 @@ def test_a_stored_cluster_opens(world):
     exchange(web, b, 2)
     assert web.try_ctl("put", "/other", "1").returncode == 5
     world.store().ctl("join", f"@{world.dir}/token")
+    a.ctl("token", "revoke", gone := token(a))
+    a.ctl("role", "add", "later")
+    a.ctl("user", "grant-role", "host:web", "later")
+    for text in gone, token(a, "--prefix=/shop/"):
+        assert "Roles" not in web.ctl("join", text)
     a.ctl("cluster", "rotate-ca")

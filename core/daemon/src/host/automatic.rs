@@ -105,7 +105,7 @@ pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
     }
     withdraw_mirrors(host)?;
     Err(format!(
-        "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct the \
+        "{TOKEN_VARIABLE} is for the cluster at {}, but this host belongs to another cluster, at {}, as {}; correct or remove the \
          token, or run `cfgctl leave --force` and start cfgstored again to join the token's cluster",
         token.endpoints.join(", "),
         node.endpoints().join(", "),

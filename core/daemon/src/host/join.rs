@@ -122,11 +122,17 @@ pub(super) async fn prepare(
         };
         return Err(invalid(message.hint(format!("to move this host there, {step}"))));
     }
-    let is_renamed = joining
+    let mut is_renamed = joining
         .request
         .name
         .as_ref()
         .is_some_and(|it| !it.eq_ignore_ascii_case(&node.name));
+    if is_renamed && record.is_ok() && working.is_some() {
+        changed
+            .warnings
+            .push("a member keeps its name; to change that, first run `cfgctl leave`".to_owned());
+        is_renamed = false;
+    }
     if is_foreign && !node.is_superseded || is_renamed && record.is_ok() {
         changed.warnings.push(format!(
             "the cluster at {} still lists {1}; unless this machine is a copy of that one, run `cfgctl cluster remove {1}` there",
@@ -135,18 +141,13 @@ pub(super) async fn prepare(
         ));
     }
     match record {
-        // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
-        Ok(record)
-            if running.is_none()
-                && node.is_ephemeral
-                && !["", &joining.token.id()].contains(&&*record.token_id) =>
-        {
-            joining.enroll(None).await.map(Some)
-        }
-        Ok(record) if !is_renamed => joining.update(node, record, changed).await,
-        Ok(_) if working.is_some() => Err(invalid(
-            cause!("this host is the member {}", node.name).hint("omit --name, or first run `cfgctl leave`"),
-        )),
+        Ok(record) if !is_renamed => match joining.update(node, record, changed).await {
+            // This disk may be a copy, whose new token must not change the original. An unused identity is forgotten.
+            Err(error) if running.is_none() && error.kind == ErrorKind::Conflict => {
+                joining.enroll(None).await.map(Some)
+            }
+            result => result,
+        },
         // Only a host that was forgotten returns by itself.
         Err(error) if running.is_none() && !(node.is_ephemeral && error.kind == ErrorKind::NotFound) => {
             Err(error)
@@ -279,6 +280,16 @@ impl Joining<'_> {
             wish.is_ephemeral &= wish.kind == Kind::Host;
         }
         self.check_lost_address(&node, &wish).await?;
+        // It is easy to paste the wrong token, or to run one command on every machine.
+        if (node.kind, wish.kind) == (Kind::Member, Kind::Host)
+            && record.members.len() == 3
+            && !self.request.set_aside
+        {
+            return Err(invalid(
+                cause!("this token is for an application host, and without the member {} the cluster tolerates no failure", node.name)
+                    .hint("let another member join first, or add --set-aside"),
+            ));
+        }
         let keeps_role = wish.address == node.address;
         let mut enrolled = record.clone();
         if !(self.request.keep_rights || keeps_role && record.token_id == self.token.id()) {
@@ -291,9 +302,13 @@ impl Joining<'_> {
                 ..wish.clone()
             }
             .others_first();
+            let asked = Node {
+                is_ephemeral: self.running.is_none(),
+                ..wish.clone()
+            };
             match self
                 .cluster
-                .use_token(&folder, &wish, members, checks_ports, Some(id))
+                .use_token(&folder, &asked, members, checks_ports, Some(id))
                 .await
             {
                 Err(error) if error.kind == ErrorKind::Unsupported => {
@@ -302,6 +317,11 @@ impl Joining<'_> {
                         return Err(refused(message));
                     }
                     changed.warnings.push(message.to_owned());
+                }
+                Err(error) if error.kind == ErrorKind::NotFound && keeps_role => {
+                    changed.warnings.push(
+                        "the token was revoked or has expired, so this host keeps its rights".to_owned(),
+                    );
                 }
                 result => enrolled = result?,
             }

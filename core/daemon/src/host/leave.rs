@@ -1,7 +1,7 @@
 //! Takes this machine out of its cluster, and gives it an empty store.
 
 use cfgstore_client::join_token::VARIABLE;
-use cfgstore_client::{Error, Result, cause};
+use cfgstore_client::{Error, ErrorKind, Result, cause};
 use cfgstore_join::enroll;
 use cfgstore_join::local::{Changed, Leave, commit_leave};
 
@@ -43,13 +43,18 @@ pub(super) async fn prepare(
         match enroll::leave(&host.folder(), running.member_id()).await {
             Ok(removed) => (changed.environments, is_confirmed) = (removed.environments, true),
             Err(error) if enroll::is_unregistered(&error) => {}
-            Err(error) if error.kind == cfgstore_client::ErrorKind::InvalidArgument => return Err(error),
+            Err(error) if error.kind == ErrorKind::InvalidArgument => return Err(error),
+            Err(error) if error.kind == ErrorKind::Unsupported => {
+                return Err(refused(
+                    "the members are too old to let a host leave; upgrade them, or add --force",
+                ));
+            }
             Err(error) => {
                 let message =
                     cause!("the cluster has not let this host go").because(error.without_call().cause);
                 return Err(Error::new(
                     error.kind,
-                    message.hint("repeat the command, or add --force to leave without it"),
+                    message.hint("check the members, or add --force to leave without them"),
                 ));
             }
         }

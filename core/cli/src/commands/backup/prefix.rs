@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use cfgstore_backup::{Restore, list, own_master_keys, read_recovery_key};
 use cfgstore_client::environment::Declaration;
-use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Txn, cause};
+use cfgstore_client::{Apply, Client, Error, ErrorCode, ErrorKind, KeyDifference, Range, Txn, cause};
 use serde_json::json;
 
 use super::plan::{Plan, belong_together, select};
@@ -13,7 +13,7 @@ use super::{confirm, failed, host_paths, look_up};
 use crate::arguments::{BackupRestore, Connection};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::prefixes::check_prefix;
+use crate::prefixes::{check_prefix, closed};
 use crate::views::check::{self, Check};
 use crate::views::difference::{JsonDifference, counts};
 use crate::views::{proposal::report_proposed, secrets::for_log, show::Style};
@@ -92,7 +92,10 @@ async fn find(
     if files.is_empty() {
         let dir = look_up(connection).await?.backup_dir;
         // The directory also has the backups of clusters to which this machine once belonged.
-        let store = format!("{:x}", client.status().await?.cluster_id);
+        let store = format!(
+            "{:x}",
+            client.range(&Range::key(closed(prefix))).await?.cluster_id
+        );
         let all = list(&dir).map_err(failed(&dir))?;
         files.extend(all.into_iter().filter(|it| it.store == store).map(|it| it.file));
     }

@@ -64,6 +64,7 @@ fn register(
         kind,
         name,
         token: token_id.to_owned(),
+        token_roles: Some(token.roles.clone()),
         stage: if kind == Kind::User {
             Stage::Joined
         } else {
@@ -200,6 +201,13 @@ impl Join {
                 .as_ref()
                 .is_err_and(|error| error.code() == tonic::Code::PermissionDenied),
         );
+        // Provisioning for 0.3.0 may pass any token that the cluster once had, which must not fail.
+        let key = PublicKey(asked.proof.as_ref().map_or(&[], |it| &it.public_key)).fingerprint();
+        let is_old =
+            records::valid_identity(&self.ctx.member.state(), &key).is_ok_and(|it| it.token_roles.is_none());
+        if is_registered && record.is_none() && is_old {
+            return Err(Status::not_found(unknown_token().message()));
+        }
         result.map(Response::new)
     }
 

@@ -68,10 +68,13 @@ pub(crate) struct Identity {
     pub name: String,
     /// The id of the token with which it joined.
     pub token: String,
+    pub stage: Stage,
+    /// That token's roles, which its record does not keep for long. Version 0.3.0 did not note them.
+    #[serde(default)]
+    pub token_roles: Option<Vec<String>>,
     /// Set while it is given the role and rights of `token`. A member may then be missing from the membership.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_changing: bool,
-    pub stage: Stage,
     /// Set for a member.
     pub address: Option<Address>,
     /// The fingerprint of the CA that a member or host is known to use.

@@ -13,6 +13,7 @@ use tonic::{Code, Status};
 
 use super::enrollment::{make_room, unknown_token};
 use super::records::{self, Identity, Records, TokenRecord};
+use super::tokens::ALL_KEYS_ROLE;
 use super::{Join, status_of};
 use crate::errors::{self, refusal};
 use crate::features::{sign_on, status::probe};
@@ -23,6 +24,18 @@ fn wanted_roles(state: &State, old: &Identity, (id, token): (&str, &TokenRecord)
     // A repetition must not undo what an administrator has granted or revoked since.
     if old.token == id && !old.is_changing {
         return held;
+    }
+    // Nor must a fresh token with the same options. Without a record of those, the roles that tokens create stand for them.
+    let is_of_token = |it: &&String| it.starts_with("prefix:") || *it == ALL_KEYS_ROLE || roles.contains(*it);
+    let previous = old.token_roles.clone().or_else(|| {
+        Some(
+            records::token(state, &old.token)
+                .filter(|_| !old.is_changing)?
+                .roles,
+        )
+    });
+    if previous.unwrap_or_else(|| held.iter().filter(is_of_token).cloned().collect()) == token.roles {
+        return &held | &roles;
     }
     // A member has the master key anyway, so withholding data keys would only stop its applications.
     let grants = BTreeSet::from_iter(state.environments().map(|it| Grant::Decrypt.role(it)));
@@ -71,10 +84,19 @@ impl Join {
             && member
                 .as_ref()
                 .map_or(new.address.is_none(), |it| it.id == request.member_id);
+        let finish = |it: &mut Identity| {
+            (it.token, it.token_roles, it.is_changing) = (id.to_owned(), Some(token.roles.clone()), false)
+        };
         if stays && held == roles && old.kind == new.kind && !old.is_changing && !request.dry_run {
             // With the id, the command can be repeated after the token is gone. A full store must not refuse it now.
-            let _ = self.update_identity(key, |it| it.token = id.to_owned()).await;
+            let _ = self.update_identity(key, finish).await;
             return Ok(self.enrolled(public, "")?.1);
+        }
+        // Nobody has said that this disk is the original.
+        if request.ephemeral {
+            return Err(Status::already_exists(
+                "the token differs from this host's; join under a new name",
+            ));
         }
         claim(&mut records, key, &new)?;
         self.check_original(&old, request.member_id).await?;
@@ -104,7 +126,7 @@ impl Join {
         for roles in [&held | &roles, roles] {
             sign_on::update_user(&self.ctx, (caller, "join"), &old.user(), &roles).await?;
         }
-        self.update_identity(key, |it| it.is_changing = false).await?;
+        self.update_identity(key, finish).await?;
         self.welcome(public)
     }
 

@@ -25,7 +25,7 @@ const MAX_ROLES: usize = 16;
 const MAX_NAME_BYTES: usize = 200;
 /// A sign-in with a password has no fixed end, so its logins get that of SSO.
 const PASSWORD_SIGN_IN_SECS: u64 = 8 * HOUR_SECS;
-const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
+pub(super) const ALL_KEYS_ROLE: &str = "cfgstore:all-keys";
 
 fn info(id: &str, token: &TokenRecord) -> pb::TokenInfo {
     pb::TokenInfo {
