@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 
 import pytest
 from harness import PATIENCE_SECS, eventually, free_port, run
@@ -38,7 +39,7 @@ def copy_of(world, host, **variables):
 
 
 @contextlib.contextmanager
-def reading(world, host):
+def reading(world, host, **options):
     """Fails unless a PHP job reads the current value all the time."""
     done = world.dir / f"done{next(world.numbers)}"
     code = f"""
@@ -46,7 +47,7 @@ def reading(world, host):
             if (($value = cfgstore_get("/shop/n", "none")) !== 1) throw new Exception("read $value");
             if (!$reads++) echo "reading";
         }}"""
-    job = world.spawn(*host.php_command(code), env=host.env())
+    job = world.spawn(*host.php_command(code), env=host.env(), **options)
     eventually(lambda: "reading" in job.log())
     yield
     done.touch()
@@ -98,6 +99,24 @@ def test_a_host_becomes_a_member_and_a_host_again(world, a, is_restored):
     assert not (web.dir / "cluster/keychain.json").exists() and not list(web.dir.glob("**/master-keys/*"))
     web.ctl("put", "/shop/m", "1")
     eventually(lambda: a.ctl("put", "/shop/m", "2", "--wait") and a.ctl("cluster", "status"))
+
+
+@pytest.mark.isolated
+def test_sites_with_access_rules_and_links_keep_what_they_need(world, a):
+    world.dir.chmod(0o755)
+    a.ctl("env", "create", "shop/prod")
+    a.ctl("role", "add", "shop")
+    a.ctl("role", "grant-permission", "shop", "read", "--prefix", "/shop/")
+    (links := world.dir / "links").write_text("/srv/shop = shop/prod\n")
+    web = world.host("web", "--local-access=user:33=shop", variables={"CFGSTORE_LINKS": str(links)}).start()
+    add_host(a, web, "--role=shop", "--env=shop/prod")
+    shutil.copy(web.build / "cfgstore.so", world.dir)
+    (world.dir / "cfgctl").symlink_to(web.build / "cfgctl")
+    web.build = world.dir
+    with reading(world, web, user=33, cwd="/"):
+        for kind, options in (["member"], placement(web)), (["--role=shop", "--env=shop/prod"], ()):
+            assert "--env shop/prod --role shop" in web.try_ctl("join", token(a)).stderr
+            web.ctl("join", token(a, *kind), *options)
 
 
 def test_the_only_voter_takes_other_ports_and_then_another_role(world, a):

@@ -189,6 +189,32 @@ def moved_member(world, a):
 
 
 @failure(start=lambda world: world.store(name="a"))
+def moved_leader(world, a):
+    a.ctl("cluster", "create", "--name=a", f"--address={OLD}")
+    b, _ = grow(world, a)
+    run("sh", "-ec", f"ip address del {OLD}/32 dev lo; ip address replace {NEW}/32 dev lo")
+    eventually(lambda: b.try_ctl("put", "/a", "1").returncode == 0)
+    a.ctl("join", token(b, "member"), f"--address={NEW}")
+    yield []
+
+
+@failure()
+def rule_without_its_role(world, a):
+    a.ctl("role", "add", "shop")
+    add_host(a, world.store("--local-access=user:33=shop", name="web"))
+    follow((yield ['warning host: an access rule grants nothing without the role "shop" on web']), a)
+
+
+@failure()
+def member_without_its_log(world, a):
+    b, _ = grow(world, a)
+    b.kill()
+    run("rm", "-rf", "identity", "wal", "snapshot", "checkpoint", "progress", cwd=b.dir)
+    b.start()
+    follow((yield ["problem member: member b is down, and its machine runs as an application host"]), a, b)
+
+
+@failure(start=lambda world: world.store(name="a"))
 def moved_only_member(world, a):
     a.ctl("cluster", "create", "--name=a", f"--address={OLD}")
     move(a)

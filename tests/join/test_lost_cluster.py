@@ -53,7 +53,8 @@ class Site:
 
     def type(self, step):
         variables = self[step.hosts[0]].env(PATH=f"{self.world.build}:{os.environ['PATH']}", CFGSTORE_TIMEOUT="60")
-        script = f"exec 2>&1; cd {self.world.dir}\n" + step.commands.replace("TOKEN", self.token)
+        script = f"exec 2>&1; cd {self.world.dir}\n"
+        script += step.commands.replace("sudo ", "").replace("TOKEN", self.token)
         printed = run("sh", "-ec", script, env=variables, check=False).stdout
         assert matches(step.output, printed), f"{step.commands}{printed}"
         if created := re.search(r"cfg1_[\w-]+", printed):
@@ -80,7 +81,7 @@ def test_a_member_survives_and_the_others_come_back(world):
     site = Site(world)
     a, b, c, web = (site[name] for name in ("a", "b", "c", "web1"))
     advice = a.try_ctl("cluster", "status").stdout
-    assert all(f"`{line.removesuffix(' --yes')}`" in advice for line in PAGE[0].commands.splitlines())
+    assert all(f"`{line.removesuffix(' --yes')}`" in advice for line in PAGE[0].commands.replace("sudo ", "").strip().split(" && "))
     web.stop()
     site.follow("If a member survives")
     a.stop()

@@ -208,14 +208,14 @@ impl Cluster {
         })
     }
 
-    /// Presents the token, and saves nothing. A machine whose key is registered passes the id of its member, or 0.
+    /// Presents the token, and saves nothing. A machine whose key is registered passes what only `Rejoin` takes.
     pub async fn use_token(
         &self,
         folder: &Folder,
         wish: &Node,
         mut endpoints: Vec<String>,
         checks_ports: bool,
-        registered: Option<u64>,
+        registered: Option<&pb::JoinRequest>,
     ) -> Result<pb::Enrolled> {
         let call = |endpoint: String, dry_run| async move {
             let request = &pb::JoinRequest {
@@ -224,8 +224,8 @@ impl Cluster {
                 name: wish.name.clone(),
                 address: wish.address.clone().map(Into::into),
                 ephemeral: wish.is_ephemeral,
-                member_id: registered.unwrap_or(0),
                 dry_run,
+                ..registered.cloned().unwrap_or_default()
             };
             match (anonymous(folder, &endpoint)?, registered) {
                 (client, Some(_)) => client.rejoin(request).await,

@@ -103,7 +103,7 @@ pub use features::join::status_of;
 pub use features::sign_on::{Person, Session, SignOn};
 pub use grpc::Channel;
 pub use host::mirror_writer::remove_mirrors;
-pub use host::report::host_name;
+pub use host::report::{host_name, needs_of_programs};
 pub use listeners::{Host, Listener, Socket, Stream, Urls};
 pub use metrics::{Collector, MetricsConfig, Registry, Samples, catalog};
 pub use net::budget::{MemoryBudget, Share};

@@ -124,11 +124,6 @@ pub async fn join(connection: &Connection, join: Join, output: &mut Output) -> R
         .filter_map(|it| it.strip_prefix("cfgstore:decrypt:"));
     let lost = Vec::from_iter(lost.map(str::to_owned));
     text.extend(known_secrets(&lost));
-    warn_of_links(
-        output,
-        |it| lost.iter().any(|lost| lost == it),
-        "join with a token that has its --env",
-    );
     if was_member && node.kind == Kind::Host {
         text.push_str(FORMER_MEMBER);
     }
@@ -163,11 +158,14 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
             (None, Some((lock_stopped(&paths)?, paths)), Some(node))
         }
     };
-    warn_of_links(
-        output,
-        |_| node.is_some(),
-        "import it here, or run `cfgctl env unlink`",
-    );
+    let linked = links::parse(&links::read(&links::file()).unwrap_or_default());
+    for link in linked.iter().filter(|_| node.is_some()) {
+        output.warn(&format!(
+            "warning: PHP in {:?} fails without {}; import it here, or run `cfgctl env unlink`",
+            link.directory,
+            link.environment()
+        ));
+    }
     if node.is_some() && question::is_typed_at_shell() {
         output.warn("warning: this host's programs lose the cluster's keys and their locks");
         question::confirm_warning("Leave the cluster?")?;
@@ -212,17 +210,6 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     }
     text.extend(known_secrets(&changed.environments));
     output.print(text, json!({ "left": true, "name": node.name }))
-}
-
-fn warn_of_links(output: &mut Output, is_lost: impl Fn(&str) -> bool, remedy: &str) {
-    let all = links::parse(&links::read(&links::file()).unwrap_or_default());
-    for link in all.iter().filter(|it| is_lost(it.environment())) {
-        output.warn(&format!(
-            "warning: PHP in {:?} fails without {}; {remedy}",
-            link.directory,
-            link.environment()
-        ));
-    }
 }
 
 fn warn_of_rights(role: &Role, output: &mut Output) {

@@ -6,11 +6,12 @@ use cfgstore_join::enroll::{self, Cluster};
 use cfgstore_join::local::{Changed, Join, close_console};
 use cfgstore_join::{Address, Folder, Kind, Node, Token, check_name, dial, pb};
 use cfgstore_os::data_dir::{self, Replace, Stage};
-use cfgstore_server::host_name;
+use cfgstore_server::{host_name, needs_of_programs};
 use cfgstore_store::{Range, Record, State};
 
 use super::automatic::token_of_environment;
 use super::commands::{Commit, check_clients, invalid, refused};
+use super::settings::Settings;
 use super::{Host, Running};
 
 /// Names what joining would set aside. The host registers its services again, and its local access rules keep their roles
@@ -259,6 +260,21 @@ impl Joining<'_> {
         }))
     }
 
+    /// Describes what runs on this machine.
+    fn present(&self, node: &Node) -> Result<pb::JoinRequest> {
+        let needs = match self.host.settings(Some(node)).map_err(refused)? {
+            Settings::Member(config, _) => needs_of_programs(&config.host),
+            Settings::Agent(config, _) => needs_of_programs(&config.host),
+        };
+        let (rule_roles, linked_environments) = needs.map_err(refused)?;
+        Ok(pb::JoinRequest {
+            member_id: self.running.map_or(0, Running::member_id),
+            rule_roles,
+            linked_environments,
+            ..Default::default()
+        })
+    }
+
     /// Changes the identity that the cluster knows.
     async fn update(
         &self,
@@ -293,10 +309,7 @@ impl Joining<'_> {
         let keeps_role = wish.address == node.address;
         let mut enrolled = record.clone();
         if !(self.request.keep_rights || keeps_role && record.token_id == self.token.id()) {
-            let (checks_ports, id) = (
-                self.check(&wish).await?,
-                self.running.map_or(0, Running::member_id),
-            );
+            let (checks_ports, present) = (self.check(&wish).await?, self.present(&node)?);
             let members = Node {
                 address: node.address.clone(),
                 ..wish.clone()
@@ -308,7 +321,7 @@ impl Joining<'_> {
             };
             match self
                 .cluster
-                .use_token(&folder, &asked, members, checks_ports, Some(id))
+                .use_token(&folder, &asked, members, checks_ports, Some(&present))
                 .await
             {
                 Err(error) if error.kind == ErrorKind::Unsupported => {

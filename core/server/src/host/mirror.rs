@@ -93,6 +93,11 @@ impl Mirror {
         (found.is_failing(), found.keyless_links.clone())
     }
 
+    /// Returns a role for lack of which an access rule grants nothing, or an empty string.
+    pub fn missing_role(&self) -> String {
+        self.layout.missing_role.lock().ignore_poison().clone()
+    }
+
     /// Returns the roles of the host's access rules.
     pub fn rule_roles(&self) -> Vec<String> {
         self.layout

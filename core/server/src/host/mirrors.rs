@@ -101,6 +101,7 @@ pub(crate) struct Layout {
     pub news: watch::Sender<()>,
     /// Signals that a mirror has its first PHP worker.
     pub first_worker: Arc<Notify>,
+    pub missing_role: Arc<Mutex<String>>,
 }
 
 impl Layout {
@@ -118,6 +119,7 @@ impl Layout {
             release_counts: Mutex::default(),
             news: watch::Sender::default(),
             first_worker: Arc::default(),
+            missing_role: Arc::default(),
             options: mirror_writer::publisher_options(&paths, mirror_dir),
             lock: Placed::at(paths.lock()),
             paths,
@@ -189,6 +191,7 @@ pub(crate) struct Mirrors {
     decryption: Arc<Mutex<Decryption>>,
     host: Host,
     first_worker: Arc<Notify>,
+    missing_role: Arc<Mutex<String>>,
     lock: Placed,
     group: GroupAccess,
     /// Whether the store lets an admitted group read. `None` until the rights are known.
@@ -242,6 +245,7 @@ impl Mirrors {
             decryption: layout.decryption.clone(),
             host: layout.host.clone(),
             first_worker: layout.first_worker.clone(),
+            missing_role: layout.missing_role.clone(),
             lock: layout.lock.clone(),
             group: layout.group.clone(),
             group_may_read: None,
@@ -251,6 +255,10 @@ impl Mirrors {
     /// Takes from each mirror what its readers may no longer read, and extends the mirrors of the rules. The
     /// main mirror grows only with the next full copy.
     pub fn set_rights(&mut self, rights: &Rights, group_may_read: bool) {
+        let mut named = self.rules.iter().flat_map(|it| &it.rule.roles);
+        let missing = named.find(|it| rights.auth_enabled && !rights.roles.contains_key(*it));
+        *self.missing_role.lock().ignore_poison() =
+            missing.map(|it| format!("{it:.200}")).unwrap_or_default();
         for mirror in &mut self.rules {
             let refusal = rights.refusal_of(&mirror.rule);
             let roles = mirror.rule.roles.iter().filter(|_| refusal.is_none());

@@ -5,11 +5,15 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use cfgstore_local::links;
 use cfgstore_mirror::boot_ms;
 use cfgstore_proto::cfgstore::v1::{HostReport, PoolReport, ReleaseCounts};
 use prost::Message;
 
 use super::mirror::Mirror;
+use super::rules::Rules;
+use crate::config::HostConfig;
+use crate::start_error::StartError;
 
 /// Limits on one report, which a member keeps in memory.
 pub(crate) const MAX_REPORT_BYTES: usize = 8 << 10;
@@ -19,6 +23,15 @@ pub(crate) const MAX_REPORTED_POOLS: usize = 256;
 pub fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
     name.unwrap_or_default().trim().to_owned()
+}
+
+/// Returns the roles of this host's access rules, and the environments that it links.
+pub fn needs_of_programs(config: &HostConfig) -> Result<(Vec<String>, Vec<String>), StartError> {
+    let mut roles = Rules::load(&config.local_access, &config.paths())?.roles();
+    roles.extend(config.services.role.clone());
+    let links = links::parse(&links::read(&links::file()).unwrap_or_default());
+    let linked = std::collections::BTreeSet::from_iter(links.iter().map(|it| it.environment().to_owned()));
+    Ok((roles, linked.into_iter().collect()))
 }
 
 /// Returns the absolute path of a data directory as text.
@@ -80,6 +93,7 @@ impl HostIdentity {
             has_moved: self.has_moved.load(Relaxed),
             fails_to_decrypt,
             keyless_links,
+            missing_role: mirror.missing_role(),
             name: self.name.clone(),
             data_dir: self.data_dir.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

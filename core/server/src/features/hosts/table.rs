@@ -67,6 +67,7 @@ impl Entry {
             data_dir: self.report.data_dir.clone(),
             version: self.report.version.clone(),
             keyless_links: String::new(),
+            missing_role: String::new(),
             pools: Vec::new(),
             traffic: None,
             labels: Vec::new(),

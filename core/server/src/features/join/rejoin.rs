@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use cfgstore_client::cause;
 use cfgstore_join::{Address, Kind, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
-use cfgstore_store::{AuthCommand, Caller, State};
+use cfgstore_store::{AuthCommand, Caller, ROOT, State};
 use tonic::{Code, Status};
 
 use super::enrollment::{make_room, unknown_token};
@@ -45,6 +45,44 @@ fn wanted_roles(state: &State, old: &Identity, (id, token): (&str, &TokenRecord)
     roles
 }
 
+/// Fails if the new `roles` would take the machine's sites down.
+fn keep_needed(
+    state: &State,
+    request: &pb::JoinRequest,
+    old: &Identity,
+    kind: Kind,
+    roles: &mut BTreeSet<String>,
+) -> Result<(), Status> {
+    let held = old.roles(state);
+    // A member's programs need no role of its user. A future member's agent still serves them for a moment.
+    let is_lost = |role: &String| {
+        !roles.contains(role) && (held.contains(role) || (old.kind, kind) == (Kind::Member, Kind::Host))
+    };
+    let of_rules = request
+        .rule_roles
+        .iter()
+        .filter(|it| is_lost(it) && !roles.contains(ROOT) && state.auth().role(it).is_some());
+    let of_rules = Vec::from_iter(of_rules.cloned());
+    let linked = state
+        .environments()
+        .filter(|it| request.linked_environments.contains(&it.to_string()));
+    let mut lacking = Vec::from_iter(
+        linked
+            .filter(|it| is_lost(&Grant::Decrypt.role(it)))
+            .map(|it| format!("--env {it}")),
+    );
+    match kind {
+        Kind::Member => roles.extend(of_rules),
+        _ => lacking.extend(of_rules.iter().map(|it| format!("--role {it}"))),
+    }
+    if !lacking.is_empty() {
+        let message = cause!("the token lacks what this host's links or access rules need");
+        let hint = format!("create one with {} too, or first remove them", lacking.join(" "));
+        return Err(refusal(Code::FailedPrecondition, message.hint(hint)));
+    }
+    Ok(())
+}
+
 /// Takes one use of the token, unless an earlier attempt has.
 fn claim(records: &mut Records, key: &str, new: &Identity) -> Result<(), Status> {
     let mut old = records.identities.remove(key).ok_or_else(records::removed)?;
@@ -78,7 +116,8 @@ impl Join {
             address: request.address.clone().map(Address::from),
             ..old.clone()
         };
-        let (held, roles) = (old.roles(&state), wanted_roles(&state, &old, (id, token)));
+        let (held, mut roles) = (old.roles(&state), wanted_roles(&state, &old, (id, token)));
+        let is_safe = keep_needed(&state, request, &old, token.kind, &mut roles);
         let member = self.member_of(&old);
         let stays = old.address == new.address
             && member
@@ -98,6 +137,7 @@ impl Join {
                 "the token differs from this host's; join under a new name",
             ));
         }
+        is_safe?;
         claim(&mut records, key, &new)?;
         self.check_original(&old, request.member_id).await?;
         let leaving = member.filter(|it| !stays && (it.started || old.address != new.address));

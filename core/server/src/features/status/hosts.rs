@@ -81,7 +81,7 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
     }
 }
 
-/// Finds copied machines and unreadable secrets, on all hosts and members or `only` on one.
+/// Finds copied machines, useless access rules and unreadable secrets, on all hosts and members or `only` on one.
 pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let hosts = processes
@@ -89,6 +89,7 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
         .iter()
         .filter(|it| only.is_none_or(|name| *it.0 == (name, None)));
     let [mut cloned, mut hidden, mut failing] = [const { Vec::new() }; 3];
+    let mut lacking = Vec::new();
     let mut keyless = BTreeMap::<_, Vec<_>>::new();
     for (&(name, manual), machines) in hosts {
         let mut running = machines.iter().filter(|it| is_reporting(it));
@@ -98,6 +99,7 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
             names.push(name.to_owned());
         }
         failing.extend(entry.report.fails_to_decrypt.then(|| name.to_owned()));
+        lacking.extend((!entry.report.missing_role.is_empty()).then_some((name, entry)));
         let option = match manual {
             None => format!(" --host {name}"),
             Some((_, user)) => user.map(|it| format!(" --agent {it}")).unwrap_or_default(),
@@ -116,6 +118,21 @@ pub(super) fn faults(state: &State, processes: &Processes, only: Option<&str>) -
     warn(Topic::Clone, what, hidden, RENAME);
     let what = "PHP has failed to decrypt a sealed value in the last minute on";
     warn(Topic::Secrets, what, failing, KEYRING);
+    for (name, Entry { report, user, .. }) in lacking.into_iter().take(10) {
+        // The host has chosen this text, so the command names the role only if it is a plain word.
+        let role = &report.missing_role;
+        let is_plain = role
+            .bytes()
+            .all(|it| it.is_ascii_alphanumeric() || b"-_.:/".contains(&it));
+        let word = if is_plain { role } else { "ROLE" };
+        let command = match user.as_ref().filter(|_| state.auth().role(role).is_some()) {
+            Some(user) => format!("`cfgctl user grant-role {user} {word}`"),
+            None => format!("`cfgctl role add {word}`"),
+        };
+        let what = format!("an access rule grants nothing without the role {role:?} on");
+        let remedy = format!("if that rule is intended, run {command} on a member");
+        warn(Topic::Host, &what, vec![name.to_owned()], &remedy);
+    }
     for name in state.environments() {
         if let Some(hosts) = keyless.get(name.as_str())
             && state.variables(name).iter().any(|it| is_managed(it.value()))

@@ -6,7 +6,7 @@ use cfgstore_client::health::{Level, Topic, UNSTALL};
 use cfgstore_join::{Address, pb};
 use cfgstore_replica::MemberInfo;
 
-use super::processes::Processes;
+use super::processes::{Processes, is_reporting};
 use crate::context::Context;
 use crate::features::join::records::Records;
 
@@ -28,7 +28,7 @@ fn judge_majority(ctx: &Context, members: &Reports, status: &mut pb::ClusterStat
         let remedy = match status.has_tokens {
             _ if reached > total / 2 => "if this lasts, check the members' logs and network".to_owned(),
             true => format!(
-                "{start} run `cfgctl backup create` and `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
+                "{start} run `cfgctl backup create` and, if that succeeds, `cfgctl backup restore` on one survivor; see docs/lost-cluster.md"
             ),
             false => format!("{start} restart one survivor with --force-new-cluster"),
         };
@@ -122,6 +122,21 @@ pub(super) fn judge(
                 let what = format!("reaches the others, but they cannot reach it at {at}");
                 let remedy = format!("open that port. If the address has changed, {relocate}");
                 note(Down, Topic::Address, &what, &remedy)
+            }
+            // A member reports without a user.
+            None if processes
+                .of_node(name)
+                .iter()
+                .any(|it| it.user.is_some() && is_reporting(it)) =>
+            {
+                let remedy =
+                    "run `cfgctl token create member` on a working member, and `cfgctl join TOKEN` on it";
+                note(
+                    Down,
+                    Member,
+                    "is down, and its machine runs as an application host",
+                    remedy,
+                )
             }
             None => note(Down, Member, "is down", &or_remove(START)),
             Some(_) if is_unreachable => Unknown,
