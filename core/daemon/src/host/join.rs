@@ -86,7 +86,6 @@ pub(super) async fn prepare(
     changed: &mut Changed,
 ) -> Result<Option<Commit>> {
     let token = request.checked_token()?;
-    running.map(check_clients).transpose()?;
     host.flags.check_for_joining().map_err(refused)?;
     let joining = Joining {
         cluster: enroll::discover(&token).await?,
@@ -192,6 +191,7 @@ impl Joining<'_> {
                 "an application host cannot serve {flag}; start cfgstored without it, or use a token from `cfgctl token create member`"
             )));
         }
+        self.running.map(check_clients).transpose()?;
         check_name(&wish.name)?;
         self.host.settings(Some(wish)).map_err(refused)?;
         let Some((held, wanted)) = self

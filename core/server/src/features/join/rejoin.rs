@@ -27,14 +27,12 @@ fn wanted_roles(state: &State, old: &Identity, (id, token): (&str, &TokenRecord)
     }
     // Nor must a fresh token with the same options. Without a record of those, the roles that tokens create stand for them.
     let is_of_token = |it: &&String| it.starts_with("prefix:") || *it == ALL_KEYS_ROLE || roles.contains(*it);
-    let previous = old.token_roles.clone().or_else(|| {
-        Some(
-            records::token(state, &old.token)
-                .filter(|_| !old.is_changing)?
-                .roles,
-        )
-    });
-    if previous.unwrap_or_else(|| held.iter().filter(is_of_token).cloned().collect()) == token.roles {
+    let previous = old
+        .token_roles
+        .clone()
+        .or_else(|| Some(records::token(state, &old.token)?.roles));
+    let previous = previous.unwrap_or_else(|| held.iter().filter(is_of_token).cloned().collect());
+    if previous == token.roles && old.kind == token.kind && !old.is_changing {
         return &held | &roles;
     }
     // A member has the master key anyway, so withholding data keys would only stop its applications.
