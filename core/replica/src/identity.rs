@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn identity_is_kept_and_damage_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(IDENTITY);
+        let path = dir.path().join(super::IDENTITY);
         assert_eq!(read(&RealDisk, dir.path(), false).unwrap(), None);
         assert!(matches!(
             read(&RealDisk, dir.path(), true),
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn a_file_of_a_newer_format_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join(IDENTITY);
+        let path = dir.path().join(super::IDENTITY);
         let mut newer = encode(IDENTITY);
         newer[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_le_bytes());
         // The rest of a newer file may have any layout.
@@ -222,7 +222,7 @@ mod tests {
             let mut bytes = encode(IDENTITY);
             bytes[8..12].copy_from_slice(&version.to_le_bytes());
             assert!(matches!(
-                decode(Path::new(IDENTITY), &bytes),
+                decode(Path::new(super::IDENTITY), &bytes),
                 Err(OpenError::IdentityDamaged(_))
             ));
         }
