@@ -117,6 +117,7 @@ def test_sites_with_access_rules_and_links_keep_what_they_need(world, a):
         for kind, options in (["member"], placement(web)), (["--role=shop", "--env=shop/prod"], ()):
             assert "--env shop/prod --role shop" in web.try_ctl("join", token(a)).stderr
             web.ctl("join", token(a, *kind), *options)
+        assert "--env shop/prod" in web.try_ctl("join", token(a), "--name=copy").stderr
 
 
 def test_the_only_voter_takes_other_ports_and_then_another_role(world, a):
@@ -188,6 +189,9 @@ def test_a_command_overrules_the_token_of_the_environment(world, a):
     assert "would join again" in web.try_ctl("leave").stderr
     web.ctl("join", token(other), "--set-aside")
     assert web.restart().php(READ) == "none"
+    web.stop()
+    web.variables[TOKEN] = token(a)[:-9]
+    assert web.start(wait=False).process.wait(PATIENCE_SECS) == 1 and "cut short" in web.log()
 
 
 def test_an_old_token_in_the_environment_outlasts_a_rotation_and_an_outage(world, a):

@@ -143,7 +143,7 @@ def test_a_single_host_needs_authentication_and_flags_keep_their_console(world):
 
 
 @pytest.mark.long
-def test_it_outlasts_a_restore_and_a_change_of_role(world):
+def test_it_outlasts_a_restore_but_not_a_move_to_another_cluster(world):
     a, port = create(world.store("--bcrypt-cost=4", f"--backup-dir={world.dir}/backups")), free_port()
     password = enable(a, f"http://localhost:{port}")["password"]
     a.ctl("backup", "create")
@@ -153,4 +153,4 @@ def test_it_outlasts_a_restore_and_a_change_of_role(world):
     a.ctl("join", token(create(world.store()), "host"), "--set-aside")
     with pytest.raises(ConnectionRefusedError):
         log_in(connect(port), password)
-    assert (a.dir / "console/settings.json").exists()
+    assert not (a.dir / "console").exists()

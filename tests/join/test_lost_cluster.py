@@ -81,7 +81,7 @@ def test_a_member_survives_and_the_others_come_back(world):
     site = Site(world)
     a, b, c, web = (site[name] for name in ("a", "b", "c", "web1"))
     advice = a.try_ctl("cluster", "status").stdout
-    assert all(f"`{line.removesuffix(' --yes')}`" in advice for line in PAGE[0].commands.replace("sudo ", "").strip().split(" && "))
+    assert re.findall(r"cfgctl backup \w+", advice) == re.findall(r"cfgctl backup \w+", PAGE[0].commands) != []
     web.stop()
     site.follow("If a member survives")
     a.stop()

@@ -238,7 +238,7 @@ pub enum Command {
     ///
     /// A host that has joined already takes the token's role and rights, and finds its cluster at the token's addresses.
     Join(Join),
-    /// Take this host out of its cluster, and give it an empty store of its own
+    /// Leave the cluster, and give this host an empty store
     Leave {
         /// Do not tell the cluster, as on a copied machine. This also works while the server cannot start
         #[arg(long)]

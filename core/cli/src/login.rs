@@ -43,7 +43,7 @@ pub async fn join(cluster: &enroll::Cluster, folder: &Folder, is_ephemeral: bool
         is_ephemeral,
         ..Node::default()
     };
-    cluster.join(folder, wish, false).await
+    cluster.join(folder, wish, false, &Default::default()).await
 }
 
 pub async fn lock(dir: &Path) -> Result<File> {

@@ -194,6 +194,7 @@ impl Cluster {
         folder: &'a Folder,
         wish: Node,
         checks_ports: bool,
+        present: &'a pb::JoinRequest,
     ) -> BoxFuture<'a, Result<Node>> {
         Box::pin(async move {
             folder.create_key()?;
@@ -202,20 +203,20 @@ impl Cluster {
             // A replacement may have the address of a member in the token.
             endpoints.retain(|it| wish.address.iter().all(|own| *it != own.endpoint()));
             let enrolled = self
-                .use_token(folder, &wish, endpoints, checks_ports, None)
+                .use_token(folder, &wish, endpoints, checks_ports, (present, false))
                 .await?;
             folder.save_enrolled(enrolled, wish)
         })
     }
 
-    /// Presents the token, and saves nothing. A machine whose key is registered passes what only `Rejoin` takes.
+    /// Presents the token, and saves nothing. `present` has the fields that describe what runs on the machine.
     pub async fn use_token(
         &self,
         folder: &Folder,
         wish: &Node,
         mut endpoints: Vec<String>,
         checks_ports: bool,
-        registered: Option<&pb::JoinRequest>,
+        (present, is_registered): (&pb::JoinRequest, bool),
     ) -> Result<pb::Enrolled> {
         let call = |endpoint: String, dry_run| async move {
             let request = &pb::JoinRequest {
@@ -225,11 +226,11 @@ impl Cluster {
                 address: wish.address.clone().map(Into::into),
                 ephemeral: wish.is_ephemeral,
                 dry_run,
-                ..registered.cloned().unwrap_or_default()
+                ..present.clone()
             };
-            match (anonymous(folder, &endpoint)?, registered) {
-                (client, Some(_)) => client.rejoin(request).await,
-                (client, None) => client.enroll(request).await,
+            match (anonymous(folder, &endpoint)?, is_registered) {
+                (client, true) => client.rejoin(request).await,
+                (client, false) => client.enroll(request).await,
             }
         };
         if let Some(address) = wish.address.as_ref().filter(|_| checks_ports) {

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::invalid;
 
-const PREFIX: &str = "cfg1_";
 const MAX_ENDPOINTS: usize = 9;
 
 /// What a token makes of its user.
@@ -56,6 +55,8 @@ pub struct Token {
 }
 
 impl Token {
+    /// The beginning of its text.
+    pub const PREFIX: &str = "cfg1_";
     /// The limit for a file with a token.
     pub const MAX_BYTES: usize = 16 << 10;
 
@@ -78,7 +79,7 @@ impl Token {
     pub fn parse(bytes: &[u8]) -> Result<Token> {
         let mut text = String::from_utf8_lossy(&text::decode_or_keep(bytes)).into_owned();
         text.retain(|c| !c.is_whitespace() && !"'\"".contains(c));
-        let Some(encoded) = text.strip_prefix(PREFIX) else {
+        let Some(encoded) = text.strip_prefix(Token::PREFIX) else {
             return Err(invalid(
                 "this is not a token, which starts with cfg1_; get one with `cfgctl token create`",
             ));
@@ -114,7 +115,8 @@ impl Token {
         .concat();
         let sum = crc32c::crc32c(&content).to_le_bytes();
         format!(
-            "{PREFIX}{}",
+            "{}{}",
+            Token::PREFIX,
             URL_SAFE_NO_PAD.encode([&sum[..], &content].concat())
         )
     }

@@ -210,6 +210,7 @@ sudo cfgctl backup create
 sudo cfgctl backup restore
 # Bring back one folder
 sudo cfgctl backup restore --prefix /shop/
+# Prove that the newest backup restores, with its secrets
 sudo cfgctl backup verify --recovery-key recovery.key
 # Save the whole store to a file
 cfgctl snapshot save backup.db

@@ -30,7 +30,7 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
             sleep(REFRESH_TIME / 10).await;
         }
     };
-    let (_, status) = tokio::join!(timeout(REFRESH_TIME, refresh), health::find(client));
+    let (_, status) = tokio::join!(timeout(REFRESH_TIME, refresh), health::ask_members(client));
     let mut findings = status.unwrap_or_default().findings;
     findings.retain(|it| Level::of(&it.level) > Some(Level::Advice));
     let mut survey = fleet.list().await;

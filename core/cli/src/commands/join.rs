@@ -17,6 +17,7 @@ use crate::views::local::{LocalServer, become_owner, lock_stopped};
 use crate::{clients, input, question};
 
 const ROTATION_POLLS: usize = 15;
+const TWO_MEMBERS: &str = "\nOnly one of the two remaining members votes, so add a third soon.";
 const FORMER_MEMBER: &str = "\nIts disk still has the data and the CA's key. Unless you erase it, run `cfgctl cluster rotate-ca`.\n\
      They are in set-aside/ in its data directory, which may also have the master key of the secrets, and in its backups.";
 
@@ -208,6 +209,7 @@ pub async fn leave(connection: &Connection, force: bool, output: &mut Output) ->
     if node.kind == Kind::Member && node.members.len() > 1 {
         text.push_str(FORMER_MEMBER);
     }
+    text.extend((!force && node.kind == Kind::Member && node.members.len() == 3).then_some(TWO_MEMBERS));
     text.extend(known_secrets(&changed.environments));
     output.print(text, json!({ "left": true, "name": node.name }))
 }
@@ -231,7 +233,7 @@ pub async fn remove(client: &Client, name: String, output: &mut Output) -> Resul
         text.push_str(FORMER_MEMBER);
     }
     if removed.was_member && members == 3 {
-        text.push_str("\nOnly one of the two remaining members votes, so add a third soon.");
+        text.push_str(TWO_MEMBERS);
     }
     text.extend(known_secrets(&removed.environments));
     if !removed.usable_token.is_empty() {

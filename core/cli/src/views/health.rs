@@ -14,6 +14,15 @@ const ASK_EACH: &str = "run `cfgctl endpoint health --cluster`";
 /// A member waits two seconds for the others.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Unlike [`find`], it does not ask for the agent's status, which makes a member keep a mirror and count as a host.
+pub async fn ask_members(client: &Client) -> Result<ClusterStatus> {
+    let mut patient = client.options().clone();
+    patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);
+    Client::new(patient)?
+        .cluster_status(&ClusterStatusRequest {})
+        .await
+}
+
 /// For etcd, older servers and callers without permission, the result rests on one server's status and has no members.
 pub async fn find(client: &Client) -> Result<ClusterStatus> {
     let (mut partial, joined) = (ClusterStatus::default(), Joined::of(client).await);
@@ -24,12 +33,7 @@ pub async fn find(client: &Client) -> Result<ClusterStatus> {
         findings.push(Topic::Host.problem(message, &remedy));
         return Ok(partial);
     }
-    let mut patient = client.options().clone();
-    patient.call_timeout = patient.call_timeout.max(MIN_TIMEOUT);
-    let (limit, remedy) = match Client::new(patient)?
-        .cluster_status(&ClusterStatusRequest {})
-        .await
-    {
+    let (limit, remedy) = match ask_members(client).await {
         Err(error) if error.kind == ErrorKind::Denied => ("only administrators see more", ON_A_MEMBER),
         Err(error) if error.kind == ErrorKind::Unsupported => {
             ("an older server reports no details", ASK_EACH)

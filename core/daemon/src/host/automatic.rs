@@ -28,12 +28,12 @@ pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
     is_piped.then(|| Secret::new(std::io::read_to_string(std::io::stdin()).unwrap_or_default()))
 });
 
+fn text_of_environment() -> Option<Result<Secret>> {
+    PIPED_TOKEN.clone().map(Ok).or_else(join_token::read)
+}
+
 pub(super) fn token_of_environment() -> Result<Option<Token>> {
-    let text = PIPED_TOKEN
-        .clone()
-        .map(Ok)
-        .or_else(join_token::read)
-        .transpose()?;
+    let text = text_of_environment().transpose()?;
     text.map(|text| Token::parse(text.expose().as_bytes()))
         .transpose()
         .map_err(|error| refused(format!("{TOKEN_VARIABLE}: {}", error.message)))
@@ -95,6 +95,12 @@ async fn is_foreign(host: &Host, node: &Node, token: &Token) -> bool {
 pub(super) async fn check_at_start(host: &Host) -> Outcome<()> {
     let Some(node) = host.node()? else { return Ok(()) };
     if let Err(error) = token_of_environment() {
+        // A joined host may lose its token, but a damaged one may have been meant for another cluster.
+        if text_of_environment().is_some_and(|it| it.is_ok_and(|text| text.expose().contains(Token::PREFIX)))
+        {
+            withdraw_mirrors(host)?;
+            return Err(error.message.into());
+        }
         tracing::warn!(target: LOG, reason = error.message, "the join token is unusable, so this host stays in its cluster");
     }
     let Some(token) = new_token(&node) else {

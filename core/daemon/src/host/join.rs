@@ -250,9 +250,12 @@ impl Joining<'_> {
             ..Node::default()
         };
         let checks_ports = self.check(&wish).await?;
+        // A new machine has no working site to lose, and one that joins by itself must not stay as it is.
+        let node = self.host.node()?.filter(|_| self.running.is_some());
+        let present = node.map(|it| self.present(&it)).transpose()?.unwrap_or_default();
         let staged = data_dir::stage(&self.host.data_dir, Stage::Join)?;
         self.cluster
-            .join(&Folder::of_host(&staged), wish, checks_ports)
+            .join(&Folder::of_host(&staged), wish, checks_ports, &present)
             .await?;
         Ok(Box::new(move || {
             check_store()?;
@@ -321,7 +324,7 @@ impl Joining<'_> {
             };
             match self
                 .cluster
-                .use_token(&folder, &asked, members, checks_ports, Some(&present))
+                .use_token(&folder, &asked, members, checks_ports, (&present, true))
                 .await
             {
                 Err(error) if error.kind == ErrorKind::Unsupported => {

@@ -25,9 +25,11 @@ pub(super) async fn prepare(
         };
     };
     host.settings(None).map_err(refused)?;
+    // A single host does not start with an unusable token.
+    let token = token_of_environment()?;
     let mut is_confirmed = false;
     if !request.force {
-        if !matches!(token_of_environment(), Ok(None)) {
+        if token.is_some() {
             let message = cause!("cfgstored has {VARIABLE}, and would join again at once");
             return Err(invalid(
                 message.hint("remove that variable, restart cfgstored, and repeat the command"),

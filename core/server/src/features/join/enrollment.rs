@@ -219,6 +219,7 @@ impl Join {
     ) -> Result<pb::Enrolled, Status> {
         let key = enroll::verify(request.proof.as_ref(), id).map_err(status_of)?;
         let fingerprint = key.fingerprint();
+        super::rejoin::check_links(request, token)?;
         if request.dry_run {
             register(&mut self.records().await?.0, id, &fingerprint, request)?;
             return self.check_ports(request, key).await;

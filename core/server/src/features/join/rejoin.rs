@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use cfgstore_client::cause;
+use cfgstore_client::{cause, environment::Name};
 use cfgstore_join::{Address, Kind, enroll, now, pb};
 use cfgstore_replica::MemberInfo;
 use cfgstore_store::{AuthCommand, Caller, ROOT, State};
@@ -73,6 +73,20 @@ fn keep_needed(
         Kind::Member => roles.extend(of_rules),
         _ => lacking.extend(of_rules.iter().map(|it| format!("--role {it}"))),
     }
+    refuse_if_lacking(&lacking)
+}
+
+/// Like [`keep_needed`], for a machine that takes a new identity. Its links may name another cluster's environments.
+pub(super) fn check_links(request: &pb::JoinRequest, token: &TokenRecord) -> Result<(), Status> {
+    let linked = request
+        .linked_environments
+        .iter()
+        .filter_map(|it| it.parse::<Name>().ok());
+    let lacking = linked.filter(|it| !token.roles.contains(&Grant::Decrypt.role(it)));
+    refuse_if_lacking(&Vec::from_iter(lacking.map(|it| format!("--env {it}"))))
+}
+
+fn refuse_if_lacking(lacking: &[String]) -> Result<(), Status> {
     if !lacking.is_empty() {
         let message = cause!("the token lacks what this host's links or access rules need");
         let hint = format!("create one with {} too, or first remove them", lacking.join(" "));

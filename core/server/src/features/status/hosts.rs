@@ -13,6 +13,8 @@ use super::processes::{OVERDUE, Processes, is_reporting, overlap};
 use crate::features::hosts::{Entry, Hosts};
 use crate::features::join::records::{Identity, Records, Stage};
 
+const FOLLOW: &str = "If it has missed a restore to other addresses, instead run `cfgctl token create` here and \
+                      `cfgctl join TOKEN --keep-rights` there";
 const RESTART: &str = "restart cfgstored and run `cfgctl doctor`";
 const RENAME: &str = "run `cfgctl token create host` with the rights that it needs on a member, and `cfgctl join TOKEN \
     --name NEW` on the copy. If only one machine is left and should keep the name, restart its cfgstored";
@@ -74,6 +76,9 @@ pub(super) fn judge(records: &Records, known: &Hosts, processes: &Processes, sta
         let or_remove = |first| format!("{first} there, or remove it with `cfgctl cluster remove {name}`");
         status.findings.push(match state {
             NodeState::Behind => Topic::Host.problem(message, "run `cfgctl doctor` there"),
+            NodeState::Gone if !processes.ctx.member.state().ancestors().is_empty() => {
+                Topic::Host.problem(message, &format!("{}. {FOLLOW}", or_remove(RESTART)))
+            }
             NodeState::Gone => Topic::Host.problem(message, &or_remove(RESTART)),
             NodeState::Joining => Topic::Host.warning(message, &or_remove("repeat `cfgctl join`")),
             _ => continue,

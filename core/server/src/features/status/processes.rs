@@ -18,7 +18,7 @@ const SKEW_MS: u64 = 1_000;
 type Key<'a> = (&'a str, Option<(&'a str, Option<&'a str>)>);
 
 pub(crate) struct Processes<'a> {
-    ctx: &'a Context,
+    pub(super) ctx: &'a Context,
     /// The last process of each machine, the youngest first.
     pub(super) by_host: BTreeMap<Key<'a>, Vec<&'a Entry>>,
     replaced: HashSet<(&'a Option<String>, u64)>,
