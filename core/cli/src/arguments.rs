@@ -194,16 +194,14 @@ pub enum Command {
         #[command(subcommand)]
         command: KeyringCommand,
     },
-    /// Open the web console in a browser
+    /// Open the web console in a browser, or serve it to your team
     ///
     /// The command serves the console on a loopback port, with your permissions, until it is interrupted. It prints an
     /// address that works once, and a new one each time you press Enter. With --keyring, the console can show and
     /// change encrypted secrets.
-    Ui(Ui),
-    /// Serve the web console to your team, from this member
     ///
-    /// Without a subcommand, this is `cfgctl ui`.
-    Console {
+    /// `cfgctl console` is the same command. With `enable`, a member serves the console to your team for good.
+    Ui {
         #[command(subcommand)]
         command: Option<ConsoleCommand>,
         #[command(flatten)]

@@ -71,7 +71,7 @@ fn choose(connection: &Connection, command: [&str; 2]) -> Result<Option<Login>, 
         ["login" | "context" | "tls" | "completion", _] => Ok(None),
         ["cluster", "init"] | ["snapshot", "restore" | "status"] => Ok(None),
         ["join" | "leave" | "backup" | "stop" | "doctor" | "mirror", _]
-        | ["console", "enable" | "disable"]
+        | ["ui", "enable" | "disable"]
         | ["env", "link" | "unlink" | "links"]
         | ["cluster", "create"]
         | [

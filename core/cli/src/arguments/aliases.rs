@@ -11,7 +11,7 @@ pub const ALIASES: &[(&str, &str)] = &[
     ("mv", "move rename"),
     ("ls", "list"),
     ("search", "find"),
-    ("ui", "dashboard"),
+    ("ui", "console dashboard"),
     ("apply", "import"),
     ("log", "audit"),
     ("flag", "flags"),

@@ -73,9 +73,9 @@ cfgctl ui
 # Use a fixed port, for an SSH tunnel
 cfgctl ui --port 8080 --no-open
 # Serve the console with your certificate; repeat this after each renewal
-sudo cfgctl console enable https://config.example.com:2390 --cert-file fullchain.pem --key-file privkey.pem
+sudo cfgctl ui enable https://config.example.com:2390 --cert-file fullchain.pem --key-file privkey.pem
 # Serve it on 127.0.0.1:2390, for a proxy that adds TLS
-sudo cfgctl console enable https://config.example.com --behind-proxy
+sudo cfgctl ui enable https://config.example.com --behind-proxy
 # Preview an import
 cfgctl apply -f config/ --prefix /shop/ --dry-run
 # Import the files, and delete the keys that have no file

@@ -17,7 +17,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ("Approvals and validation", "change protect schema"),
     ("Programs and services", "exec lock service notify"),
     ("Login and permissions", "login context auth user role"),
-    ("Set up a cluster", "cluster join leave token tls member console"),
+    ("Set up a cluster", "cluster join leave token tls member"),
     ("Back up and migrate", "backup snapshot mirror migrate zookeeper"),
     (
         "Monitor and diagnose",

@@ -91,12 +91,10 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
         Command::Context(command) => login::context(command, output),
         Command::Token(command) => token::run(&connect(connection)?, command, output).await,
         Command::Status => status::run(&connect_running(connection)?, output).await,
-        Command::Console {
+        Command::Ui {
             command: Some(it), ..
         } => console::run(connection, it, output).await,
-        Command::Ui(ui) | Command::Console { ui, .. } => {
-            ui::run(&connect_with_keyring(connection)?, &ui, output).await
-        }
+        Command::Ui { ui, .. } => ui::run(&connect_with_keyring(connection)?, &ui, output).await,
         Command::Stop(stop) => stop::run(connection, &stop, output).await,
         Command::Hosts => hosts::run(&connect_running(connection)?, output).await,
         Command::Metrics => {
