@@ -123,7 +123,7 @@ def test_a_verification_says_which_secrets_it_could_open(world):
     assert "--recovery-key" in refusal(a, *verify, "--strict", f"--keyring={keyring}")
     assert "another store" in refusal(a, *verify, "--recovery-key", wrong_key)
     a.ctl("del", "/shop/db")
-    a.ctl(*RESTORE, "--yes", f"--keyring={keyring}")
+    a.ctl(*RESTORE, verify[-1], "--yes", f"--keyring={keyring}")
     assert a.ctl("get", "/shop/db", f"--keyring={keyring}") == "1\n"
     a.stop()
     assert "DB_PASSWORD" in laptop.ctl(*verify, code=1)
