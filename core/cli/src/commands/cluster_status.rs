@@ -77,6 +77,8 @@ fn print(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
 
 fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result<()> {
     let mut hosts = Vec::from_iter(&status.hosts);
+    hosts.retain(|it| !it.retired || status.hosts.len() <= MAX_HOST_ROWS);
+    let expected = hosts.iter().filter(|it| !it.retired).count();
     hosts.sort_by_cached_key(|it| (it.retired, std::cmp::Reverse(NodeState::of(&it.state))));
     let up = hosts.iter().filter(|it| it.state == NodeState::Up.name()).count();
     hosts.truncate(MAX_HOST_ROWS);
@@ -91,7 +93,7 @@ fn print_details(status: &ClusterStatus, output: &mut Output) -> std::io::Result
     if status.hosts.len() > MAX_HOST_ROWS {
         output.line("… and more hosts, which --json lists")?;
     }
-    output.line(&format!("\nhosts up     {up} of {}", status.hosts.len()))?;
+    output.line(&format!("\nhosts up     {up} of {expected}"))?;
     output.line(&format!("CA expires   {}", when(status.ca_expires)))?;
     output.line(&format!("last backup  {}", when(status.last_backup)))
 }

@@ -37,8 +37,13 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     survey.hosts.retain(|it| it.state != Some(HostState::Replaced));
     let found = Vec::from_iter(findings.iter().map(health::to_json));
     let hosts = Vec::from_iter(survey.hosts.iter().map(|host| to_json(host, revision)));
+    survey.hosts.retain(|it| !it.is_finished);
+    let rest = match hosts.len() - survey.hosts.len() {
+        0 => String::new(),
+        count => format!("\n\nStopped containers, which --json lists: {count}"),
+    };
     output.print(
-        table(&survey.hosts, revision),
+        table(&survey.hosts, revision) + &rest,
         json!({ "revision": revision, "complete": survey.gaps.is_empty(), "hosts": hosts, "findings": found }),
     )?;
     if !output.is_json() {

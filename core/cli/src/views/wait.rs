@@ -58,7 +58,8 @@ impl Waiter {
     pub async fn wait(&self, revision: i64, output: &mut Output) -> Result<(), Failure> {
         let (began, mut pause) = (Instant::now(), MIN_PAUSE);
         loop {
-            let survey = self.fleet.check(revision).await;
+            let mut survey = self.fleet.check(revision).await;
+            survey.hosts.retain(|host| !host.is_finished);
             let behind = survey.hosts.iter().filter(|host| host.revision < revision);
             let (gone, live): (Vec<&Host>, Vec<&Host>) =
                 behind.partition(|host| host.is_stopped || host.reported_ago > self.lost_after);

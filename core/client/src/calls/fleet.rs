@@ -48,6 +48,8 @@ pub struct Host {
     pub reported_ago: Duration,
     /// Whether the agent has announced its shutdown.
     pub is_stopped: bool,
+    /// Whether it has stopped with its container, so that no program reads old values there.
+    pub is_finished: bool,
     /// The name of each PHP pool, and the revision that it uses.
     pub pools: Vec<(String, i64)>,
     /// The labels by which a release can select the host, each as `NAME=VALUE`.
@@ -83,6 +85,7 @@ impl Host {
             confirmed_ago: Duration::from_millis(known.silent_ms.saturating_add(report.mirror_age_ms)),
             reported_ago: Duration::from_millis(known.silent_ms),
             is_stopped: report.stopped,
+            is_finished: report.stopped && report.container != 0,
             pools: pools
                 .map(|pool| (pool.name, of_this_store(pool.revision)))
                 .collect(),

@@ -64,6 +64,7 @@ pub(crate) struct HostIdentity {
     pub instance: u64,
     pub has_moved: AtomicBool,
     machine: u64,
+    container: u64,
     name: String,
     data_dir: String,
     started_boot_ms: u64,
@@ -75,6 +76,7 @@ impl HostIdentity {
             instance: rand::random(),
             has_moved: AtomicBool::new(false),
             machine: machine(data_dir).unwrap_or(0),
+            container: std::env::var("CFGSTORE_CONTAINER_RUN").map_or(0, |it| it.parse().unwrap_or(0)),
             name: node.map_or_else(host_name, |node| node.name.clone()),
             data_dir: data_dir_name(data_dir),
             started_boot_ms: boot_ms(),
@@ -89,6 +91,7 @@ impl HostIdentity {
         let mut report = HostReport {
             instance: self.instance,
             machine: self.machine,
+            container: self.container,
             time_unix_ms: cfgstore_os::now_unix_ms(),
             has_moved: self.has_moved.load(Relaxed),
             fails_to_decrypt,

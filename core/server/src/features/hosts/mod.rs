@@ -287,8 +287,9 @@ impl Session {
         };
         let Some(report) = report else { return Ok(false) };
         let (is_running, instance, has_pools) = (!report.stopped, report.instance, !report.pools.is_empty());
-        // The other members may not know this host, or that it runs PHP. The leader needs its counts.
+        // The other members may not know this host, that it runs PHP or that it stops. The leader needs its counts.
         let is_urgent = self.had_pools.replace(has_pools) != Some(has_pools)
+            || !is_running
             || self.hosts.ctx.member.state().has_frozen_keys()
             || (self.prompted.is_some() && self.hosts.relays());
         self.prompted.take_if(|awaited| report.revision >= *awaited);

@@ -10,7 +10,7 @@
 //!
 //! While a release runs, a host also reports about 200 ms after a failed or slow request, at most five times a second.
 //! Its member passes such reports on in one message every 100 ms, so that any leader can judge. The same happens when a
-//! host gets its first PHP pool.
+//! host gets its first PHP pool, and when it signs off.
 
 use std::collections::HashSet;
 use std::io::Write;

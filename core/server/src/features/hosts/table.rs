@@ -1,7 +1,7 @@
 //! The last report of each agent that this member knows.
 //!
-//! No user can replace the report of another. A full table first drops the reports that are older than an hour, and
-//! then refuses or evicts hosts of the user with the most reports. `--wait` then fails for the keys that this user may
+//! No user can replace the report of another. A nearly full table drops the reports that are older than an hour, and
+//! a full one refuses or evicts hosts of the user with the most reports. `--wait` then fails for the keys that this user may
 //! read: for 30 seconds after a refusal, and for up to an hour after an eviction. Without authentication, all hosts
 //! count as one user's.
 
@@ -198,18 +198,14 @@ impl Table {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.shares
-            .values()
-            .map(|share| share.by_instance.len())
-            .sum::<usize>()
-            >= MAX_HOSTS
+    fn len(&self) -> usize {
+        self.shares.values().map(|share| share.by_instance.len()).sum()
     }
 
     /// A full table evicts from the user with the most reports, so that no user can lock out the others.
     fn make_room(&mut self, entry: &Entry) -> bool {
         self.sweep(entry.received);
-        if !self.is_full() {
+        if self.len() < MAX_HOSTS {
             return true;
         }
         let own = self
@@ -234,7 +230,8 @@ impl Table {
             return;
         }
         self.swept = Some(now);
-        let retention = if self.is_full() {
+        // The margin is for the agents that start before the next sweep.
+        let retention = if self.len() >= MAX_HOSTS * 9 / 10 {
             MAX_AWAITED_AGE
         } else {
             RETENTION
@@ -319,6 +316,19 @@ mod tests {
         let later = now + MAX_AWAITED_AGE;
         table.record(entry("a", u64::MAX, 0, later)).unwrap();
         assert!(table.missing(later).is_empty());
+    }
+
+    #[test]
+    fn old_reports_do_not_keep_out_jobs_that_start_together() {
+        let (mut table, now) = (Table::default(), Instant::now());
+        for instance in 1..MAX_HOSTS as u64 {
+            table.record(entry("a", instance, 0, now)).unwrap();
+        }
+        let later = now + MAX_AWAITED_AGE;
+        for job in ["b", "c"] {
+            table.record(entry(job, 0, 0, later)).unwrap();
+        }
+        assert_eq!(table.entries(later).len(), 2);
     }
 
     #[test]

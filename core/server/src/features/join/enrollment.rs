@@ -16,7 +16,7 @@ use crate::features::sign_on;
 use crate::grpc::{Reply, Request};
 
 const MAX_MEMBERS: usize = 9;
-const MAX_HOSTS: usize = 5_000;
+pub(super) const MAX_HOSTS: usize = 5_000;
 /// A further login ends the oldest.
 const MAX_LOGINS_PER_TOKEN: usize = 500;
 const MAX_SKEW_SECS: u64 = 2;

@@ -4,6 +4,7 @@
 //! [`enrollment`] add to them, [`rejoin`] changes them, and [`nodes`] removes from them. [`authority`]
 //! keeps this member's files current.
 
+mod absent;
 mod authority;
 mod enrollment;
 mod nodes;

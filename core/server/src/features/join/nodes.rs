@@ -11,14 +11,11 @@ use tonic::{Response, Status};
 
 use super::records::{self, Identity, Records, Stage};
 use super::tokens::DAY_SECS;
-use super::{Join, status_of};
+use super::{Join, absent, status_of};
 use crate::errors;
 use crate::features::{secrets, sign_on, status::probe};
 use crate::grpc::{Reply, Request};
 use crate::secrets::grants::Grant;
-
-/// After an outage, ephemeral hosts have this long to report before they are forgotten.
-const GRACE_SECS: u64 = 600;
 
 impl Join {
     /// Returns the members that have started, this one first.
@@ -224,18 +221,18 @@ impl Join {
     /// Runs on a member that has been the leader for `leading_secs`.
     pub(super) async fn clean_up(&self, leading_secs: u64) -> Result<(), Status> {
         let (records, state) = self.records().await?;
-        // No host can report during an alarm.
-        let is_gone = |it: &Identity| {
-            let is_over = |secs: u64| it.seen + secs * 3 / 2 < now() && leading_secs > secs.min(GRACE_SECS);
-            it.forget_after_secs.is_some_and(is_over) && state.alarms().is_empty()
-        };
+        let is_gone = |it: &Identity| absent::is_overdue(it, &state, leading_secs);
+        let gone = self.hosts_to_forget(&records, &state, leading_secs);
         let has_left = |it: &Identity| {
             it.stage == Stage::Joined
                 && !it.is_changing
                 && it.address.is_some()
                 && self.member_of(it).is_none()
         };
-        for (key, identity) in records.nodes().filter(|(_, it)| is_gone(it) || has_left(it)) {
+        for (key, identity) in records
+            .nodes()
+            .filter(|(key, it)| gone.contains(*key) || has_left(it))
+        {
             // The membership is newer than the records, which a change of role writes first.
             if records::valid_identity(&self.ctx.member.state(), key).is_ok_and(|now| now != *identity) {
                 continue;

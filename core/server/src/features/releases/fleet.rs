@@ -29,7 +29,9 @@ const SKEW: Duration = Duration::from_secs(1);
 pub struct Fleet {
     /// The last report of each host. Clones of a machine can have one identity.
     entries: Vec<Arc<Entry>>,
-    /// The last reports of the processes that a restart has replaced.
+    /// Likewise for each [`run`], because a container that starts again counts from zero.
+    runs: Vec<Arc<Entry>>,
+    /// The last reports of the processes that a restart within one run has replaced.
     replaced: Vec<Arc<Entry>>,
     step: Option<Running>,
     is_complete: bool,
@@ -42,6 +44,7 @@ impl Fleet {
     pub fn empty() -> Fleet {
         Fleet {
             entries: Vec::new(),
+            runs: Vec::new(),
             replaced: Vec::new(),
             step: None,
             is_complete: true,
@@ -66,10 +69,12 @@ impl Fleet {
                 && entry.report.identity != 0
                 && *readers.entry(entry.user.clone()).or_insert_with_key(may_read)
         });
-        let (replaced, entries) = split_replaced(entries, now);
+        let (replaced, runs) = split_replaced(entries.clone(), now, run);
+        let (_, entries) = split_replaced(entries, now, |entry| (entry.report.identity, 0));
         let step = view.state.get(&release_key(view.set.id));
         Fleet {
             entries,
+            runs,
             replaced,
             step: step.and_then(|record| Running::decode(record.value())),
             listened: hosts.listened(now),
@@ -112,12 +117,12 @@ impl Fleet {
 
     /// Adds up a part of the hosts' counts of a step. Also returns the number of those hosts.
     fn sum(&self, id: i64, step: usize, mut part: impl FnMut(&pb::ReleaseCounts) -> Tally) -> (Tally, u32) {
-        let (mut by_host, mut hosts) = (HashMap::<u64, Tally>::new(), 0);
-        for entry in &self.entries {
+        let (mut by_host, mut hosts) = (HashMap::<_, Tally>::new(), 0);
+        for entry in &self.runs {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
-            let of_host = by_host.entry(entry.report.identity).or_default();
+            let of_host = by_host.entry(run(entry)).or_default();
             *of_host = *of_host + part(counts);
             hosts += 1;
         }
@@ -126,8 +131,8 @@ impl Fleet {
             let Some(counts) = counts_of(entry, id, step) else {
                 continue;
             };
-            hosts += u32::from(!by_host.contains_key(&entry.report.identity));
-            let of_host = by_host.entry(entry.report.identity).or_default();
+            hosts += u32::from(!by_host.contains_key(&run(entry)));
+            let of_host = by_host.entry(run(entry)).or_default();
             *of_host = of_host.highest(part(counts));
         }
         (
@@ -186,7 +191,7 @@ impl Fleet {
         };
         // A restarted host reports some responses again, so those of its earlier process are left out.
         let reports = self
-            .entries
+            .runs
             .iter()
             .filter_map(|entry| counts_of(entry, id, step)?.responses.as_ref());
         for pb::ResponseCounts {
@@ -287,18 +292,26 @@ impl Fleet {
     }
 }
 
+fn run(entry: &Entry) -> (u64, u64) {
+    (entry.report.identity, entry.report.container)
+}
+
 /// Returns the reports that precede a later start of their host, and the others. Processes with one identity that
 /// have run at the same time are clones, and so separate hosts.
-fn split_replaced(entries: Vec<Arc<Entry>>, now: Instant) -> (Vec<Arc<Entry>>, Vec<Arc<Entry>>) {
+fn split_replaced(
+    entries: Vec<Arc<Entry>>,
+    now: Instant,
+    host: fn(&Entry) -> (u64, u64),
+) -> (Vec<Arc<Entry>>, Vec<Arc<Entry>>) {
     let mut latest_starts = HashMap::new();
     for entry in &entries {
         let ago = (now - entry.received).saturating_add(Duration::from_millis(entry.report.uptime_ms));
         let start = (ago, entry.report.instance);
-        let latest = latest_starts.entry(entry.report.identity).or_insert(start);
+        let latest = latest_starts.entry(host(entry)).or_insert(start);
         *latest = start.min(*latest);
     }
     entries.into_iter().partition(|entry| {
-        let (ago, instance) = latest_starts[&entry.report.identity];
+        let (ago, instance) = latest_starts[&host(entry)];
         instance != entry.report.instance && ago <= now - entry.received + SKEW
     })
 }

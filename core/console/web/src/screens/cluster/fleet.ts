@@ -32,7 +32,7 @@ export async function loadFleet(signal: AbortSignal): Promise<Fleet> {
   const revision = (await call("maintenance/status", {}, { signal })).header?.revision ?? 0n;
   const list = await call("hosts/list", {}, { signal });
   const hosts = list.hosts.flatMap(({ report, user, silent_ms, state }) => {
-    if (!report || state === "replaced") return [];
+    if (!report || state === "replaced" || (report.stopped && report.container)) return [];
     if (report.cluster_id !== list.cluster_id) report.revision = 0n;
     return {
       ...report,

@@ -7,7 +7,13 @@ import { Figure, Pager, POLLED, pageOf } from "./parts";
 const TONES: Record<string, Tone> = { up: "good", advice: "info", warning: "warn", gone: "warn", unknown: "neutral" };
 const day = (secs: bigint) => (secs ? new Date(Number(secs) * 1000).toISOString().slice(0, 10) : "None");
 const rank = ({ state, retired }: NodeStatus) => (retired ? 2 : Number(state === "up"));
-const useStatus = () => useLoad((signal) => call("nodes/status", {}, { signal }), [], POLLED);
+const useStatus = () => useLoad(loadStatus, [], POLLED);
+
+/** Finished jobs would fill many pages, so a long list omits them, as in `cfgctl cluster status`. */
+async function loadStatus(signal: AbortSignal) {
+  const status = await call("nodes/status", {}, { signal });
+  return { ...status, hosts: status.hosts.filter(({ retired }) => !retired || status.hosts.length <= 8) };
+}
 
 const notice = ({ level, message, remedy }: ClusterFinding) => (
   <Notice key={message} tone={TONES[level] ?? "bad"}>
