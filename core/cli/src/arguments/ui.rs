@@ -11,6 +11,12 @@ pub struct Ui {
     /// Port on 127.0.0.1 [default: a free one]
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     pub port: u16,
+    /// Listen on this IP address and port, such as 0.0.0.0:8800 in a container
+    ///
+    /// The console has no TLS, so publish the port only on the host's loopback address. The browser still needs the
+    /// one-time code, and must use localhost or 127.0.0.1, with any port.
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "port")]
+    pub listen: Option<SocketAddr>,
     /// Print the address without opening a browser
     #[arg(long)]
     pub no_open: bool,

@@ -23,14 +23,19 @@ pub async fn run(client: &Client, ui: &Ui, output: &mut Output) -> Result<(), Fa
     let page = Page::load().map_err(|error| Failure::new(&error.to_string()))?;
     // A wrong address or password is reported in the terminal, where it can be corrected.
     client.member_status().await?;
-    let console = Local::bind(ui.port, page, client.options())
+    let address = ui.listen.unwrap_or(([127, 0, 0, 1], ui.port).into());
+    let option = ui.listen.map_or("--port", |_| "address for --listen");
+    let failed = |error| {
+        Failure::new(&format!(
+            "cannot listen on {address}: {error}; choose another {option}"
+        ))
+    };
+    let console = Local::bind(address, page, client.options())
         .await
-        .map_err(|error| {
-            Failure::new(&format!(
-                "cannot listen on 127.0.0.1:{}: {error}; choose another --port",
-                ui.port
-            ))
-        })?;
+        .map_err(failed)?;
+    if !address.ip().is_loopback() {
+        output.warn("the console has no TLS, so publish its port only on 127.0.0.1");
+    }
     let (mut signals, mut lines) = (Signals::new()?, lines_of_stdin()?);
     print_address(&console, output)?;
     if io::stdin().is_terminal() && !output.is_json() {

@@ -1,4 +1,4 @@
-//! The entrance of `cfgctl ui`: a loopback port that lends its user's rights to whoever has a one-time code.
+//! The entrance of `cfgctl ui`: a port that lends its user's rights to whoever has a one-time code.
 
 mod relay;
 mod sealing;
@@ -6,7 +6,7 @@ mod sessions;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const NEW_ADDRESS: &str = "press Enter in the terminal of `cfgctl ui` for a new address, or start it again";
 
-/// A console on a loopback port.
+/// A console that browsers reach through a loopback port, which may be forwarded.
 pub struct Local {
     listener: TcpListener,
     page: Page,
@@ -47,10 +47,10 @@ pub struct Local {
 }
 
 impl Local {
-    /// Binds `port`, or a free one for 0. The page uses the store, the credentials and the keyring of `options`.
-    pub async fn bind(port: u16, page: Page, options: &Options) -> io::Result<Arc<Local>> {
+    /// Binds `address`, where port 0 means a free one. The page uses the store, the credentials and the keyring of `options`.
+    pub async fn bind(address: SocketAddr, page: Page, options: &Options) -> io::Result<Arc<Local>> {
         Ok(Arc::new(Local {
-            listener: TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?,
+            listener: TcpListener::bind(address).await?,
             page,
             gateway: relay::gateway(options),
             keyring: options.keyring.clone(),
@@ -61,7 +61,12 @@ impl Local {
     /// Returns a secret address that starts one session within an hour.
     pub fn new_address(&self) -> io::Result<String> {
         let code = self.sessions.lock().ignore_poison().new_code()?;
-        Ok(format!("http://{}/#code={code}", self.listener.local_addr()?))
+        let mut address = self.listener.local_addr()?;
+        if !address.ip().is_loopback() {
+            // The check of `Host` refuses any other address.
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        Ok(format!("http://{address}/#code={code}"))
     }
 
     /// Serves browsers until the future is dropped.
