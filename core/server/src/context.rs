@@ -12,6 +12,7 @@ pub(crate) mod variables;
 
 use std::sync::Arc;
 
+use cfgstore_client::health::{Finding, Topic};
 use cfgstore_proto::etcdserverpb::ResponseHeader;
 use cfgstore_replica::{Bootstrap, Member};
 use cfgstore_store::{
@@ -160,6 +161,15 @@ impl Context {
     /// Returns whether this member serves only the host's socket, because it has `--secure` and authentication is off.
     pub fn is_closed(&self) -> bool {
         self.config.secure && !self.member.state().auth().is_enabled()
+    }
+
+    /// Reports a server with `--require-membership` that has only a private store.
+    pub(crate) fn membership_finding(&self) -> Option<Finding> {
+        let message = "this server has --require-membership, but belongs to no cluster";
+        let remedy = "run `cfgctl join` here, or `cfgctl cluster create` for a new cluster; if it has lost its data, \
+                      first run `cfgctl cluster remove NAME` on another member";
+        let is_outside = self.config.require_membership && self.config.peer_urls.is_empty();
+        is_outside.then(|| Topic::Member.problem(message.to_owned(), remedy))
     }
 
     /// Returns whether this member refuses most calls, as etcd's learners do. One that has joined serves its host's PHP.

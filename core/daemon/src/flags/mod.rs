@@ -223,6 +223,10 @@ pub struct Flags {
     /// Afterwards, add new members and remove the flag
     #[arg(long, switch = false, help_heading = "Cluster")]
     force_new_cluster: bool,
+    /// Fail /readyz unless this server is a member of a cluster, and take no writes until it has created, joined or
+    /// restored one. Set it where a member can restart with an empty volume
+    #[arg(long, switch = false, help_heading = "Cluster")]
+    require_membership: bool,
     /// Reject membership changes that could cause a loss of quorum
     #[arg(long, switch = true, help_heading = "Cluster")]
     strict_reconfig_check: bool,
@@ -495,6 +499,7 @@ impl Flags {
         config.metrics = self.metrics.read()?;
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.local_access = self.local_access.clone();
+        config.require_membership = self.require_membership;
         config.labels = listed(&self.label);
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();

@@ -59,6 +59,8 @@ pub struct HostConfig {
     pub console_tls: Option<cfgstore_tls::ServerTls>,
     /// Require TLS and verified members, and serve only the host's socket while authentication is off.
     pub secure: bool,
+    /// Be ready only as a member of a cluster, and take no writes into a private store.
+    pub require_membership: bool,
 
     /// Maximum total size of the responses of at least 16 KiB being sent; further large reads are rejected. Default 512
     /// MiB. One connection may use half of it, and no response counts as more than half. ZooKeeper's clients
@@ -132,6 +134,7 @@ impl HostConfig {
             client_tls: TlsConfig::default(),
             console_tls: None,
             secure: false,
+            require_membership: false,
             max_pending_response_bytes: 512 << 20,
             max_connections: 65_536,
             max_concurrent_streams: 16_384,

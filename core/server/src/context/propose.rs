@@ -132,6 +132,10 @@ impl Context {
         caller: &Caller,
         commands: &[Command],
     ) -> Result<Result<Vec<Applied>, ProposeError>, Status> {
+        if let Some(finding) = self.membership_finding() {
+            let refusal = cfgstore_client::Message::new(finding.message).hint(finding.remedy);
+            return Err(refusal.into_status(tonic::Code::FailedPrecondition));
+        }
         for command in commands {
             self.check_superseded(caller, command)?;
             cfgstore_store::check(command, &limits).map_err(errors::of_command)?;

@@ -34,8 +34,9 @@ async fn run(check: Check, ctx: &Context) -> Result<(), String> {
                 .map_err(|status| status.message().to_owned()),
         },
         Check::NonLearner if ctx.is_passive_learner() => Err("not supported for learner".to_owned()),
+        Check::NonLearner => ctx.membership_finding().map_or(Ok(()), |it| Err(it.message)),
         // A running member can always read its local state.
-        Check::SerializableRead | Check::DataCorruption | Check::NonLearner => Ok(()),
+        Check::SerializableRead | Check::DataCorruption => Ok(()),
     }
 }
 
@@ -65,6 +66,10 @@ impl Probe {
     pub fn respond_for_agent(self, agent: &dyn AgentRole) -> Response<Body> {
         match self {
             Probe::Health => health_response(agent.fault()),
+            Probe::Checks(Kind::Readyz, _) if agent.config().require_membership => text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "[-]membership failed: this server is an agent; run `cfgctl join` with a member's token\n\n",
+            ),
             Probe::Checks(Kind::Readyz, _) if !agent.has_copy() => text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "[-]mirror failed: it has no data\n\n",
@@ -94,6 +99,7 @@ async fn health(ctx: &Context, excluded: &HashSet<&str>, serializable: bool) -> 
     let fault = match alarms(ctx).into_iter().find(|alarm| !excluded.contains(alarm)) {
         Some(alarm) => Some(format!("ALARM {alarm}")),
         None if serializable => None,
+        None if ctx.membership_finding().is_some() => Some("NO CLUSTER".to_owned()),
         None if stall.is_some() => stall.map(|stall| format!("STALLED: {stall}")),
         None if !ctx.member.has_leader() => Some("RAFT NO LEADER".to_owned()),
         None => match ctx.linearizable().await {

@@ -144,7 +144,7 @@ impl StatusService {
             .findings
             .extend(unsaved.map(|it| Topic::Secrets.warning(it, "")));
         // The other findings would advise repairs of a cluster that is about to be given up.
-        if let Some(finding) = ctx.superseded_finding() {
+        if let Some(finding) = ctx.superseded_finding().or_else(|| ctx.membership_finding()) {
             status.findings = vec![finding];
         }
         conclude(status)
