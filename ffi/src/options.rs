@@ -191,8 +191,8 @@ impl ParsedOptions {
     pub fn of(given: Option<&cfgstore_options_t>) -> Result<ParsedOptions> {
         let mut own = given.map(selection).transpose()?.unwrap_or_default();
         own.security = own.security.or(SecuritySettings::from_environment());
-        cfgstore_local::warn_of_unused_token(|| true);
         let selected = own.or_else(Selection::of_host)?;
+        cfgstore_local::warn_of_unused_variables(&selected, || true);
         let address = selected.endpoints;
         let mut options = Options {
             data_dir: selected.data_dir,

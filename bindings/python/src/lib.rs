@@ -141,20 +141,16 @@ fn open(
         key_file,
         server_name,
     };
-    cfgstore_local::warn_of_unused_token(|| true);
     let own = Selection {
         endpoints: address.to_owned(),
         data_dir,
         security: security.or(SecuritySettings::from_environment()),
         ..Selection::default()
     };
-    let Selection {
-        endpoints: address,
-        data_dir,
-        security,
-        ..
-    } = own.or_else(Selection::of_host).into_python(py)?;
-    let (tls, credentials) = security.resolve().into_python(py)?;
+    let selected = own.or_else(Selection::of_host).into_python(py)?;
+    cfgstore_local::warn_of_unused_variables(&selected, || true);
+    let (address, data_dir) = (selected.endpoints, selected.data_dir);
+    let (tls, credentials) = selected.security.resolve().into_python(py)?;
     let mut options = Options {
         tls,
         credentials,

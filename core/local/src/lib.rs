@@ -17,7 +17,7 @@ pub mod services;
 mod source;
 mod store;
 mod sys;
-mod unused_token;
+mod unused_variables;
 
 pub use breaker::share_outages;
 pub use cfgstore_flags as flags;
@@ -30,4 +30,4 @@ pub use store::{
     environment_keyring, interruptible,
 };
 pub use sys::shared_words;
-pub use unused_token::warn_of_unused_token;
+pub use unused_variables::warn_of_unused_variables;

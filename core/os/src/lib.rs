@@ -3,6 +3,7 @@
 //! A call that only one crate makes stays in that crate's module `sys`.
 
 mod accounts;
+pub mod container;
 pub mod data_dir;
 mod durable;
 mod files;

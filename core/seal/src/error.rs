@@ -104,7 +104,8 @@ pub enum KeyringError {
     /// The file is accessible to all users.
     #[error(
         "the keyring {location} has mode {mode:04o}, so that every user of this host may use it, and is refused: chmod 0600 it, or 0640 \
-         if its group needs to read it; if others may have read it, rotate its keys"
+         if its group needs to read it; if others may have read it, rotate its keys. In a container, pass it as env:NAME; or, {}",
+        cfgstore_os::container::secret_advice()
     )]
     Exposed {
         /// The keyring's source.

@@ -162,7 +162,7 @@ fn read_file(path: &Path, location: &str) -> Result<Zeroizing<Vec<u8>>, KeyringE
         .read(true)
         .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
         .open(path)
-        .map_err(|error| unreadable(error.to_string()))?;
+        .map_err(|error| unreadable(cfgstore_os::container::explain_unreadable(&error)))?;
     // Check the open file and not the path, which could be replaced in between.
     let metadata = file.metadata().map_err(|error| unreadable(error.to_string()))?;
     if !metadata.is_file() {

@@ -51,7 +51,12 @@ pub enum StartError {
         program: &'static str,
     },
     /// The data directory or a file in it is not writable.
-    #[error("no permission to {action} {}: check its owner and mode, or give --data-dir another directory", .path.display())]
+    #[error(
+        "no permission to {action} {}: check its owner and mode, or give --data-dir another directory. It must be on a \
+         writable volume that belongs to user {user}; for a container, run `chown -R {user} DIR` on the host, or set fsGroup",
+        .path.display(),
+        user = cfgstore_os::effective_user_id()
+    )]
     Denied {
         /// The operation that failed.
         action: &'static str,

@@ -135,7 +135,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, SettingsError> {
     let mut content = Vec::new();
     File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content))
-        .map_err(|error| SettingsError::file(path, error))?;
+        .map_err(|error| SettingsError::file(path, cfgstore_os::container::explain_unreadable(&error)))?;
     if content.len() as u64 > MAX_FILE_BYTES {
         return Err(SettingsError::file(
             path,

@@ -121,6 +121,8 @@ impl Registry {
             require_endpoints: settings.require_endpoints.get(),
         };
         let selected = own.or_else(|| HOST.clone())?;
+        // PHPUnit fails a test whose separate process writes to stderr.
+        cfgstore_local::warn_of_unused_variables(&selected, || !crate::env::is_in_test_run());
         let store = Rc::new(Store::new(cfgstore_local::Settings {
             endpoints: selected.endpoints,
             security: selected.security,

@@ -76,8 +76,6 @@ struct RequestState {
 
 impl Store {
     pub fn new(settings: Settings) -> Result<Store> {
-        // PHPUnit fails a test whose separate process writes to stderr.
-        cfgstore_local::warn_of_unused_token(|| !crate::env::is_in_test_run());
         Ok(Store {
             keyring: settings.keyring.clone(),
             stats: StoreStats::default(),

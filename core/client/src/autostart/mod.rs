@@ -263,8 +263,9 @@ impl Autostart {
             ErrorKind::Denied => format!(
                 "; a store that several users share must run as a service, so start that (see \
                  docs/local-access.md); otherwise, set cfgstore.data_dir or CFGSTORE_DATA_DIR to a directory \
-                 of user {}",
-                effective_user_id()
+                 of user {}{}",
+                effective_user_id(),
+                cfgstore_os::container::entrypoint_advice()
             ),
             ErrorKind::Exhausted => "; free space on that disk, or choose another data directory".to_owned(),
             _ => String::new(),

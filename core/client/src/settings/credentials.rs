@@ -78,6 +78,7 @@ impl Password {
         match self {
             Password::Text(secret) => Ok(secret.clone()),
             Password::File(path) => File::open(path).and_then(Secret::read_line).map_err(|error| {
+                let error = cfgstore_os::container::explain_unreadable(&error);
                 Error::invalid(cause!(
                     "cannot read the password file {}: {error}; this process must be able to read it, and \
                          its first line must be the password",

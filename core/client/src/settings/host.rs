@@ -169,6 +169,11 @@ impl HostPaths {
         data_dir::role(&self.data_dir).has_joined
     }
 
+    /// Returns whether the host has joined, or its last server was an agent or had client URLs.
+    pub fn is_networked(&self) -> bool {
+        self.has_joined() || self.data_dir.join(data_dir::NETWORKED).exists()
+    }
+
     /// Unix socket on which `cfgstored` serves this host.
     pub fn socket(&self) -> PathBuf {
         self.data_dir.join(data_dir::SOCKET)

@@ -72,7 +72,7 @@ fn read_file(path: &Path) -> Result<Secret> {
         .custom_flags(libc::O_NONBLOCK)
         .open(path);
     file.and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| failed(&error.to_string()))?;
+        .map_err(|error| failed(&cfgstore_os::container::explain_unreadable(&error)))?;
     match cfgstore_common::text::decode(&bytes) {
         Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(Secret::new(text)),
         _ => Err(failed(

@@ -4,7 +4,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use crate::error::{Error, Result};
-use crate::settings::environment::variable;
 use crate::settings::host::{HostPaths, default_data_dir};
 use crate::settings::join_token;
 
@@ -51,7 +50,7 @@ impl RequireEndpoints {
     pub fn warns(self, data_dir: &Path) -> bool {
         match self.max(RequireEndpoints::of_environment()) {
             _ if RequireEndpoints::is_met_by_joining(data_dir) => false,
-            RequireEndpoints::Auto => is_in_container(),
+            RequireEndpoints::Auto => cfgstore_os::container::is_inside(),
             chosen => chosen == RequireEndpoints::Warn,
         }
     }
@@ -75,15 +74,4 @@ impl RequireEndpoints {
         }
         Ok(())
     }
-}
-
-/// Docker, Podman and Kubernetes leave these marks. php-fpm clears the environment, so a pod also counts by the
-/// header that the kubelet writes into its hosts file.
-fn is_in_container() -> bool {
-    let is_pod = || std::fs::read("/etc/hosts").is_ok_and(|hosts| hosts.starts_with(b"# Kubernetes-managed"));
-    variable("KUBERNETES_SERVICE_HOST").is_some()
-        || ["/.dockerenv", "/run/.containerenv"]
-            .iter()
-            .any(|mark| Path::new(mark).exists())
-        || is_pod()
 }

@@ -22,7 +22,8 @@ const MAX_LINKS: usize = 40;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{path} belongs to user {owner} and is in a world-writable directory, so any user could have created it: use a \
-     directory that only its owner may write to"
+     directory that only its owner may write to{}",
+    cfgstore_os::container::entrypoint_advice()
 )]
 pub struct UntrustedPath {
     /// Path of the entry.

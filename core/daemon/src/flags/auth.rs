@@ -55,6 +55,7 @@ impl AuthFlags {
         let ttl_secs = self.auth_token_ttl.filter(|secs| *secs > 0);
         let read = |file: &PathBuf| {
             MasterKeys::read(file).map_err(|error| {
+                let error = cfgstore_os::container::explain_unreadable(&error);
                 StartError::config("--master-key-file", format!("{}: {error}", file.display()))
             })
         };

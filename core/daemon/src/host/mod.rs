@@ -79,6 +79,7 @@ async fn run(flags: Flags) -> Outcome<()> {
             running = host.start() => running?,
             Termination { name, .. } = signals.next() => return Err(format!("interrupted by {name} during startup").into()),
         };
+        running.mark_if_networked();
         let _hooks = Hooks::start(hooks, running.socket(), running.data_dir(), running.registry())?;
         let backups = host.backups(&running);
         let end = tokio::select! {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cfgstore_client::RequireEndpoints;
 use cfgstore_client::autostart::PRIVATE_BY_DEFAULT;
+use cfgstore_os::data_dir;
 use cfgstore_server::{Agent, Context, Registry, Server};
 
 use super::LOG;
@@ -52,6 +53,12 @@ impl Running {
             Running::Member(_) => self.context().is_some_and(|it| it.member.is_current()),
             Running::Agent(agent) => agent.is_following(),
         }
+    }
+
+    /// Lets clients tell a private store from a shared one without a call.
+    pub fn mark_if_networked(&self) {
+        let is_private = matches!(self, Running::Member(server) if server.urls().is_empty());
+        data_dir::set_mark(&self.data_dir().join(data_dir::NETWORKED), !is_private);
     }
 
     /// Returns 0 for an agent.

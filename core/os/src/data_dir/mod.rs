@@ -42,6 +42,7 @@ files! {
     Host AUTOSTART_LOCK "autostart.lock" "Locked by a client that starts the server.";
     Host LOCK_HOLDERS "lock-holders" "Each holder of a lock locks a part of this file, to show that it lives.";
     Host HELD_LOCKS "held-locks" "The locks that a stopping server hands over.";
+    Host NETWORKED "networked" "Marks a server that has client URLs or is an agent, so that its store is not private.";
     Host CONSOLE "console" "The settings of `cfgctl console enable`.";
     Host MIRROR "mirror" "The link to the mirror.";
     Host RULE_MIRROR "mirror-for-" "The link to the mirror of an access rule.";
@@ -95,16 +96,20 @@ pub fn role(data_dir: &Path) -> Role {
 /// Versions without join tokens would start a private store on an application host. An empty file in the place of the
 /// log stops them. It goes once the host has left its cluster.
 pub fn guard_against_older_versions(data_dir: &Path, is_application_host: bool) {
-    let wal = data_dir.join(WAL);
-    // A full disk must not stop the agent, and removing a file never removes a log.
-    let _ = match is_application_host {
+    set_mark(&data_dir.join(WAL), is_application_host);
+}
+
+/// Creates or removes an empty file.
+pub fn set_mark(file: &Path, is_set: bool) {
+    // A full disk must not stop the server, and removing a file never removes a log.
+    let _ = match is_set {
         true => File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
-            .open(wal)
+            .open(file)
             .map(drop),
-        false if wal.is_file() => fs::remove_file(wal),
+        false if file.is_file() => fs::remove_file(file),
         false => Ok(()),
     };
 }

@@ -13,6 +13,10 @@ const GROUP_BITS: u32 = 0o070;
 /// Names the cause and the remedy after the system has denied access to `path`, which is a socket, a mirror's
 /// directory or the link to one.
 pub fn explain_denial(path: &Path) -> String {
+    explain_for_host(path) + cfgstore_os::container::entrypoint_advice()
+}
+
+fn explain_for_host(path: &Path) -> String {
     let user = sys::user_name(effective_user_id());
     let rule = format!(
         "create a role, give cfgstored a rule such as --local-access user:{user}=ROLE (also a line of the file \
