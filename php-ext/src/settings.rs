@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use cfgstore_client::{RequireEndpoints, Selection};
+use cfgstore_client::{RequireEndpoints, Selection, container};
 use cfgstore_local::releases::ReleaseMode;
 use ext_php_rs::ffi::{self, zend_ini_entry};
 use ext_php_rs::flags::IniEntryPermission as Permission;
@@ -358,6 +358,10 @@ unsafe extern "C" fn on_modify(
 pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     take_from_environment("cfgstore.seed", "CFGSTORE_SEED")?;
     take_from_environment("cfgstore.keyring", cfgstore_client::variables::EXEC_KEYRING)?;
+    // Kubernetes' `command` skips the entrypoint, and the application must not start with its defaults then.
+    if container::file(container::SETTINGS).is_none() {
+        take_from_environment("cfgstore.environment", container::ENVIRONMENT_VARIABLE)?;
+    }
     IniEntryDef::register(ENTRIES.as_slice(), module);
     security::start();
     LazyLock::force(&HOST);

@@ -8,6 +8,7 @@ mod change_sets;
 mod cluster;
 mod doctor;
 mod documents;
+mod entrypoint;
 pub mod env;
 mod examples;
 mod flags;
@@ -44,6 +45,7 @@ pub use change_sets::{ChangeSetCommand, Intent, ProtectCommand, Step};
 pub use cluster::{ClusterCommand, ClusterCreate, ClusterInit};
 pub use doctor::DoctorCommand;
 pub use documents::{Apply, DocumentsCommand, Export, ValueFormat};
+pub use entrypoint::Entrypoint;
 pub use flags::{FlagCommand, FlagEdit};
 pub use history::{Diff, History, HistoryCommand, Keys, Log, Redact, RetentionCommand, Rollback};
 pub use join::{ContextCommand, CreateToken, Join, Placement, TokenCommand};
@@ -165,6 +167,14 @@ pub enum Command {
     /// history, rollback, approvals, schedules and canary releases work for it. The cluster encrypts the secrets.
     #[command(subcommand)]
     Env(env::EnvCommand),
+    /// Run a container's application with its agent
+    ///
+    /// The agent joins with $CFGSTORE_JOIN_TOKEN or $CFGSTORE_JOIN_TOKEN_FILE, or follows --endpoints. Without those,
+    /// the container has a standalone store. All its processes use that store, also under cron and `docker exec`.
+    ///
+    /// The application starts once it can read its keys and variables. It gets all signals, and not the token. When it
+    /// exits, the agent releases the locks, saves its copy and signs off, and cfgctl exits with the application's code.
+    Entrypoint(Entrypoint),
     /// Manage feature flags: kill switches, percentages and targeting
     #[command(subcommand)]
     Flag(FlagCommand),

@@ -63,6 +63,10 @@ fn main() -> ExitCode {
         stderr::say("note: --data-dir overrides $CFGSTORE_ENDPOINTS; add --endpoints to use both");
     }
     let mut output = Output::new(arguments.json);
+    if let Command::Entrypoint(entrypoint) = &arguments.command {
+        let ended = commands::entrypoint::run(arguments.connection, entrypoint, &output);
+        return ended.unwrap_or_else(|failure| failure.report(output.is_json()));
+    }
     // One thread: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -1,6 +1,7 @@
 //! Operating system helpers. All unsafe code of this program is in this module.
 
 pub mod host;
+pub mod init;
 
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};

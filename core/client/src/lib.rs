@@ -106,7 +106,7 @@ pub use settings::options::Options;
 pub use settings::requirement::RequireEndpoints;
 pub use settings::security::{PASSWORD_VARIABLE, SecuritySettings};
 pub use settings::selection::Selection;
-pub use settings::{host, join_token, trust};
+pub use settings::{container, host, join_token, trust};
 pub use transport::call::MAY_HAVE_HAPPENED;
 pub use transport::pin::{ANCESTORS_HEADER, ClusterPin};
 pub use transport::replaced::StoreRevision;

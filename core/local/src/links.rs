@@ -10,13 +10,14 @@
 //! A mistake in a line fails only the scripts of its directory. Unknown options are ignored, for later versions.
 
 mod command;
+pub mod mark;
 
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use cfgstore_client::{Error, ErrorKind, Result, cause};
+use cfgstore_client::{Error, ErrorKind, Result, cause, container};
 use cfgstore_common::text;
 
 pub use command::{Command, is_test_environment};
@@ -27,6 +28,8 @@ pub const DEFAULT_FILE: &str = "/etc/cfgstore/links";
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 /// Running processes read it again after this time.
 pub const CHECK_EVERY_MS: u64 = 1_000;
+/// `off` keeps the link from a command and its children. `on` overrules a guess.
+pub const SWITCH: &str = "CFGSTORE_LINK";
 
 /// The option with which Laravel uses its configuration cache.
 pub const KEEP_CONFIG_CACHE: &str = "keep-config-cache";
@@ -47,6 +50,14 @@ pub struct Link {
 }
 
 impl Link {
+    /// Returns a link for all scripts, and for code without a file.
+    pub fn of_everything(target: &str) -> Link {
+        Link {
+            directory: "/".into(),
+            target: target.into(),
+        }
+    }
+
     /// Returns `None` for a comment.
     pub fn parse(line: &str) -> Option<Link> {
         let (directory, target) = line.rsplit_once('=').unwrap_or((line, ""));
@@ -81,7 +92,9 @@ impl Link {
 /// Returns the path of the file for this process.
 pub fn file() -> PathBuf {
     let named = std::env::var_os("CFGSTORE_LINKS").and_then(|it| std::path::absolute(it).ok());
-    named.unwrap_or_else(|| DEFAULT_FILE.into())
+    container::file(container::LINKS)
+        .or(named)
+        .unwrap_or_else(|| DEFAULT_FILE.into())
 }
 
 /// Returns the text of the file. It is empty if that is missing.
@@ -131,6 +144,7 @@ pub fn find<'a>(links: &'a [Link], script: &Path) -> Option<(&'a Link, PathBuf)>
     innermost(&|link| below(&link.directory, &real))
         .or_else(|| innermost(&|link| below(&resolved(link)?, &real)))
         .or_else(|| innermost(&|link| below(&link.directory, script)))
+        .or_else(|| innermost(&|link| link.directory.parent().is_none().then(|| script.into())))
 }
 
 fn below(directory: &Path, script: &Path) -> Option<PathBuf> {

@@ -86,6 +86,11 @@ impl PublisherOptions {
         Self::at(Location::Directory(dir.into()))
     }
 
+    /// Returns the mode and the group of the pages in which all readers count.
+    pub(crate) fn page_access(&self) -> (u32, Option<u32>) {
+        (if self.file_mode & 0o004 == 0 { 0o660 } else { 0o666 }, self.gid)
+    }
+
     fn at(location: Location) -> Self {
         PublisherOptions {
             location,

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use cfgstore_client::Error;
 use cfgstore_client::environment::Name;
 use cfgstore_local::environment::{Resolved, digest};
-use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link};
+use cfgstore_local::links::{KEEP_CONFIG_CACHE, Link, mark};
 
 use super::{cache, config_cache, inherited, left_out};
 use crate::failure::{Result, invalid};
@@ -141,6 +141,6 @@ fn convert(mut resolved: Resolved, link: &Link, allowed: &str) -> Result<Value> 
     if !link.has(KEEP_CONFIG_CACHE) {
         values.insert(config_cache::VARIABLE.into(), config_cache::PATH.into());
     }
-    inherited::mark(&mut values);
+    mark::add(&mut values);
     cache::value_of(&values)
 }

@@ -1,13 +1,10 @@
 //! Tells the shell's variables from those that a linked parent has passed on, as Symfony's Process does with `$_ENV`.
-//!
-//! The mark has a short hash of each name with its value. So a value that the parent has changed for its child stays.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::Hasher;
+use std::collections::BTreeSet;
+use std::env;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::LazyLock;
-use std::{env, fs};
 
+use cfgstore_local::links::mark::{MARK, hash};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 use ext_php_rs::zend::ExecuteData;
@@ -16,8 +13,6 @@ use super::sys;
 use crate::engine::{protect, sapi_name, zval};
 use crate::failure::Result;
 
-/// Error trackers hide a variable with such a name.
-const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
 const MAX_MARK_BYTES: usize = 64 << 10;
 /// Symfony's own list of what it has loaded from files.
 const FROM_FILES: &str = "SYMFONY_DOTENV_VARS";
@@ -31,30 +26,6 @@ pub fn has_shell() -> bool {
 pub fn of_shell(name: &str) -> Option<String> {
     let value = (has_shell() && name != "APP_ENV").then(|| env::var_os(name))??;
     Some(value.to_string_lossy().into())
-}
-
-/// Parent and child know the key, but no dump of their variables has it. So the mark does not help to guess a password.
-#[allow(
-    deprecated,
-    reason = "the algorithm of its successor may differ between two builds"
-)]
-fn hash(name: &[u8], value: &[u8]) -> String {
-    static KEY: LazyLock<u128> = LazyLock::new(|| {
-        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or_default()
-    });
-    let mut hasher = std::hash::SipHasher::new_with_keys((*KEY >> 64) as u64, *KEY as u64);
-    hasher.write(&[name, b"=", value].concat());
-    format!("{:x}", hasher.finish() as u32)
-}
-
-pub fn mark(variables: &mut BTreeMap<String, String>) {
-    let hashes = Vec::from_iter(
-        variables
-            .iter()
-            .map(|(name, value)| hash(name.as_bytes(), value.as_bytes())),
-    );
-    variables.insert(MARK.into(), hashes.join(","));
 }
 
 /// Marks a value from `.env`. A child would take it for the shell's, and miss a variable that is stored later.
@@ -92,7 +63,10 @@ pub unsafe fn mark_if_from_file(
 
 /// Removes the marked variables from the process. It may be called only during module startup.
 pub fn drop_marked() {
-    let Some(mark) = env::var(MARK).ok().filter(|_| has_shell()) else {
+    let Some(mark) = env::var(MARK)
+        .ok()
+        .filter(|_| has_shell() || !ext_php_rs::PHP_ZTS)
+    else {
         return;
     };
     let hashes = BTreeSet::from_iter(mark.split(','));

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::{env, fs, iter};
 
-use cfgstore_local::links::{Command, Link, NO_CHILDREN, is_test_environment};
+use cfgstore_local::links::{Command, Link, NO_CHILDREN, SWITCH, is_test_environment, mark};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 
@@ -17,8 +17,6 @@ use super::{Environment, cache, config_cache, inherited, left_out, sys};
 use crate::engine::{self, sapi_name, zval};
 use crate::failure::Result;
 
-/// `off` keeps the link from a command and its children. `on` overrules a guess.
-const SWITCH: &str = "CFGSTORE_LINK";
 const MAX_ANCESTORS: usize = 32;
 
 /// What a request in a linked directory is.
@@ -204,7 +202,7 @@ impl Environment {
     fn without_link(&self) -> Result<*mut ZendHashTable> {
         self.role.replace(Some(Rc::new(Role::Excluded)));
         let mut variables = BTreeMap::from([(config_cache::VARIABLE.into(), config_cache::PATH.into())]);
-        inherited::mark(&mut variables);
+        mark::add(&mut variables);
         // $_SERVER may be older than the switch, and Symfony's Process passes on only what that has.
         variables.extend(env::var(SWITCH).map(|it| (SWITCH.into(), it)));
         cache::array_of(&cache::value_of(&variables)?)

@@ -225,10 +225,7 @@ pub unsafe extern "C" fn on_modify(
     ignore_panic(|| match name {
         b"cfgstore.env" => *env.keys.borrow_mut() = String::from_utf8_lossy(value).into(),
         b"cfgstore.environment" => {
-            let link = Link {
-                directory: "/".into(),
-                target: String::from_utf8_lossy(value).into(),
-            };
+            let link = Link::of_everything(&String::from_utf8_lossy(value));
             env.links.borrow_mut().setting = (!value.is_empty()).then(|| Rc::new(link));
         }
         b"cfgstore.env_allow" => *env.allowed.borrow_mut() = String::from_utf8_lossy(value).into(),

@@ -168,6 +168,8 @@ cfgctl keys rotate --keyring keys.json --reseal
 cfgctl exec --prefix /shop/prod/ -- php artisan migrate
 # Restart a worker whenever its variables change
 cfgctl exec --env /shop/prod/env --watch -- php worker.php
+# Start php-fpm in a container, with the variables of an environment
+cfgctl entrypoint --env shop/prod php-fpm
 # Run one deployment at a time, waiting up to five minutes for the lock
 cfgctl lock deploy --wait 5m -- ./deploy.sh
 # Register an instance with an HTTP health check

@@ -15,7 +15,7 @@ pub const GROUPS: &[(&str, &str)] = &[
     ),
     ("Feature flags, canaries", "flag release"),
     ("Approvals and validation", "change protect schema"),
-    ("Programs and services", "exec lock service notify"),
+    ("Programs and services", "exec entrypoint lock service notify"),
     ("Login and permissions", "login context auth user role"),
     ("Set up a cluster", "cluster join leave token tls member"),
     ("Back up and migrate", "backup snapshot mirror migrate zookeeper"),
@@ -62,7 +62,7 @@ const EXIT_CODES: &str = "  0   success
 `diff`, `compare`, and `apply`, `rollback` and `promote` with --dry-run exit with 1 if there are differences.
 `zookeeper import` exits with 8 if it has copied the tree, but the source is still changing.
 `lock` with a command exits with the command's exit code (128 + the signal number if it was killed).
-`exec` exits with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
+`exec` and `entrypoint` exit with the program's exit code, or with 127 if it is not found and 126 if it cannot run.
 `ls`, `tree`, `search` and `service find` exit with 1 if they find nothing, and `doctor` if it finds a problem.";
 
 /// Replaces clap's list of commands, which cannot have groups, and gives the global options their heading.

@@ -8,6 +8,7 @@ mod cluster_status;
 mod console;
 mod doctor;
 mod documents;
+pub mod entrypoint;
 mod env;
 mod flags;
 mod history;
@@ -109,6 +110,7 @@ pub async fn run(arguments: Arguments, output: &mut Output) -> Result<ExitCode, 
             return flags::run(&connect_with_keyring(connection)?, command, output).await;
         }
         Command::Env(command) => return env::run(connection, command, doctor::examine_link, output).await,
+        Command::Entrypoint(_) => unreachable!("it runs without a runtime"),
         Command::Promote(command) => return promote::run(connection, command, output).await,
         Command::Browse(command) => return browse::run(connection, command, output).await,
         Command::Change(command) => return change::run(connection, command, output).await,

@@ -67,17 +67,17 @@ impl Program<'_> {
             ended = supervise(command, wanted, stop_timeout) => ended.map(sys::exit_code),
         }
     }
+}
 
-    /// Reports a failed start, and returns a shell's exit code for it.
-    pub fn report(&self, error: &io::Error, output: &Output) -> ExitCode {
-        let program = to_line(self.running.command[0].as_bytes());
-        Failure::invalid(cause!("cannot run {program}: {error}")).report(output.is_json());
-        ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
-            127
-        } else {
-            126
-        })
-    }
+/// Reports a failed start, and returns a shell's exit code for it.
+pub fn report_start(program: &OsStr, error: &io::Error, output: &Output) -> ExitCode {
+    let program = to_line(program.as_bytes());
+    Failure::invalid(cause!("cannot run {program}: {error}")).report(output.is_json());
+    ExitCode::from(if error.kind() == io::ErrorKind::NotFound {
+        127
+    } else {
+        126
+    })
 }
 
 /// Sends each new valid environment, and reports each problem once.

@@ -31,6 +31,7 @@
 mod backoff;
 mod binary;
 mod spawn;
+mod upstream;
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
@@ -54,6 +55,7 @@ use crate::sys::{self, FileLock};
 use backoff::Backoff;
 pub use binary::find_binary;
 use spawn::Started;
+pub use upstream::{pass_members, pass_token};
 
 /// The start of the message with which an agent exits when the members refuse its password. Clients of every
 /// version look for this label and for [`TLS_FILES`] in the log, so only the text after them may change.

@@ -2,10 +2,10 @@
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -13,9 +13,10 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::upstream::{pass_members, pass_token};
 use super::{LOGIN_REFUSED, POLL, PRIVATE_BY_DEFAULT, STARTED_BY_CLIENT, TLS_FILES, kind_of};
 use crate::error::{Error, ErrorKind, Result};
-use crate::settings::credentials::{Credentials, Password, TlsOptions};
+use crate::settings::credentials::{Credentials, TlsOptions};
 use crate::settings::host::HostPaths;
 use crate::settings::join_token;
 use crate::sys;
@@ -144,32 +145,8 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         command.arg("--mirror-dir").arg(dir);
     }
     if !members.is_empty() {
-        command.arg("--endpoints").arg(members.join(","));
+        pass_members(&mut command, members, tls, credentials)?;
         command.arg("--give-up-after=5m");
-        for (flag, file) in [
-            ("--seed", seed),
-            ("--cacert", tls.ca_file.as_deref()),
-            ("--cert", tls.cert_file.as_deref()),
-            ("--key", tls.key_file.as_deref()),
-        ] {
-            if let Some(file) = file {
-                command
-                    .arg(flag)
-                    .arg(std::path::absolute(file).map_err(|error| fault(flag, error))?);
-            }
-        }
-        command.args(tls.server_name.iter().map(|name| format!("--server-name={name}")));
-        command.args(tls.skip_verify.then_some("--insecure-skip-tls-verify"));
-        if let Some(Credentials { user, password }) = credentials {
-            let secret = password.read()?;
-            command.arg(format!("--user={user}"));
-            if let Some(file) = shareable_file(password) {
-                command.arg("--password-file").arg(file);
-            } else {
-                let stdin = pipe_with(secret.expose()).map_err(|error| fault("password", error))?;
-                command.arg("--password-file=-").stdin(stdin);
-            }
-        }
     }
     command.current_dir("/").stdout(writer).stderr(written_to);
     command.env_clear().envs(environment(
@@ -181,16 +158,17 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
     if let Some(token) =
         join_token::read().filter(|it| members.is_empty() && (it.is_ok() || !paths.has_joined()))
     {
-        // The server's user could read the environment in `/proc`. A token may be wrapped over several lines.
-        match pipe_with(&String::from_iter(token?.expose().split_whitespace())) {
-            Ok(stdin) => {
-                _ = command
-                    .env(join_token::FILE_VARIABLE, join_token::PIPED)
-                    .stdin(stdin)
-            }
-            Err(_) if paths.has_joined() => {}
-            Err(error) => return Err(fault("join token", error)),
+        match pass_token(&mut command, &token?) {
+            Err(error) if !paths.has_joined() => return Err(error),
+            _ => {}
         }
+    }
+    if let Some(seed) = seed {
+        // A member would refuse the flag, and only the server knows its role.
+        command.env(
+            "CFGSTORE_SEED",
+            std::path::absolute(seed).map_err(|error| fault("seed", error))?,
+        );
     }
     command.envs(warns.then_some((PRIVATE_BY_DEFAULT, "1")));
     let mut starter = sys::Starter::spawn(&mut command, owner).map_err(|error| fault("run", error))?;
@@ -227,29 +205,6 @@ pub(super) async fn start(binary: &Path, settings: Settings<'_>, deadline: Insta
         stdout: String::from_utf8_lossy(&line).into_owned(),
         log: tail(&log, log_start),
     }))
-}
-
-/// Returns the password's file if another process can read it again, and thus follow a change of the password.
-fn shareable_file(password: &Password) -> Option<PathBuf> {
-    let Password::File(path) = password else {
-        return None;
-    };
-    let path = std::path::absolute(path).ok()?;
-    let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"]
-        .iter()
-        .any(|prefix| path.starts_with(prefix));
-    (path.is_file() && !is_descriptor).then_some(path)
-}
-
-/// Returns a pipe from which `line` can be read.
-fn pipe_with(line: &str) -> io::Result<io::PipeReader> {
-    // A longer write could block, because nothing reads yet.
-    if line.len() >= libc::PIPE_BUF || line.contains(['\r', '\n']) {
-        return Err(io::Error::other("it must be one line of less than 4,096 bytes"));
-    }
-    let (reader, mut writer) = io::pipe()?;
-    writeln!(writer, "{line}")?;
-    Ok(reader)
 }
 
 /// Environment variables that the server inherits: those it reads, and `PATH` for wrapper scripts. Others are

@@ -83,7 +83,9 @@ fn read_file(path: &Path) -> Result<Secret> {
 
 /// Fails if the server that has answered a process with a token has a private store.
 pub(crate) fn check_joined(paths: &HostPaths) -> Result<()> {
-    paths.has_joined().then_some(()).ok_or_else(|| {
+    // One without any store serves a seed until it has joined.
+    let role = cfgstore_os::data_dir::role(paths.data_dir());
+    (role.has_joined || !role.has_store).then_some(()).ok_or_else(|| {
         Error::invalid(
             cause!(
                 "{VARIABLE} is set, but the server in {} was started without it and has a private store",

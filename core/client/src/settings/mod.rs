@@ -5,6 +5,7 @@ pub(crate) mod environment;
 pub mod trust;
 
 pub(crate) mod address;
+pub mod container;
 pub(crate) mod security;
 
 pub mod host;

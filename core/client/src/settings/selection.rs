@@ -9,9 +9,9 @@ use cfgstore_common::text::{self, Encoding};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
-use crate::settings::host;
 use crate::settings::requirement::RequireEndpoints;
 use crate::settings::security::SecuritySettings;
+use crate::settings::{container, host};
 
 const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
 const FILE_VARIABLE: &str = "CFGSTORE_CONFIG";
@@ -33,12 +33,13 @@ pub struct Selection {
 
 impl Selection {
     /// Reads the host's settings file: `$CFGSTORE_CONFIG`, or else `/etc/cfgstore/client.conf` if that exists.
+    /// The file of a container's entrypoint outranks both.
     /// Members are returned as an `agent:` address, so that reads come from shared memory in every language.
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid, because the default would be another store.
     pub fn of_host() -> Result<Selection> {
-        match host::path_variable(FILE_VARIABLE) {
+        match container::file(container::SETTINGS).or_else(|| host::path_variable(FILE_VARIABLE)) {
             Some(file) => read(&file),
             // A closed /etc/cfgstore also counts as absent, because it may hold only the keys of a member.
             None if Path::new(DEFAULT_FILE).symlink_metadata().is_ok() => read(Path::new(DEFAULT_FILE)),
@@ -49,8 +50,8 @@ impl Selection {
     /// Completes a program's own settings with those of the host, unless the program has chosen a store by its
     /// endpoints or a data directory. The host's credentials therefore never reach another store.
     pub fn completed(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
-        if !self.endpoints.trim().is_empty() || self.data_dir.is_some() || host::data_dir_variable().is_some()
-        {
+        let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
+        if !self.endpoints.trim().is_empty() || data_dir.is_some_and(|it| !container::is_volume(&it)) {
             return Ok(self);
         }
         let host = of_host()?;

@@ -3,8 +3,8 @@
 //! Data directories, sockets and mirrors are checked before use, including every symbolic link on the way.
 //! Entries of a directory that only its owner and group can write to are trusted. In a world-writable
 //! directory such as `/tmp` or `/dev/shm`, any user could have created an entry first. Such an entry must
-//! belong to root, to this user, or to the owner of a link that leads to it from a directory that is not
-//! world-writable.
+//! belong to root, to this user, to the user of the container, or to the owner of a link that leads to it from a
+//! directory that is not world-writable.
 
 use std::ffi::OsString;
 use std::io;
@@ -97,12 +97,17 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     let dir = path.parent().unwrap_or(Path::new("/"));
     if std::fs::metadata(dir).is_ok_and(|dir| is_world_writable(&dir)) {
         let owner = stream.peer_cred()?.uid();
-        if ![0, effective_user_id()].contains(&owner) {
+        if !is_trusted(owner) {
             let path = path.to_path_buf();
             return Err(UntrustedPath { path, owner }.into());
         }
     }
     Ok(stream)
+}
+
+/// Process 1 belongs to root, except in a container, where `docker exec` may choose another user than its own.
+pub(crate) fn is_trusted(user: u32) -> bool {
+    [0, effective_user_id()].contains(&user) || std::fs::metadata("/proc/1").is_ok_and(|it| it.uid() == user)
 }
 
 fn is_world_writable(dir: &std::fs::Metadata) -> bool {
@@ -160,7 +165,7 @@ impl Walk {
                 return Ok(());
             };
             let (open, owner) = (is_world_writable(&dir), found.uid());
-            if open && ![Some(0), Some(effective_user_id()), self.link_owner].contains(&Some(owner)) {
+            if open && self.link_owner != Some(owner) && !is_trusted(owner) {
                 return Err(UntrustedPath { path, owner });
             }
             if !found.is_symlink() {

@@ -402,9 +402,13 @@ impl Flags {
         config.credentials = self.agent.credentials()?;
         config.services = self.services.read(&config.options())?;
         config.give_up_after = self.agent.give_up_after;
-        let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
-        config.seed = self.seed.clone().or_else(|| given().map(PathBuf::from));
+        config.seed = self.seed();
         Ok(config)
+    }
+
+    pub(crate) fn seed(&self) -> Option<PathBuf> {
+        let given = || std::env::var_os("CFGSTORE_SEED").filter(|path| !path.is_empty());
+        self.seed.clone().or_else(|| given().map(PathBuf::from))
     }
 
     /// Returns the member settings. Fails if a flag is invalid.
@@ -500,6 +504,8 @@ impl Flags {
         config.otlp = self.otlp.read(&config.data_dir, &config.metrics.tags)?;
         config.local_access = self.local_access.clone();
         config.require_membership = self.require_membership;
+        config.admits_all_users =
+            std::env::var_os(cfgstore_client::container::STARTED_BY_ENTRYPOINT).is_some();
         config.labels = listed(&self.label);
         config.socket = self.socket.clone();
         config.mirror_dir = self.mirror_dir.clone();

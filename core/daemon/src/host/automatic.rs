@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use cfgstore_client::container::STARTED_BY_ENTRYPOINT;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result, Secret};
@@ -10,6 +11,7 @@ use cfgstore_join::{Kind, Node, Token, enroll, is_half_over, local};
 use cfgstore_os::data_dir;
 use cfgstore_replica::{Member, MemberConfig};
 use cfgstore_server::{Agent, remove_mirrors};
+use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
 use super::commands::refused;
@@ -24,7 +26,8 @@ pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 /// The token from the client that has started this server. It is read at once, so that it does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
-    let is_piped = is_autostarted() && std::env::var_os(join_token::FILE_VARIABLE)? == join_token::PIPED;
+    let has_starter = is_autostarted() || std::env::var_os(STARTED_BY_ENTRYPOINT).is_some();
+    let is_piped = has_starter && std::env::var_os(join_token::FILE_VARIABLE)? == join_token::PIPED;
     is_piped.then(|| Secret::new(std::io::read_to_string(std::io::stdin()).unwrap_or_default()))
 });
 
@@ -127,10 +130,11 @@ fn withdraw_mirrors(host: &Host) -> Outcome<()> {
     )?)
 }
 
-/// Nothing is served before the host has joined, because a private store would give wrong answers.
-pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
+/// Only a seed is served before the host has joined, because a private store would give wrong answers. Returns whether
+/// the host is to serve that for now.
+pub(super) async fn join_at_start(host: &Host) -> Outcome<bool> {
     let Some(token) = token_of_environment()? else {
-        return Ok(());
+        return Ok(false);
     };
     host.flags.check_for_joining()?;
     host.lock()?;
@@ -151,10 +155,26 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<()> {
     } else if host.data_dir.join(data_dir::LEFT).exists() {
         withdraw_mirrors(host)?;
     }
+    let has_seed = host.flags.seed().is_some_and(|it| it.exists());
+    if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
+        let joined = tokio::time::timeout(TICK, keep_joining(host, true)).await;
+        return joined.map_or(Ok(true), |it| it.map(|()| false));
+    }
+    // A client shows the reason only if its server exits, and then tries again.
+    keep_joining(host, !is_autostarted()).await.map(|()| false)
+}
+
+/// A canceled attempt can be repeated.
+pub(super) async fn keep_joining(host: &Host, may_retry: bool) -> Outcome<()> {
     let mut delay = TICK;
-    while let Err(error) = join_by_itself(host, &token).await {
-        // A client shows the reason only if its server exits, and then tries again.
-        if !enroll::is_transient(&error) || is_autostarted() {
+    while let Some(token) = token_of_environment()?
+        && let Err(error) = host
+            .turn
+            .lock()
+            .then(async |_turn| join_by_itself(host, &token).await)
+            .await
+    {
+        if !(may_retry && enroll::is_transient(&error)) {
             return Err(format!("cannot join with {TOKEN_VARIABLE}: {}", error.message).into());
         }
         tracing::warn!(target: LOG, reason = error.message, "cannot join the cluster yet; retrying");

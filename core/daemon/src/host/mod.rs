@@ -145,7 +145,9 @@ impl Host {
             self.finish_switch()?;
             if self.node()?.is_none() {
                 data_dir::guard_against_older_versions(&self.data_dir, false);
-                automatic::join_at_start(self).await?;
+                if automatic::join_at_start(self).await? {
+                    return Ok(self.seed_settings()?.start().await?);
+                }
                 self.finish_switch()?;
             }
             automatic::check_at_start(self).await?;
@@ -213,6 +215,9 @@ impl Host {
             Running::Agent(agent) => tokio::select! {
                 reason = agent.gave_up() => return Err(reason.into()),
                 () = automatic::renew(self, agent), if node.is_some() => return Ok(End::Restart),
+                joined = automatic::keep_joining(self, true), if node.is_none() && !self.flags.has_endpoints() => {
+                    return joined.map(|()| End::Restart);
+                }
             },
         };
         tokio::select! {

@@ -28,6 +28,16 @@ impl Settings {
 }
 
 impl Host {
+    /// Without the cluster's CA, an agent could trust no member. So this one follows a socket that never exists.
+    pub(super) fn seed_settings(&self) -> Result<Settings, StartError> {
+        let mut config = AgentConfig::new(&self.data_dir, Vec::new());
+        config.upstream = cfgstore_client::Address::Unix("/proc/this-host-has-not-joined-yet".into());
+        config.supervisor = Some(self.supervisor.clone());
+        let mut config = self.flags.complete_agent(config, Default::default())?;
+        config.metrics.prefixes.clear();
+        Ok(Settings::Agent(config.into(), self.flags.listeners()?))
+    }
+
     /// Fails if the flags do not allow the role. It changes nothing.
     pub(super) fn settings(&self, node: Option<&Node>) -> Result<Settings, StartError> {
         let (flags, supervisor) = (&self.flags, Some(self.supervisor.clone()));

@@ -94,7 +94,7 @@ impl Page {
     /// Opens or creates the page in the directory of a publisher with these options, and lets the mirror's readers
     /// write to it. The first scan includes what they have counted while no publisher ran.
     pub fn open(dir: &Path, options: &PublisherOptions) -> Result<Page, PublishError> {
-        let open = |name| open_page(&dir.join(name), PAGE_BYTES, options.reader, options.gid);
+        let open = |name| open_page(&dir.join(name), PAGE_BYTES, options.reader, options.page_access());
         Ok(Page {
             file: open(PAGE_NAME)?,
             slots: BTreeMap::new(),

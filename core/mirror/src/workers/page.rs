@@ -37,7 +37,7 @@ impl Page {
                 &dir.join(PAGE_NAME),
                 PAGE_BYTES,
                 options.reader,
-                options.gid,
+                options.page_access(),
             )?],
             users: BTreeSet::new(),
         };
@@ -57,7 +57,7 @@ impl Page {
                 &self.dir.join(page_of_user(user)),
                 PAGE_BYTES,
                 Some(Grantee::User(user)),
-                None,
+                (0o600, None),
             ));
         }
     }
@@ -99,18 +99,18 @@ impl Page {
     }
 }
 
-/// Opens or creates a file for `writer`, or else for the group.
+/// Opens or creates a file for `writer`, or else with a mode and a group.
 pub(crate) fn open_page(
     path: &Path,
     size_bytes: usize,
     writer: Option<Grantee>,
-    gid: Option<u32>,
+    (mode, gid): (u32, Option<u32>),
 ) -> Result<File, PublishError> {
     let file = open_or_create(path).map_err(|error| PublishError::io(path, "open", error))?;
     match writer {
         Some(writer) => acl::set(path, 0o600, writer, acl::READ | acl::WRITE)
             .map_err(|error| PublishError::io(path, "set the access control list of", error))?,
-        None => set_permissions(&file, path, 0o660, gid)?,
+        None => set_permissions(&file, path, mode, gid)?,
     }
     restore_size(&file, size_bytes).map_err(|error| PublishError::io(path, "resize", error))?;
     Ok(file)

@@ -55,6 +55,7 @@ files! {
     Host SELF_SIGNED "fixtures" "Self-signed certificates, where etcd puts them.";
     Host AGENTS "agents" "The data directories of the agents that clients start.";
     Host AGENTS_OF_USER "agents-" "The same for another user.";
+    Host CONTAINER "container-" "The data directory of the agent of `cfgctl entrypoint`.";
     Host STAGED "staged" "The folders of [`stage`].";
     Host SET_ASIDE "set-aside" "Earlier stores, in numbered folders.";
 }

@@ -108,13 +108,7 @@ pub(super) async fn start(
     rules: &Rules,
     shared: Shared,
 ) -> Result<(MirrorThread, Reporting), StartError> {
-    let layout = Layout::new(
-        config.paths(),
-        &config.socket_path(),
-        config.mirror_dir.as_deref(),
-        rules,
-        &config.labels,
-    );
+    let layout = Layout::new(config, rules);
     let stored = StoredCopies::new(config.paths().last_copy(), config.seed.clone());
     let (mut roles, rights_path) = (rules.roles(), config.paths().last_rights());
     roles.extend(config.services.role.clone());

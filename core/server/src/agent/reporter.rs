@@ -67,16 +67,19 @@ impl Reporter {
             () = self.stay_connected(&mut stream, &attempted) => {}
             _ = stopped => {}
         }
+        self.mirror.counted().await;
+        let last = || HostReport {
+            stopped: true,
+            pools: Vec::new(),
+            ..self.report()
+        };
         if let Some(mut stream) = stream {
-            stream
-                .send(HostReport {
-                    stopped: true,
-                    pools: Vec::new(),
-                    ..self.report()
-                })
-                .await;
+            stream.send(last()).await;
             // The member ends the stream once it has recorded the report.
             while stream.prompt().await.is_some() {}
+        } else if matches!(*self.shared.standing.borrow(), Standing::Admitted(_)) {
+            // Its member has just restarted, or the host has just begun.
+            let _ = ReportStream::open(&self.client, last).await;
         }
     }
 

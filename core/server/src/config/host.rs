@@ -21,6 +21,8 @@ pub struct HostConfig {
     /// The mirror directory. If `None`, a private directory is created under `/dev/shm` and linked from
     /// `<data_dir>/mirror`.
     pub mirror_dir: Option<PathBuf>,
+    /// Whether the mode of the socket's directory alone decides who may use the socket and the mirror.
+    pub admits_all_users: bool,
     /// Rules that give roles to local processes, in the syntax of `--local-access`.
     pub local_access: Vec<String>,
     /// The labels by which releases choose this host: at most 32, each `NAME=VALUE`.
@@ -118,6 +120,7 @@ impl HostConfig {
             mirror_dir: None,
             local_access: Vec::new(),
             labels: Vec::new(),
+            admits_all_users: false,
             node: None,
             supervisor: None,
             services: ServicesConfig::default(),

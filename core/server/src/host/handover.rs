@@ -38,6 +38,8 @@ pub(crate) struct Handover {
     pub data_dir: String,
     /// By lease, the locks whose holders have no stream to this server.
     pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
+    /// Each stream has a receiver until its lock is released or left here.
+    pub streams: watch::Sender<()>,
     place: (String, u64, u64),
     holders: Option<File>,
     list: Option<File>,
@@ -63,6 +65,7 @@ impl Handover {
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),
             locks: Default::default(),
+            streams: Default::default(),
             place: (boot.to_owned(), found.dev(), found.ino()),
             holders: Some(holders),
             list: Some(options.open(data_dir.join(HELD_LOCKS))?),

@@ -157,6 +157,7 @@ pub(crate) fn serve(
 
 impl HoldStream {
     async fn run(mut self, mut holder: impl Holder, abandoned: Abandoned) {
+        let _open = self.origin.handover.streams.subscribe();
         let (name, claim) = match self.first().await {
             Ok(first) => first,
             Err(end) => return self.end(end).await,

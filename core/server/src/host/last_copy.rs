@@ -56,7 +56,8 @@ impl LastCopy {
             path,
             saved: None,
             begun_at: Instant::now(),
-            pause: SAVE_EVERY,
+            // A short job may be killed before an interval has passed.
+            pause: Duration::ZERO,
             running: None,
         }
     }

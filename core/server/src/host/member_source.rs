@@ -38,13 +38,7 @@ pub(crate) async fn start(
         && config.mirror_dir.is_none()
         && rules.is_empty()
         && paths.mirror_link().symlink_metadata().is_err();
-    let layout = Layout::new(
-        paths,
-        &config.socket_path(),
-        config.mirror_dir.as_deref(),
-        rules,
-        &config.labels,
-    );
+    let layout = Layout::new(config, rules);
     let (roles, node) = (rules.roles(), config.node.clone());
     MirrorThread::start(layout, on_demand, |mirrors| {
         MemberSource::new(member, secrets, roles, node, mirrors)
@@ -384,13 +378,9 @@ mod tests {
     fn changes_are_never_put_on_the_copy_of_another_store() {
         let dir = tempfile::tempdir().unwrap();
         let paths = HostPaths::new(dir.path());
-        let layout = Layout::new(
-            paths.clone(),
-            &paths.socket(),
-            Some(&paths.mirror_link()),
-            &Rules::default(),
-            &[],
-        );
+        let mut config = crate::config::HostConfig::new(paths.data_dir());
+        config.mirror_dir = Some(paths.mirror_link());
+        let layout = Layout::new(&config, &Rules::default());
         let mut mirrors = Mirrors::open(&layout).unwrap();
         let (old, new) = (store_with(&["old"]), store_with(&["new", "newer"]));
         publish(&mut mirrors, 1, &old.state(), true);

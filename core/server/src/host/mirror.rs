@@ -114,7 +114,15 @@ impl Mirror {
 
     /// Returns the requests in the running releases. This does no I/O.
     pub fn release_counts(&self) -> Vec<ReleaseCounts> {
-        self.layout.release_counts.lock().ignore_poison().clone()
+        self.layout.release_counts.borrow().clone()
+    }
+
+    /// Waits until those counts include the requests that have ended.
+    pub async fn counted(&self) {
+        let mut counts = self.layout.release_counts.subscribe();
+        if !counts.borrow().is_empty() {
+            let _ = counts.changed().await;
+        }
     }
 
     /// Returns a channel that signals when a report should not wait for the next regular one. It never closes.

@@ -20,9 +20,11 @@ use crate::placed::Placed;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// The modes of a mirror's directory without and with access for the server's group.
-pub(crate) const PRIVATE_MODE: u32 = 0o700;
-pub(crate) const SHARED_MODE: u32 = 0o750;
+/// Returns the mode of a mirror's directory. A shared one admits whoever may read its files.
+pub(crate) fn dir_mode(options: &PublisherOptions, is_shared: bool) -> u32 {
+    let readers = if is_shared { options.file_mode & 0o044 } else { 0 };
+    0o700 | readers | readers >> 2
+}
 
 /// The channels on which other threads observe a mirror.
 #[derive(Clone, Default)]
@@ -106,11 +108,7 @@ pub fn remove_mirrors(paths: &HostPaths, mirror_dir: Option<&Path>) -> Result<()
         return Publisher::open(options)?.remove();
     };
     // An administrator may have created this directory, and admitted a group to it.
-    if cfgstore_mirror::acl::group_may_search(dir) {
-        options.dir_mode = SHARED_MODE;
-    } else {
-        options.dir_mode = PRIVATE_MODE;
-    }
+    options.dir_mode = dir_mode(&options, cfgstore_mirror::acl::group_may_search(dir));
     let mut publisher = Publisher::open(options)?;
     publisher.offer_keys(&[])?;
     publisher.withdraw(&KeyRanges::default())
@@ -264,7 +262,7 @@ impl MirrorWriter {
 
     /// Admits or excludes the server's group.
     pub fn share_with_group(&mut self, is_shared: bool) {
-        let mode = if is_shared { SHARED_MODE } else { PRIVATE_MODE };
+        let mode = dir_mode(&self.options, is_shared);
         if std::mem::replace(&mut self.options.dir_mode, mode) == mode {
             return;
         }

@@ -13,7 +13,7 @@
 //! later withdrawals until it is refreshed, but receives no new values.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -31,9 +31,10 @@ use tokio::sync::{Notify, watch};
 
 use super::decryption::Decryption;
 use super::metrics::HostMetrics;
-use super::mirror_writer::{self, MirrorProgress, MirrorWriter, PRIVATE_MODE, Reports, SHARED_MODE};
+use super::mirror_writer::{self, MirrorProgress, MirrorWriter, Reports, dir_mode};
 use super::report::{data_dir_name, host_name};
 use super::rules::{Rule, Rules};
+use crate::config::HostConfig;
 use crate::placed::Placed;
 
 /// What the readers of a host may read. By default, that is nothing.
@@ -96,7 +97,7 @@ pub(crate) struct Layout {
     pub links_file: PathBuf,
     pub decryption: Arc<Mutex<Decryption>>,
     /// The requests in the running releases, as of the last scan.
-    pub release_counts: Mutex<Vec<ReleaseCounts>>,
+    pub release_counts: watch::Sender<Vec<ReleaseCounts>>,
     /// Signals that the members should get a report before the next regular one.
     pub news: watch::Sender<()>,
     /// Signals that a mirror has its first PHP worker.
@@ -105,27 +106,30 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub fn new(
-        paths: HostPaths,
-        socket: &Path,
-        mirror_dir: Option<&Path>,
-        rules: &Rules,
-        labels: &[String],
-    ) -> Layout {
+    pub fn new(config: &HostConfig, rules: &Rules) -> Layout {
+        let (paths, mirror_dir) = (config.paths(), config.mirror_dir.as_deref());
+        let mut options = mirror_writer::publisher_options(&paths, mirror_dir);
+        if config.admits_all_users {
+            options.file_mode = 0o644;
+        }
         Layout {
-            host: Host::new(&host_name(), &data_dir_name(paths.data_dir()), labels.to_vec()),
+            host: Host::new(
+                &host_name(),
+                &data_dir_name(paths.data_dir()),
+                config.labels.clone(),
+            ),
             links_file: cfgstore_local::links::file(),
             decryption: Arc::default(),
-            release_counts: Mutex::default(),
+            release_counts: watch::Sender::default(),
             news: watch::Sender::default(),
             first_worker: Arc::default(),
             missing_role: Arc::default(),
-            options: mirror_writer::publisher_options(&paths, mirror_dir),
+            options,
             lock: Placed::at(paths.lock()),
             paths,
             group: GroupAccess {
                 has_rules: !rules.is_empty(),
-                socket_dir: socket.with_file_name("."),
+                socket_dir: config.socket_path().with_file_name("."),
                 by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
             },
             main: Reports::default(),
@@ -162,7 +166,7 @@ impl Layout {
             self.group.is_admitted()
         };
         PublisherOptions {
-            dir_mode: if is_shared { SHARED_MODE } else { PRIVATE_MODE },
+            dir_mode: dir_mode(&self.options, is_shared),
             ..self.options.clone()
         }
     }
@@ -175,7 +179,7 @@ impl Layout {
         PublisherOptions {
             location: Location::Linked { link, root },
             // The directory alone decides who reads, so that a publish sets no access control list.
-            dir_mode: PRIVATE_MODE,
+            dir_mode: 0o700,
             file_mode: 0o644,
             reader: rule.map(Rule::grantee),
             ..self.options.clone()

@@ -201,7 +201,7 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
     let (mut totals, mut reported, mut is_urgent) = (Totals::default(), Instant::now(), false);
     loop {
         if main.borrow_and_update().steps.is_empty() {
-            layout.release_counts.lock().ignore_poison().clear();
+            layout.release_counts.send_modify(Vec::clear);
             // The layout owns the sender, so the channel stays open.
             let _ = main.changed().await;
             continue;
@@ -219,7 +219,7 @@ pub(super) async fn count_requests(layout: Arc<Layout>) {
         is_urgent |= totals.add(&shown, gains);
         let mut counts = totals.to_wire(&shown);
         add_overdue(&layout, &mut counts);
-        *layout.release_counts.lock().ignore_poison() = counts;
+        layout.release_counts.send_replace(counts);
         if reported.elapsed()
             >= if is_urgent {
                 MIN_REPORT_PAUSE

@@ -81,7 +81,12 @@ impl Listener for Http {
             .await?;
             for port in &mut ports {
                 match self {
-                    Http::HostSocket(rules) => port.listener.admit(rules, &config.data_dir)?,
+                    Http::HostSocket(rules) => {
+                        if config.admits_all_users {
+                            port.listener.allow_all_users()?;
+                        }
+                        port.listener.admit(rules, &config.data_dir)?;
+                    }
                     Http::Monitoring => port.listener.allow_all_users()?,
                     Http::Clients | Http::WithoutGrpc => {}
                 }

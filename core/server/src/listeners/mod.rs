@@ -175,6 +175,8 @@ impl Listeners {
     }
 }
 
+const LAST_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The serving tasks. Dropping this aborts them and removes the unix socket files.
 #[derive(Default)]
 pub(crate) struct Serving {
@@ -209,6 +211,8 @@ impl Serving {
             tracing::info!("aborting the calls that are still open after the grace period");
             self.tasks.shutdown().await;
         }
+        // The lock of a holder that has just exited would otherwise stay until its lease ends.
+        let _ = tokio::time::timeout(LAST_RELEASE_TIMEOUT, self.handover.streams.closed()).await;
         self.handover.save();
     }
 

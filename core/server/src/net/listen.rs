@@ -24,7 +24,7 @@ use crate::start_error::StartError;
 /// Access to the socket allows changing the configuration, so only the owner and the group have it.
 const SOCKET_MODE: u32 = 0o660;
 /// Every user may connect to a socket that serves only metrics and health checks.
-const MONITORING_SOCKET_MODE: u32 = 0o666;
+const OPEN_SOCKET_MODE: u32 = 0o666;
 /// Delay after a failed accept, for example when descriptors are exhausted. It avoids a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -113,13 +113,12 @@ impl Listener {
         }
     }
 
-    /// Lets every user of the host connect to a unix socket. For addresses that serve nothing but metrics and
-    /// health.
+    /// Lets every user who can reach a unix socket connect to it.
     pub fn allow_all_users(&mut self) -> Result<(), StartError> {
         let Listener::Unix(UnixSocket { binding, .. }) = self else {
             return Ok(());
         };
-        binding.mode = MONITORING_SOCKET_MODE;
+        binding.mode = OPEN_SOCKET_MODE;
         let file = binding.file();
         file.set_mode(binding.mode)
             .map_err(|error| StartError::io("change the mode of", file.path(), error))
@@ -347,7 +346,7 @@ mod tests {
         listener.allow_all_users().unwrap();
         listener.publish().unwrap();
         let mode = std::fs::metadata(&path).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, MONITORING_SOCKET_MODE);
+        assert_eq!(mode & 0o777, OPEN_SOCKET_MODE);
     }
 
     #[tokio::test]

@@ -20,7 +20,7 @@ use crate::prefixes::{closed, is_promotion_list};
 use crate::value::to_line;
 use crate::views::hints;
 use crate::views::host_copy::HostCopy;
-use crate::views::program::Program;
+use crate::views::program::{Program, report_start};
 use crate::views::restart::Environment;
 use crate::views::sealed::check_opened;
 
@@ -118,7 +118,7 @@ pub async fn run(
     };
     match program.run(environment(&variables), newest).await {
         Err(error) if error.kind() == io::ErrorKind::ArgumentListTooLong => Err(too_large(&variables)),
-        ended => Ok(ended.unwrap_or_else(|error| program.report(&error, output))),
+        ended => Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output))),
     }
 }
 

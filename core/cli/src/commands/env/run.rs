@@ -12,7 +12,7 @@ use crate::arguments::Running;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::views::host_copy::HostCopy;
-use crate::views::program::Program;
+use crate::views::program::{Program, report_start};
 use crate::views::restart::Environment;
 
 pub async fn run(
@@ -57,13 +57,13 @@ pub async fn run(
         client,
         running,
         // A link must not add the variables of another environment.
-        settings: vec![("CFGSTORE_LINK", "off".into())],
+        settings: vec![(cfgstore_local::links::SWITCH, "off".into())],
         watched: vec![WatchOptions::prefix(environment.folder())],
     };
     let ended = program
         .run(as_bytes(values), async || Ok(as_bytes(read().await?)))
         .await;
-    Ok(ended.unwrap_or_else(|error| program.report(&error, output)))
+    Ok(ended.unwrap_or_else(|error| report_start(&program.running.command[0], &error, output)))
 }
 
 /// Returns `None` unless there are secrets, and this host offers their key to this user.

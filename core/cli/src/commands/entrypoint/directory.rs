@@ -1,0 +1,111 @@
+//! Writes the [`container`]'s directory in shared memory.
+
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::host::SHARED_MEMORY;
+use cfgstore_client::{cause, container};
+use cfgstore_local::links::{self, Link};
+use cfgstore_os::{effective_user_id, group_id, replace_file, try_lock};
+
+use crate::failure::Failure;
+use crate::sys::host::glob;
+use crate::views::local::failed;
+
+/// Dropping it removes the directory, with the mirror and the data keys.
+pub struct Directory {
+    pub path: PathBuf,
+    _lock: File,
+}
+
+impl Directory {
+    pub fn create() -> Result<Directory, Failure> {
+        if Path::new("/run/systemd/system").is_dir() && std::process::id() != 1 {
+            let message =
+                cause!("this command is for containers, and would redirect every program of this machine");
+            return Err(Failure::invalid(
+                message.hint("use `cfgctl join` and `cfgctl env link` here"),
+            ));
+        }
+        let path = container::dir().map_err(failed(Path::new("/proc")))?;
+        let create = || {
+            // The containers of a pod start together, and a killed one leaves its directory to the next.
+            let turn = File::open(SHARED_MEMORY)?;
+            rustix::fs::flock(&turn, rustix::fs::FlockOperation::LockExclusive)?;
+            for other in glob(Path::new(&format!("{}*", container::PREFIX)))? {
+                if File::open(other.join("."))
+                    .and_then(|it| try_lock(&it))
+                    .unwrap_or(false)
+                {
+                    let _ = fs::remove_dir_all(other);
+                }
+            }
+            fs::create_dir(&path)?;
+            fs::set_permissions(&path, Permissions::from_mode(0o755))?;
+            File::open(&path).and_then(|it| try_lock(&it).map(|_| it))
+        };
+        match create() {
+            Ok(_lock) => Ok(Directory { path, _lock }),
+            Err(_) if path.exists() => Err(Failure::invalid(
+                cause!("this container already has an entrypoint")
+                    .hint("run the command without a second one"),
+            )),
+            Err(error) => {
+                Err(failed(Path::new(SHARED_MEMORY))(error).with_hint("mount a writable tmpfs there"))
+            }
+        }
+    }
+
+    /// Creates the folder for an agent's socket and mirror. Its mode alone decides who may use them.
+    pub fn for_agent(&self, owner: Option<u32>, group: Option<&str>) -> Result<PathBuf, Failure> {
+        let unknown =
+            |name| Failure::invalid(cause!("the group {name:?} does not exist").hint("give its number"));
+        let group = group
+            .map(|it| group_id(it).ok_or_else(|| unknown(it)))
+            .transpose()?;
+        let mode = match (group, effective_user_id()) {
+            (Some(_), _) => 0o750,
+            // Only root can start processes of other users.
+            (None, 0) => 0o755,
+            (None, _) => 0o700,
+        };
+        let dir = self.path.join("agent");
+        fs::create_dir(&dir)
+            .and_then(|()| fs::set_permissions(&dir, Permissions::from_mode(mode)))
+            .and_then(|()| chown(&dir, owner, group))
+            .map_err(failed(&dir))?;
+        Ok(dir)
+    }
+
+    pub fn write_settings(&self, line: &str, volume: &Path) -> Result<(), Failure> {
+        symlink(volume, self.path.join(container::VOLUME)).map_err(failed(&self.path))?;
+        self.write(container::SETTINGS, line)
+    }
+
+    /// The image's own links stay, and outrank this one in their directories.
+    pub fn write_links(&self, link: Option<&Link>) -> Result<(), Failure> {
+        let (Some(link), own) = (link, links::file()) else {
+            return Ok(());
+        };
+        let own = if own.exists() {
+            links::read(&own)?
+        } else {
+            String::new()
+        };
+        self.write(container::LINKS, &format!("{}\n{own}", link.line()))
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        let file = self.path.join(name);
+        replace_file(&file, text.as_bytes(), 0o644)
+            .and_then(|()| fs::set_permissions(&file, Permissions::from_mode(0o644)))
+            .map_err(failed(&file))
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}

@@ -1,0 +1,133 @@
+//! Passes on signals, reaps children, and ends a container's processes in order.
+
+use std::ffi::c_int;
+use std::io::IsTerminal;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+use std::{fs, iter};
+
+use libc::{SIGCHLD, SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGWINCH};
+
+use super::server::Server;
+use crate::failure::Failure;
+use crate::stderr;
+use crate::sys::{init, send_signal};
+
+const POLL: Duration = Duration::from_millis(5);
+const IDLE_POLL: Duration = Duration::from_millis(500);
+/// The remaining processes get this long to exit, and then the agent. Docker kills a container after ten seconds.
+const GRACE: Duration = Duration::from_secs(4);
+
+/// Dropping it stops the servers.
+pub struct Processes(Vec<Server>);
+
+impl Processes {
+    pub fn new(servers: Vec<Server>) -> Processes {
+        Processes(servers)
+    }
+
+    /// Waits for a moment before the application starts. Fails if the container must stop.
+    pub fn poll(&mut self) -> Result<(), Failure> {
+        self.0.iter_mut().try_for_each(Server::start_if_due)?;
+        // Apache's image stops with SIGWINCH.
+        let is_stop = |it: &c_int| {
+            [SIGHUP, SIGINT, SIGQUIT, SIGTERM].contains(it)
+                || *it == SIGWINCH && !std::io::stdout().is_terminal()
+        };
+        if let Some(signal) = init::next_signal(POLL).filter(is_stop) {
+            return Err(Failure::interrupted(
+                signal,
+                "stopped before the application started",
+            ));
+        }
+        match iter::from_fn(init::reap).find(|it| self.note_exit(it.0).is_some()) {
+            Some((_, status)) => Err(gave_up(status)),
+            None => Ok(()),
+        }
+    }
+
+    fn note_exit(&mut self, process: u32) -> Option<&Server> {
+        let server = self.0.iter_mut().find(|it| it.process == Some(process))?;
+        server.process = None;
+        Some(server)
+    }
+
+    /// Returns when the application and everything else that could hold a lock has ended.
+    pub fn supervise(&mut self, application: u32) -> Result<ExitStatus, Failure> {
+        let result = self.wait_for(application);
+        self.end(|all| remaining(&Vec::from_iter(all.0.iter().filter_map(|it| it.process))));
+        result
+    }
+
+    fn wait_for(&mut self, application: u32) -> Result<ExitStatus, Failure> {
+        loop {
+            if let Some(signal) = init::next_signal(IDLE_POLL).filter(|it| ![SIGCHLD, SIGPIPE].contains(it)) {
+                send_signal(application, signal);
+            }
+            while let Some((process, status)) = init::reap() {
+                match self.note_exit(process) {
+                    None if process == application => return Ok(status),
+                    None => {}
+                    // The cluster has returned and refused the token, so the seed would be served for ever.
+                    Some(server) if server.awaits_join() && status.code() == Some(1) => {
+                        return Err(gave_up(status));
+                    }
+                    Some(_) => {
+                        stderr::say(&format!("warning: cfgstored has ended ({status}); restarting it"))
+                    }
+                }
+            }
+            // Reads go on without the server, so its failure must not take the application down.
+            if let Err(failure) = self.0.iter_mut().try_for_each(Server::start_if_due) {
+                stderr::say(&format!("warning: {}", failure.message()));
+            }
+        }
+    }
+
+    /// Sends SIGTERM to the listed processes, and SIGKILL to those that are listed after the grace period.
+    fn end(&mut self, list: impl Fn(&Processes) -> Vec<u32>) {
+        for (signal, limit) in [(SIGTERM, GRACE), (SIGKILL, GRACE / 4)] {
+            let deadline = Instant::now() + limit;
+            list(self).into_iter().for_each(|it| send_signal(it, signal));
+            while !list(self).is_empty() && Instant::now() < deadline {
+                init::next_signal(POLL);
+                iter::from_fn(init::reap).for_each(|it| _ = self.note_exit(it.0));
+            }
+        }
+    }
+}
+
+impl Drop for Processes {
+    fn drop(&mut self) {
+        for at in 0..self.0.len() {
+            self.end(|all| Vec::from_iter(all.0[at].process));
+        }
+    }
+}
+
+fn gave_up(status: ExitStatus) -> Failure {
+    Failure::unreachable(format!(
+        "the container stops, because cfgstored has failed ({status})"
+    ))
+    .with_hint("its message above names the cause")
+}
+
+/// Lists this process's descendants, except the servers. Process 1 also lists those of `docker exec`, which end with it.
+fn remaining(servers: &[u32]) -> Vec<u32> {
+    let parent = |id: &u32| {
+        let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        fields.next().filter(|state| *state != "Z")?;
+        fields.next()?.parse().ok()
+    };
+    let own = std::process::id();
+    let is_remaining = |id: &u32| {
+        let mut line = iter::successors(Some(*id), parent).take_while(|it| !servers.contains(it));
+        *id != own && line.any(|it| it == own || (it, own) == (0, 1))
+    };
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    all.filter_map(|it| it.file_name().to_str()?.parse().ok())
+        .filter(is_remaining)
+        .collect()
+}

@@ -1,0 +1,141 @@
+//! Waits until the application can read its keys and variables.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::time::{Duration, Instant};
+
+use cfgstore_client::blocking::{Client, Mode};
+use cfgstore_client::environment::{Name, Stored};
+use cfgstore_client::{Address, Error, ErrorKind, Options, cause, join_token};
+use cfgstore_local::Source;
+use cfgstore_local::environment::entries;
+use cfgstore_local::links::{Link, NO_CHILDREN, SWITCH, mark};
+
+use super::processes::Processes;
+use super::store::Store;
+use crate::failure::Failure;
+use crate::stderr;
+
+/// For this long, a slow cluster is preferred to an old copy, and a new host's permissions may still arrive.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+type Variables = BTreeMap<String, String>;
+
+/// Returns the variables to add to the application's own.
+pub fn wait(
+    processes: &mut Processes,
+    store: &Store,
+    link: Option<&Link>,
+    timeout: Duration,
+) -> Result<Variables, Failure> {
+    let name: Option<Name> = link
+        .map(|it| it.environment().parse())
+        .transpose()
+        .map_err(Error::from)?;
+    let options = Options {
+        address: Address::Unix(store.place.socket()),
+        call_timeout: PATIENCE,
+        ..Options::default()
+    };
+    let (client, began) = (Client::new(options.clone(), Mode::NoThread)?, Instant::now());
+    let (mut serving_since, mut has_said_why) = (None, false);
+    let mut variables = loop {
+        processes.poll()?;
+        let is_late = began.elapsed() >= timeout;
+        // The client's own retries would wait longer than a start takes.
+        let status = store
+            .place
+            .socket()
+            .exists()
+            .then(|| client.agent_status().ok()?)
+            .flatten();
+        let is_final = is_late
+            || status.is_some() && serving_since.get_or_insert_with(Instant::now).elapsed() >= PATIENCE;
+        let failure = match status {
+            Some(status) if status.publish_failed => {
+                return Err(Failure::unreachable(status.last_error).with_hint("give /dev/shm more space, as with --shm-size"));
+            }
+            Some(status) if status.mirror_generation > 0 => {
+                let is_current = status.last_error.is_empty();
+                match read(&options, name.as_ref(), is_current) {
+                    Ok(variables) if is_current => break variables,
+                    Ok(variables) if is_final => {
+                        stderr::say(&format!("warning: starting with a stored copy of revision {}", status.mirror_revision));
+                        break variables;
+                    }
+                    Ok(_) => continue,
+                    Err(error) if is_current && is_final => return Err(explain(error, store)),
+                    Err(error) => {
+                        if is_final && !std::mem::replace(&mut has_said_why, true) {
+                            stderr::say(&format!("waiting: {error}"));
+                        }
+                        error.into()
+                    }
+                }
+            }
+            _ => Failure::unreachable(
+                cause!("the store has not answered within {timeout:?}, and this container has no copy of it")
+                    .hint("see the messages above; to start during an outage, keep /var/lib/cfgstore on a volume"),
+            ),
+        };
+        if is_late {
+            return Err(failure);
+        }
+    };
+    let mut own = Vec::from_iter(variables.keys().filter(|it| env::var_os(it).is_some()).cloned());
+    variables.retain(|it, _| !own.contains(it));
+    // Images often set this one, and PHP reports a difference itself.
+    own.retain(|it| it != "APP_ENV");
+    if !own.is_empty() {
+        stderr::say(&format!(
+            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones",
+            cfgstore_common::listed(own)
+        ));
+    }
+    if link.is_none_or(|it| it.has(NO_CHILDREN)) || env::var_os(SWITCH).is_some_and(|it| it == "off") {
+        return Ok(Variables::new());
+    }
+    mark::add(&mut variables);
+    Ok(variables)
+}
+
+fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Variables, Error> {
+    let mut source = Source::with_options(options.clone(), Mode::NoThread)?;
+    let snapshot = source.newest()?;
+    if snapshot.ranges().is_empty() {
+        let message = cause!("the cluster lets this container read nothing");
+        return Err(Error::new(
+            ErrorKind::Denied,
+            message.hint("see the messages above, and use a new token"),
+        ));
+    }
+    let Some(name) = name else {
+        return Ok(Variables::new());
+    };
+    let folder = name.folder();
+    let stored = entries(&snapshot, &folder)?;
+    let has_secrets = stored
+        .iter()
+        .any(|it| Stored::parse(it.value).is_ok_and(|it| it.is_secret()));
+    if has_secrets && !is_current && source.environment_keyring(name)?.is_none() {
+        let message = cause!("the cluster is unreachable, and a seed has no keys for the secrets of {name}")
+            .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster");
+        return Err(Error::new(ErrorKind::Unavailable, message));
+    }
+    Ok(source.resolve(name, &stored, |it, _| env::var(it).ok())?.values)
+}
+
+/// The usual advice is for hosts, which outlive a grant.
+fn explain(error: Error, store: &Store) -> Failure {
+    let hint = match store.is_standalone {
+        true => format!(
+            "set {}, or import the environment in a container that names none",
+            join_token::VARIABLE
+        ),
+        false => {
+            "compare the name with `cfgctl env list`, and use a token that was created with --env for it"
+                .to_owned()
+        }
+    };
+    Failure::from(error).with_hint(hint)
+}

@@ -1,0 +1,126 @@
+//! Decides which store a container uses, and which servers that takes.
+
+use cfgstore_client::host::{HostPaths, default_data_dir};
+use cfgstore_client::join_token::{self, FILE_VARIABLE, VARIABLE};
+use cfgstore_client::{Address, Options, RequireEndpoints, cause};
+use cfgstore_join::{Kind, Token};
+use cfgstore_os::data_dir::role;
+
+use super::directory::Directory;
+use super::server::{Server, Upstream};
+use super::volume::Volume;
+use crate::arguments::Connection;
+use crate::failure::Failure;
+use crate::sys::init::erase_variable;
+use crate::views::local::failed;
+use crate::{clients, stderr};
+
+/// With these variables, a program would bypass the agent or start another.
+const OF_MEMBERS: &str = "ENDPOINTS USER PASSWORD PASSWORD_FILE CACERT CERT KEY SERVER_NAME";
+
+pub struct Store {
+    /// Where the container's programs find the socket and the mirror.
+    pub place: HostPaths,
+    pub is_standalone: bool,
+}
+
+impl Store {
+    /// Directs the container's programs to the store. The servers are in the order in which they must stop.
+    pub fn prepare(
+        connection: Connection,
+        group: Option<&str>,
+        directory: &Directory,
+    ) -> Result<(Store, Vec<Server>), Failure> {
+        let options = clients::options(&clients::with_host_settings(connection)?, false)?;
+        let wanted = std::path::absolute(options.data_dir.clone().unwrap_or_else(default_data_dir))?;
+        let upstream = take_upstream(options)?;
+        let (is_standalone, mut servers) = (upstream.is_none(), Vec::new());
+        let scratch = directory.path.join("data");
+        let mut volume = Volume::open(&wanted, is_standalone, &scratch)?;
+        let (upstream, mut agent) = if let Some((upstream, source)) = upstream {
+            let (folder, claim) = volume.claim_folder(&source).map_err(failed(&volume.path))?;
+            let mut agent = Server::new(folder, volume.owner);
+            agent.claim = Some(claim);
+            (upstream, agent)
+        } else {
+            check_standalone(&volume)?;
+            if group.is_some() {
+                return Err(Failure::invalid(
+                    cause!("--group needs a cluster")
+                        .hint("give a standalone store's volume to the user that may use it"),
+                ));
+            }
+            let is_open = volume.admit_pools();
+            let mut server = Server::new(volume.path.clone(), volume.owner);
+            server.is_open = is_open;
+            let (is_first, place) = (server.try_claim()?, server.paths.clone());
+            servers.push(server);
+            if is_first {
+                directory.write_settings(&format!("data_dir = \"{}\"\n", volume.path.display()), &wanted)?;
+                return Ok((Store { place, is_standalone }, servers));
+            }
+            // The other container's mirror is not visible here. When that container ends, this one runs the store too.
+            let options = Options {
+                address: Address::Unix(place.socket()),
+                ..Options::default()
+            };
+            (
+                Upstream::Members(options.into()),
+                Server::new(Volume::at(scratch)?.path, None),
+            )
+        };
+        let place = HostPaths::new(directory.for_agent(agent.owner, group)?);
+        directory.write_settings(
+            &format!("endpoints = unix://{}\n", place.socket().display()),
+            &wanted,
+        )?;
+        agent.agent = Some((upstream, place.clone()));
+        servers.insert(0, agent);
+        Ok((Store { place, is_standalone }, servers))
+    }
+}
+
+/// Removes the token or the members from the environment, and returns them with a name that is no secret.
+fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure> {
+    let (text, urls) = (join_token::read().transpose()?, options.address.urls());
+    [VARIABLE, FILE_VARIABLE].into_iter().for_each(erase_variable);
+    let refuse = |problem: &str, hint| Err(Failure::invalid(cause!("{VARIABLE} {problem}").hint(hint)));
+    match text {
+        None if urls.is_empty() => Ok(None),
+        None => {
+            OF_MEMBERS
+                .split(' ')
+                .for_each(|it| erase_variable(&format!("CFGSTORE_{it}")));
+            let user = options.credentials.as_ref().map(|it| &it.user);
+            let hash =
+                cfgstore_common::fnv1a(format!("{urls:?}{user:?}{:?}", options.tls.cert_file).as_bytes());
+            Ok(Some((Upstream::Members(options.into()), format!("{hash:016x}"))))
+        }
+        Some(_) if !urls.is_empty() => refuse("and endpoints are both set", "remove one of them"),
+        Some(text) => match Token::parse(text.expose().as_bytes()).map_err(|it| it.explained(VARIABLE))? {
+            token if token.kind == Kind::Host => Ok(Some((Upstream::Token(text), token.id()))),
+            _ => refuse(
+                "is not a token for hosts",
+                "get one with `cfgctl token create host`",
+            ),
+        },
+    }
+}
+
+/// A container that has lost its token must not take an empty store for its cluster.
+fn check_standalone(volume: &Volume) -> Result<(), Failure> {
+    RequireEndpoints::Auto.check("", Some(&volume.path))?;
+    if !volume.folders().is_empty() && !role(&volume.path).has_store {
+        let message = cause!("{VARIABLE} is not set, but containers with this volume have used a cluster");
+        return Err(Failure::invalid(
+            message.hint("set it, or give a standalone store another volume"),
+        ));
+    }
+    if RequireEndpoints::Warn.warns(&volume.path) {
+        stderr::say(&format!("warning: {}", RequireEndpoints::WARNING));
+        stderr::hint(&format!(
+            "set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 if that is intended"
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! Chooses the data directory of a container's server, in a volume that other containers may use too.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+use cfgstore_client::{cause, trust};
+use cfgstore_os::data_dir::{AUTOSTART_LOCK, CONTAINER, LOCK, role};
+use cfgstore_os::{create_dirs, effective_user_id, try_lock};
+
+use crate::failure::Failure;
+use crate::stderr;
+use crate::sys::host::Account;
+use crate::sys::init::with_files_of;
+use crate::views::local::failed;
+
+/// Of the unused folders of other tokens, the newest stay for a rollback and for other services.
+const MAX_UNUSED: usize = 16;
+
+pub struct Volume {
+    pub path: PathBuf,
+    /// Set if root runs the server as the directory's owner.
+    pub owner: Option<u32>,
+}
+
+impl Volume {
+    /// Falls back to a temporary directory, unless that would lose the only copy of a store.
+    pub fn open(wanted: &Path, is_standalone: bool, last_resort: &Path) -> Result<Volume, Failure> {
+        let error = match Volume::at(wanted.to_owned()) {
+            Ok(volume) => return Ok(volume),
+            Err(error) => error,
+        };
+        let (user, device) = (effective_user_id(), |path: &Path| {
+            path.metadata().ok().map(|it| it.dev())
+        });
+        let is_mounted = device(wanted).is_some_and(|it| Some(it) != wanted.parent().and_then(device));
+        let problem = format!("user {user} cannot write {}: {error}", wanted.display());
+        let remedy = "give the volume to that user, or give it mode 1777";
+        if is_standalone && (is_mounted || role(wanted).has_store) {
+            return Err(Failure::invalid(cause!("{problem}").hint(remedy)));
+        } else if is_mounted {
+            stderr::say(&format!(
+                "warning: no copy is kept for an outage, because {problem}; {remedy}"
+            ));
+        }
+        Volume::at(format!("/tmp/cfgstore-{user}").into())
+            .or_else(|_| Volume::at(last_resort.to_owned()))
+            .map_err(failed(last_resort))
+    }
+
+    pub fn at(path: PathBuf) -> io::Result<Volume> {
+        create_dirs(&path, 0o711)?;
+        trust::check(&path)?;
+        tempfile::tempfile_in(&path)?;
+        let owner = Some(path.metadata()?.uid()).filter(|it| *it != 0 && effective_user_id() == 0);
+        Ok(Volume { path, owner })
+    }
+
+    /// Keeps a standalone store of root's from locking out PHP's pools. Returns whether the server is to admit all users.
+    pub fn admit_pools(&mut self) -> bool {
+        let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
+        if (self.owner, effective_user_id()) != (None, 0) {
+            return false;
+        }
+        // The image's directory is meant for all. A folder of the host lacks the sticky bit, and has other users there.
+        if self.path.metadata().is_ok_and(|it| it.mode() & 0o1001 == 0o1001) {
+            return set_mode(0o1755);
+        }
+        if let Some(php) = Account::named("www-data")
+            && !role(&self.path).has_store
+            && chown(&self.path, Some(php.uid), Some(php.gid)).is_ok()
+        {
+            set_mode(0o700);
+            self.owner = Some(php.uid);
+        }
+        false
+    }
+
+    /// Lists the folders of agents.
+    pub fn folders(&self) -> Vec<PathBuf> {
+        let all = self.path.read_dir().into_iter().flatten().flatten();
+        let folders = all.filter(|it| it.file_name().to_string_lossy().starts_with(CONTAINER));
+        folders.map(|it| it.path()).collect()
+    }
+
+    /// Claims a folder that only agents of this `source` have used, so that no container gets another's cluster or rights.
+    pub fn claim_folder(&self, source: &str) -> io::Result<(PathBuf, File)> {
+        let user = self.owner.unwrap_or_else(effective_user_id);
+        let stem = format!("{CONTAINER}{user}-{source}-");
+        with_files_of(self.owner, || {
+            let mut others = self.folders();
+            others.retain(|it| !it.is_symlink() && !it.to_string_lossy().contains(&stem));
+            others.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
+            for old in others.iter().rev().skip(MAX_UNUSED) {
+                if let Ok(Some(_claim)) = claim(old) {
+                    let _ = fs::remove_dir_all(old);
+                }
+            }
+            let mut number = 0;
+            loop {
+                number += 1;
+                let folder = self.path.join(format!("{stem}{number}"));
+                // A lock's holder marks it in a file there. The others are private.
+                create_dirs(&folder, 0o711)?;
+                trust::check(&folder)?;
+                if let Some(claim) = claim(&folder)? {
+                    return Ok((folder, claim));
+                }
+            }
+        })
+    }
+}
+
+/// Takes the right to start the server of a directory. Clients then wait for that server instead of starting one.
+pub fn claim(dir: &Path) -> io::Result<Option<File>> {
+    let mut options = File::options();
+    options
+        .write(true)
+        .create(true)
+        .mode(0o600)
+        .custom_flags(libc::O_NOFOLLOW);
+    let claim = options.open(dir.join(AUTOSTART_LOCK))?;
+    let is_free = try_lock(&claim)? && File::open(dir.join(LOCK)).map_or(Ok(true), |it| try_lock(&it))?;
+    Ok(is_free.then_some(claim))
+}

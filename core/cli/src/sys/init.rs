@@ -1,0 +1,81 @@
+//! What the first process of a container needs. That process has only one thread.
+
+use std::ffi::{CString, c_int};
+use std::io;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
+
+use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
+
+/// Makes signals wait for [`next_signal`], and orphans become this process's children.
+pub fn become_init() {
+    cfgstore_os::block_all_signals();
+    // SAFETY: this installs no handler. If the parent ignored the signal, the kernel would discard exit codes.
+    unsafe { libc::signal(libc::SIGCHLD, libc::SIG_DFL) };
+    // An emulator may lack the call, and process 1 does not need it.
+    let _ = set_child_subreaper(Some(getpid()));
+}
+
+pub fn next_signal(timeout: Duration) -> Option<c_int> {
+    // SAFETY: both structs consist of integers, and the signal's details are optional.
+    unsafe {
+        let (mut all, mut limit): (_, libc::timespec) = std::mem::zeroed();
+        libc::sigfillset(&raw mut all);
+        (limit.tv_sec, limit.tv_nsec) = (timeout.as_secs() as _, timeout.subsec_nanos().into());
+        Some(libc::sigtimedwait(
+            &raw const all,
+            std::ptr::null_mut(),
+            &raw const limit,
+        ))
+        .filter(|it| *it > 0)
+    }
+}
+
+/// Returns a child that has exited.
+pub fn reap() -> Option<(u32, ExitStatus)> {
+    let (id, status) = wait(WaitOptions::NOHANG).ok()??;
+    Some((
+        id.as_raw_nonzero().get().cast_unsigned(),
+        ExitStatus::from_raw(status.as_raw()),
+    ))
+}
+
+/// Starts a child in its own process group. If that has this process's terminal as its input, it takes it over, so that
+/// Ctrl-C arrives once.
+pub fn spawn(command: &mut Command) -> io::Result<u32> {
+    // SAFETY: the closure makes only async-signal-safe calls, and zeros are an empty set.
+    unsafe {
+        command.pre_exec(|| {
+            let has_terminal = libc::tcgetpgrp(libc::STDIN_FILENO) == libc::getpgrp();
+            if libc::setpgid(0, 0) == 0 && has_terminal {
+                libc::tcsetpgrp(libc::STDIN_FILENO, libc::getpid());
+            }
+            libc::sigprocmask(libc::SIG_SETMASK, &std::mem::zeroed(), std::ptr::null_mut());
+            Ok(())
+        })
+    };
+    Ok(command.spawn()?.id())
+}
+
+/// Removes a variable, also from the memory that `/proc` shows to the application.
+pub fn erase_variable(name: &str) {
+    let name = CString::new(name).unwrap_or_default();
+    // SAFETY: only one thread runs, and the values that the kernel has passed are writable C strings.
+    unsafe {
+        let value = libc::getenv(name.as_ptr());
+        if !value.is_null() {
+            value.write_bytes(0, libc::strlen(value));
+            libc::unsetenv(name.as_ptr());
+        }
+    }
+}
+
+/// Lets root use files as another user, whose symbolic links it must not follow as root.
+pub fn with_files_of<T>(user: Option<u32>, work: impl FnOnce() -> T) -> T {
+    // SAFETY: the call takes a number, and returns the previous one.
+    let set = |user: u32| unsafe { libc::setfsuid(user).cast_unsigned() };
+    let (before, result) = (user.map(set), work());
+    before.map(set);
+    result
+}

@@ -1,0 +1,36 @@
+//! Marks the variables that a process passes on, so that a PHP child drops them and follows its own link.
+//!
+//! The mark has a short hash of each name with its value. So a value that the parent has changed for its child stays.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::hash::Hasher;
+use std::sync::LazyLock;
+
+/// Error trackers hide a variable with such a name.
+pub const MARK: &str = "CFGSTORE_INJECTED_SECRETS";
+
+/// Parent and child know the key, but no dump of their variables has it. So the mark does not help to guess a password.
+#[allow(
+    deprecated,
+    reason = "the algorithm of its successor may differ between two builds"
+)]
+pub fn hash(name: &[u8], value: &[u8]) -> String {
+    static KEY: LazyLock<u128> = LazyLock::new(|| {
+        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or_default()
+    });
+    let mut hasher = std::hash::SipHasher::new_with_keys((*KEY >> 64) as u64, *KEY as u64);
+    hasher.write(&[name, b"=", value].concat());
+    format!("{:x}", hasher.finish() as u32)
+}
+
+/// Adds the mark for all these variables.
+pub fn add(variables: &mut BTreeMap<String, String>) {
+    let hashes = Vec::from_iter(
+        variables
+            .iter()
+            .map(|(name, value)| hash(name.as_bytes(), value.as_bytes())),
+    );
+    variables.insert(MARK.into(), hashes.join(","));
+}

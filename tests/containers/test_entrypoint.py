@@ -1,0 +1,219 @@
+"""`cfgctl entrypoint` as the first process of a container."""
+
+import json
+import os
+import pty
+import signal
+
+import pytest
+from harness import eventually, fpm
+from join.joining import create, token
+
+from containers.containers import APP, ENTRYPOINT, PHP, WWW_DATA, Container, app_file, folder, php_fpm
+
+pytestmark = pytest.mark.root
+TOKEN, NAME, TIMEOUT = "CFGSTORE_JOIN_TOKEN", "CFGSTORE_ENVIRONMENT", "CFGSTORE_START_TIMEOUT"
+IDLE = "sh", "-c", "echo started; exec sleep infinity"
+SHOW = "echo cfgstore_get('/shop/n', 'none'), ' ', getenv('DB_PASSWORD');"
+READ = *PHP, "-r", SHOW
+HOLD = "$lock = (new Cfgstore\\Client)->lock('/shop/job', ttl: 3600); echo 'held';"
+
+
+def shop(world):
+    member = create(world.store())
+    member.ctl("put", "/shop/n", "7")
+    member.ctl("env", "create", "shop/prod")
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=swordfish", "TITLE=Shop")
+    member.settings = {TOKEN: new_token(member, "--env=shop/prod"), NAME: "shop/prod", TIMEOUT: "100"}
+    return member
+
+
+def new_token(member, *options):
+    return token(member, "host", "--reusable", "--ttl=365d", "--prefix=/shop/", *options)
+
+
+@pytest.fixture(scope="module")
+def member(shared_world):
+    return shop(shared_world)
+
+
+def start(world, *command, **options):
+    return Container(world, *ENTRYPOINT, *command, **options)
+
+
+def job(world, *command, code=0, **options):
+    container = start(world, *command, **options)
+    assert container.wait() == code, container.log()
+    return container.log()
+
+
+def agent_of(container):
+    return container.exec("pidof", "cfgstored", user=0).strip()
+
+
+@pytest.mark.parametrize("user", [0, 1234])
+@pytest.mark.parametrize("volume", [None, (0o1777, 0), (0o777, 0), (0o700, WWW_DATA)])
+def test_a_token_and_a_name_suffice(world, member, user, volume):
+    output = job(world, *READ, env=member.settings, user=user, volume=volume and folder(world, *volume))
+    *warnings, result = output.splitlines()
+    assert result == "7 swordfish"
+    assert ["no copy is kept" in line for line in warnings] == [True] * bool(user and volume and volume[1])
+
+
+def test_all_processes_follow_one_store(world, member):
+    member.ctl("env", "set", "shop/prod", "SALE=1", "OLD=1")
+    port, command = php_fpm(world)
+    page = app_file(world, "index.php", "<?php echo json_encode(getenv() + $_SERVER);")
+    env = member.settings | {"CFGSTORE_DATA_DIR": "/var/lib/cfgstore"}
+    web = start(world, *command, env=env, volume=folder(world))
+    assert json.loads(eventually(lambda: fpm.receive(fpm.send(port, page))[1]))["SALE"] == "1"
+    for user in 0, WWW_DATA, 1234:
+        assert web.exec(*READ, user=user) == web.exec(*READ, user=user, env={}) == "7 swordfish"
+        assert web.exec(*PHP, "-r", HOLD, user=user, env={}) == "held"
+        assert web.exec("cfgctl", "get", "/shop/n", user=user) == "7\n"
+    member.ctl("env", "unset", "shop/prod", "OLD")
+    member.ctl("env", "set", "shop/prod", "SALE=2", "--wait", "--wait-timeout=100")
+    seen = json.loads(fpm.receive(fpm.send(port, page))[1])
+    assert seen["SALE"] == "2" and not {"OLD", TOKEN} & seen.keys()
+    assert "cfg1_" not in web.exec("sh", "-c", "cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline", env={}, check=False)
+    assert agent_of(web).isdigit()
+    assert web.stop(signal.SIGQUIT) == 0
+
+
+def test_other_programs_get_the_variables_and_tests_do_not(world, member):
+    test = app_file(world, "phpunit", "<?php var_export(getenv('DB_PASSWORD'));")
+    script = f'echo "$TITLE $DB_PASSWORD"; {" ".join(PHP)} {test}'
+    output = job(world, "sh", "-c", script, env=member.settings | {"TITLE": "Own"})
+    assert "also sets TITLE" in output and output.endswith("Own swordfish\nfalse")
+
+
+def test_php_gets_the_environment_if_the_entrypoint_is_skipped(world):
+    member = shop(world)
+    skipped = Container(world, *PHP, "-dcfgstore.timeout=100", "-r", SHOW, env=member.settings, volume=folder(world))
+    assert (skipped.wait(), skipped.log()) == (0, "7 swordfish")
+
+
+def test_signals_orphans_and_exit_codes(world, member):
+    script = 'trap "echo reloaded" USR2; trap "exit 42" WINCH; (true &); echo started; while :; do sleep 9 & wait; done'
+    container = start(world, "sh", "-c", script, env=member.settings).until("started")
+    os.kill(container.pid, signal.SIGUSR2)
+    container.until("reloaded")
+    eventually(lambda: "zombie" not in container.exec("sh", "-c", "cat /proc/[0-9]*/status"))
+    assert "already has an entrypoint" in container.exec(*ENTRYPOINT, "true", check=False)
+    assert container.stop(signal.SIGWINCH) == 42
+    job(world, "sh", "-c", "kill -KILL $$", env=member.settings, code=137)
+    assert "cannot run missing" in job(world, "missing", env=member.settings, code=127)
+    assert job(world, "echo", "--json", "--env", "-h", "--", env=member.settings).endswith("--json --env -h --\n")
+
+
+def test_the_application_has_the_terminal(world, member):
+    outer, inner = (world.enter_context(open(end, "r+b", 0)) for end in pty.openpty())
+    script = 'trap "cfgctl get /shop/n; exit 5" INT; read line; echo "got $line"; while :; do sleep 0.1; done'
+    container = Container(world, "setsid", "--ctty", *ENTRYPOINT, "sh", "-c", script, env=member.settings, stdin=inner)
+    outer.write(b"this\n")
+    container.until("got this")
+    outer.write(b"\x03")
+    assert container.wait() == 5 and container.log().endswith("got this\n7\n")
+
+
+def test_the_end_releases_the_locks_of_all_processes(world, member):
+    holder = app_file(world, "hold.php", f"<?php {HOLD} sleep(3600);")
+    for script in f"exec {' '.join(PHP)} {holder}", f"(setsid {' '.join(PHP)} {holder} &); exec sleep infinity":
+        assert start(world, "sh", "-c", script, env=member.settings).until("held").stop() == 143
+        member.ctl("lock", "/shop/job", "--wait=0", "--", "true")
+    member.ctl("put", "/shop/other", "1", "--wait", "--wait-timeout=100")
+
+
+def test_a_crashed_agent_is_restarted(world):
+    member = shop(world)
+    container = start(world, *IDLE, env=member.settings, user=1234).until("started")
+    for value in "89":
+        container.exec("sh", "-c", f"kill -KILL {agent_of(container)}")
+        assert container.exec(*READ).endswith("swordfish")
+        container.exec("cfgctl", "--timeout=100", "get", "/shop/n")
+        member.ctl("put", "/shop/n", value)
+        eventually(lambda value=value: container.exec(*READ, user=0) == f"{value} swordfish")
+    assert container.stop() == 143
+
+
+def test_a_bad_token_or_name_stops_the_container(world, member):
+    used = token(member, "host")
+    job(world, "true", env={TOKEN: used})
+    cases = [
+        ({TOKEN: ""}, "is empty"),
+        ({TOKEN: member.settings[TOKEN][:-3]}, "cut short"),
+        ({TOKEN: used}, "cannot join"),
+        ({TOKEN: token(member, "member")}, "not a token for hosts"),
+        ({TOKEN: new_token(member)}, "created with --env"),
+        ({NAME: "shop/prd"}, "shop/prd does not exist"),
+        ({NAME: "blog/prod"}, "no permission to read /blog/prod/"),
+        ({NAME: ""}, "is empty"),
+        ({"CFGSTORE_ENDPOINTS": "http://127.0.0.1:1"}, "both set"),
+    ]
+    for container, cause in [(start(world, "echo", "RAN", env=member.settings | env), cause) for env, cause in cases]:
+        assert container.wait() != 0 and cause in container.log()
+        assert "RAN" not in container.log() and "cfg1_" not in container.log()
+
+
+def test_containers_that_share_a_volume_or_a_pod_stay_apart(world, member):
+    staging, shared = shop(world), {"volume": folder(world), "shm": folder(world)}
+    staging.ctl("put", "/shop/n", "8")
+    every = [start(world, *IDLE, env=it.settings, user=1234, **shared) for it in (member, member, staging)]
+    assert [it.until("started").exec(*READ, env={})[0] for it in every] == ["7", "7", "8"]
+    assert "swordfish" not in every[0].exec(*READ, user=WWW_DATA, check=False)
+    assert [it.stop() for it in every[:2]] == [143, 143]
+    every[2].stop(signal.SIGKILL)
+    assert job(world, *READ, env=staging.settings, user=1234, **shared) == "8 swordfish"
+    assert [len(list(it.iterdir())) for it in shared.values()] == [3, 0]
+    assert f"{TOKEN} is not set" in job(world, *READ, code=2, **shared)
+
+
+def test_a_group_limits_the_users(world, member):
+    container = start(world, "--group=www-data", *IDLE, env=member.settings).until("started")
+    assert container.exec(*READ, user=WWW_DATA) == "7 swordfish"
+    assert "swordfish" not in container.exec(*READ, user=1234, check=False)
+    assert container.stop() == 143
+
+
+def test_a_start_during_an_outage(world):
+    member, volume = shop(world), folder(world)
+    job(world, "cfgctl", "mirror", "save", f"{APP}/seed", env=member.settings, volume=volume)
+    used = token(member, "host")
+    job(world, "true", env={TOKEN: used})
+    member.ctl("put", "/shop/n", "8")
+    member.stop()
+    seeded = {TOKEN: member.settings[TOKEN], "CFGSTORE_SEED": f"{APP}/seed"}
+    plain, refused = (start(world, *IDLE, env=env) for env in (seeded, seeded | {TOKEN: used}))
+    waiting, secret = (start(world, *IDLE, env=member.settings | more) for more in ({}, seeded))
+    assert job(world, *READ, env=member.settings, volume=volume).endswith("7 swordfish")
+    assert "has no copy" in job(world, *READ, env=member.settings | {TIMEOUT: "0.1"}, code=3)
+    assert waiting.until("cannot reach").stop(signal.SIGQUIT) == 131
+    assert "started\n" not in secret.until("a seed has no keys").log()
+    assert plain.until("started\n").exec(*READ) == refused.until("started\n").exec(*READ) == "7 "
+    member.start()
+    eventually(lambda: plain.exec(*READ) == "8 ")
+    assert secret.until("started\n").exec(*READ) == "8 swordfish"
+    assert refused.wait() == 3 and "cannot join with" in refused.log()
+
+
+def test_php_and_cfgctl_both_follow_the_endpoints(world):
+    cluster = world.cluster(1)
+    cluster[0].ctl("put", "/shop/n", "3")
+    container = start(world, *IDLE, env={"CFGSTORE_ENDPOINTS": cluster.endpoints}).until("started")
+    for env in None, {}:
+        assert container.exec(*READ, env=env) + container.exec("cfgctl", "get", "/shop/n", env=env) == "3 3\n"
+
+
+@pytest.mark.parametrize(("mode", "user", "reader"), [(0o1777, 0, 1234), (0o755, 0, WWW_DATA), (0o1777, 1234, 0)])
+def test_containers_share_a_standalone_store(world, mode, user, reader):
+    options = {"volume": folder(world, mode), "user": user}
+    first = start(world, *IDLE, **options).until("started")
+    assert "private" in first.log()
+    first.exec("sh", "-ec", "cfgctl env create shop/dev; cfgctl env set shop/dev DB_PASSWORD=local")
+    second = start(world, *IDLE, env={NAME: "shop/dev"}, **options).until("started")
+    second.exec("cfgctl", "put", "/shop/n", "1")
+    assert (first.exec(*READ, user=reader), second.exec(*READ, user=reader)) == ("1 ", "1 local")
+    first.stop()
+    second.exec("cfgctl", "--timeout=100", "put", "/shop/n", "2")
+    second.stop()
+    assert start(world, *IDLE, env={NAME: "shop/dev"}, **options).until("started").exec(*READ, user=reader) == "2 local"
