@@ -33,6 +33,9 @@ class Hook(BuildHookInterface):  # type: ignore[type-arg]
         for file in (*(build / name for name in programs), build / "python" / module):
             self.run("install", "-D", "--strip", strip, file, stripped / file.name)
         build_data["shared_scripts"] = {str(stripped / name): name for name in programs}
-        build_data["force_include"] = {str(stripped / module): f"cfgstore/{module}"}
+        build_data["force_include"] = {
+            str(stripped / module): f"cfgstore/{module}",
+            str(Path(self.root, "bindings/python/cfgstore.pyi")): "cfgstore/__init__.pyi",
+        }
         build_data["pure_python"] = False
         build_data["tag"] = "cp39-abi3-" + os.environ.get("CFGSTORE_WHEEL_PLATFORM", f"linux_{platform.machine()}")
