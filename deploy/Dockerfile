@@ -1,4 +1,4 @@
-# The image of cfgstored and cfgctl (see docs/containers.md). Build it in the root of the source:
+# The image of cfgstored and cfgctl (see docs/images.md). Build it in the root of the source:
 #
 #   docker build -f deploy/Dockerfile --build-arg CFGSTORE_COMMIT="$(git rev-parse --short HEAD)" -t cfgstore .
 #
@@ -13,7 +13,8 @@ ARG NODE_IMAGE=node:22-bookworm-slim
 FROM ${NODE_IMAGE} AS source
 WORKDIR /src
 COPY . .
-RUN scripts/build-console.sh
+# A ZIP archive or a copy from Windows may have lost the executable bits.
+RUN chmod -R +x scripts && scripts/build-console.sh
 
 FROM ${RUST_IMAGE} AS compile
 WORKDIR /src

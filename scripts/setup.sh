@@ -76,7 +76,7 @@ need_for() {
             x86_64-gnu | x86_64-musl | aarch64-gnu | aarch64-musl) need_platform "$name" ;;
             test-packages)
                 need_for packages nspawn hosts openssl yaml
-                need mmdebstrap:mmdebstrap lintian:lintian buildah:buildah bwrap:bubblewrap cgi-fcgi:libfcgi-bin curl:curl ;;
+                need socat:socat mmdebstrap:mmdebstrap lintian:lintian buildah:buildah bwrap:bubblewrap cgi-fcgi:libfcgi-bin curl:curl ;;
             test-platforms) need /usr/share/doc/busybox-static:busybox-static setcap:libcap2-bin ;;
             php-debug) need pkg-config:pkg-config autoconf:autoconf automake:automake libtoolize:libtool ;;
             php-source) need pecl:php-pear make:make ;;

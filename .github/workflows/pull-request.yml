@@ -1,4 +1,4 @@
-# Runs what CONTRIBUTING.md asks for before a commit. nightly.yml runs the rest.
+# Runs what CONTRIBUTING.md asks for before a commit, and the Compose demo. nightly.yml runs the rest.
 name: Pull request
 
 on: pull_request
@@ -34,3 +34,17 @@ jobs:
           rustup component add clippy rustfmt
           scripts/setup.sh console test openssl
       - run: make ${{ matrix.target }} BASE=HEAD^1
+
+  compose:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - name: Use the defaults of Git for Windows
+        run: |
+          git config --global core.autocrlf true
+          git config --global core.symlinks false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Run the demo with Docker
+        run: tests/packages/compose_demo.py

@@ -1,4 +1,4 @@
-# Builds the packages and the server's image for a tag, and attaches them to its release. It pushes to no registry.
+# Builds the packages and the images for a tag, and attaches them to its release. It pushes to no registry.
 name: Release
 
 on:
@@ -103,9 +103,48 @@ jobs:
           path: cfgstore-*.oci.tar
           if-no-files-found: error
 
+  # The extension is compiled in the official image of each PHP. Files from Debian 12 also run on later releases.
+  php:
+    needs: source
+    strategy:
+      fail-fast: false
+      matrix:
+        php: ["8.1", "8.2", "8.3", "8.4", "8.5"]
+        system: [bookworm, alpine]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    env:
+      PHP: ${{ matrix.php }}
+      SYSTEM: ${{ matrix.system }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Build the files and the image, and start the image
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          name=dist/cfgstore-$version-php$PHP-$SYSTEM image=php-with-cfgstore:$version-$PHP-fpm-$SYSTEM
+          build() {
+            docker buildx build --provenance=false --file deploy/php.Dockerfile --build-arg "CFGSTORE_COMMIT=$GITHUB_SHA" \
+              --build-arg "PHP_IMAGE=php:$PHP-fpm-$SYSTEM" --build-arg "RUST_IMAGE=rust:1-$SYSTEM" "$@" .
+          }
+          mkdir dist
+          build --target files --output type=tar,dest=- | gzip >"$name-$(uname -m).tar.gz"
+          mkdir dist/files
+          tar -xzf "$name-$(uname -m).tar.gz" -C dist/files
+          build --build-context files=dist/files --load --tag "$image"
+          docker run --rm --pull never "$image" cfgctl entrypoint php -r '(new Cfgstore\Client())->put("greeting", "hello");'
+          docker save "$image" | gzip >"$name-image-$(uname -m).tar.gz"
+      - uses: actions/upload-artifact@v5
+        with:
+          name: php-${{ matrix.php }}-${{ matrix.system }}-${{ matrix.runner }}
+          path: dist/*.tar.gz
+          if-no-files-found: error
+
   # Only this job may write, and it runs none of the repository's code.
   attach:
-    needs: image
+    needs: [image, php]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

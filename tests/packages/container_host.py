@@ -112,38 +112,56 @@ class Network:
 
 
 class Container:
-    """A running container. `volumes` maps its paths to those of this machine, and the image's own are added to it."""
+    """A running container. `volumes` maps its paths to those of this machine, and the image's own are added to it.
+
+    A path of this machine that does not exist becomes a new volume.
+    """
 
     started = []
 
-    def __init__(self, image, network, host, command=None, *, env=(), volumes=None, user=None, read_only=True):
+    def __init__(
+        self, image, network, host, command=None, *, entrypoint=None, env=(), volumes=None, user=None, read_only=True,
+        read_only_volumes=(), directory=None,
+    ):
         self.config = json.loads(buildah("inspect", "--type", "image", image))["Docker"]["config"]
-        root = Path(buildah("mount", buildah("from", image)))
+        root = self.root = Path(buildah("mount", buildah("from", image)))
         self.env = dict(entry.split("=", 1) for entry in self.config["Env"]) | dict(env)
         self.user = user or self.config["User"] or "0:0"
         volumes = {} if volumes is None else volumes
         for path in self.config.get("Volumes") or {}:
-            if path not in volumes:
-                # Docker gives a new volume the owner and mode that its directory has in the image.
-                volumes[path] = new_directory() / "volume"
-                run("cp", "-a", root / path[1:], volumes[path])
-        mounts = {"/dev/shm": new_directory(0o1777), "/etc/hosts": network.hosts_file} | volumes
-        sandbox = ["bwrap", "--bind", root, "/", "--dev", "/dev", "--proc", "/proc", "--unshare-pid", "--as-pid-1"]
-        for path, source in mounts.items():
+            volumes.setdefault(path, new_directory() / "volume")
+        self.sandbox = [
+            *network.enter(host), "bwrap", "--bind", root, "/", "--dev", "/dev", "--proc", "/proc",
+            "--perms", "1777", "--size", str(64 << 20), "--tmpfs", "/dev/shm", "--unshare-pid", "--as-pid-1",
+            "--unshare-uts", "--hostname", os.urandom(6).hex(),
+            "--chdir", directory or self.config["WorkingDir"] or "/",
+        ]
+        for path, source in ({"/etc/hosts": network.hosts_file} | volumes).items():
             # bubblewrap would create missing parents with mode 700.
             (root / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-            sandbox += ["--bind", source, path]
-        sandbox += ["--remount-ro", "/"] if read_only else []
-        self.command = command or self.config["Cmd"]
+            if not source.exists():
+                # Docker gives a new volume the owner and mode that its directory has in the image.
+                (root / path[1:]).mkdir(exist_ok=True)
+                run("cp", "-a", root / path[1:], source)
+            self.sandbox += ["--ro-bind" if path in read_only_volumes else "--bind", source, path]
+        self.sandbox += ["--remount-ro", "/"] if read_only else []
+        # Another entrypoint also discards the image's command.
+        if entrypoint is None:
+            entrypoint, command = self.config["Entrypoint"] or [], command or self.config["Cmd"]
+        self.command = [*entrypoint, *(command or [])]
         self.log = new_directory() / "log"
+        self.start()
+        Container.started.append(self)
+
+    def start(self):
+        """A container that starts again keeps its files, its name and its log, and gets an empty /dev/shm."""
         reader, writer = os.pipe()
-        with self.log.open("w") as log:
-            line = [*network.enter(host), *sandbox, "--info-fd", str(writer), *self._as_user(self.user), *self.command]
+        with self.log.open("a") as log:
+            line = [*self.sandbox, "--info-fd", str(writer), *self._as_user(self.user), *self.command]
             self.process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log, pass_fds=[writer])
         os.close(writer)
         with open(reader) as info:
             self.pid = json.load(info)["child-pid"]
-        Container.started.append(self)
         wait_for("the start of the container", self._has_started)
 
     def _has_started(self):
@@ -153,7 +171,8 @@ class Container:
             return True
 
     def _as_user(self, user):
-        uid, gid = user.split(":")
+        accounts = [line.split(":") for line in (self.root / "etc/passwd").read_text().splitlines()]
+        uid, gid = next((account[2:4] for account in accounts if account[0] == user), user.split(":"))
         environment = [f"{name}={value}" for name, value in self.env.items()]
         setpriv = ["setpriv", f"--reuid={uid}", f"--regid={gid}", "--clear-groups", "--no-new-privs"]
         return [*setpriv, "env", "-i", *environment]
@@ -161,7 +180,7 @@ class Container:
     def enter(self, user=None):
         if self.process.poll() is not None:
             raise Failed(f"{self.command[0]} has ended with status {self.process.returncode}")
-        namespaces = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root", "--wd"]
+        namespaces = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--root", "--wd"]
         return [*namespaces, *self._as_user(user or self.user)]
 
     def run(self, *command, user=None, **options):
@@ -173,10 +192,15 @@ class Container:
     def wait(self):
         return self.process.wait(LIMIT_SECONDS)
 
+    def end(self, stop_signal=None):
+        """Does what `docker stop` does, and returns the exit status."""
+        if self.process.poll() is None:
+            os.kill(self.pid, signal.Signals[stop_signal or self.config.get("StopSignal") or "SIGTERM"])
+        return self.wait()
+
     def stop(self):
-        os.kill(self.pid, signal.SIGTERM)
-        if self.wait() != 0:
-            raise Failed(f"{self.command[0]} ended with status {self.process.returncode} after SIGTERM")
+        if self.end() != 0:
+            raise Failed(f"{self.command[0]} ended with status {self.process.returncode} after its stop signal")
 
     @staticmethod
     def end_all():

@@ -1,10 +1,11 @@
-"""Builds and runs the images in deploy/, and checks the Compose file, the manifests and the release workflow.
+"""Builds and runs the images in deploy/, and checks the Compose files, the manifests and the release workflow.
 
 The images get the programs of `make packages`: the server's as a build context, and the compile stages from a
 substitute for cargo, unless CFGSTORE_TEST_COMPILE is set. Docker, a kubelet, GitHub's runners, and the official images
 of Debian, Rust and PHP are not checked.
 """
 
+import contextlib
 import functools
 import json
 import os
@@ -20,6 +21,8 @@ import yaml  # Debian's python3-yaml
 from guides.manifests import CREATE_SECRETS, NAMESPACE, manifests, probe, process
 from guides.pages import section
 from harness import ROOT
+from packages import compose_demo
+from packages.compose_host import Project, configuration
 from packages.container_host import (
     CACHE, Container, Failed, Network, build, debian, new_directory, run, tools, wait_for,
 )
@@ -40,7 +43,11 @@ PHP_IMAGE = """
 ENV PHP_INI_DIR=/usr/local/etc/php PHP_INI_SCAN_DIR=/usr/local/etc/php/conf.d
 RUN mkdir -p $PHP_INI_DIR/conf.d && printf '%s\\n' '[global]' error_log=/tmp/fpm.log '[www]' user=www-data \\
     group=www-data listen=9000 pm=static pm.max_children=2 >/usr/local/etc/php-fpm.conf
-CMD ["php-fpm8.2", "--nodaemonize", "--force-stderr", "--fpm-config", "/usr/local/etc/php-fpm.conf"]
+RUN cd /usr/local/bin && printf '%s\\n' '#!/bin/sh' 'exec "$@"' >docker-php-entrypoint \\
+    && printf '%s\\n' '#!/bin/sh' 'exec php-fpm8.2 -F -O -y /usr/local/etc/php-fpm.conf' >php-fpm && chmod +x *
+ENTRYPOINT ["docker-php-entrypoint"]
+STOPSIGNAL SIGQUIT
+CMD ["php-fpm"]
 """
 CARGO = """#!/bin/sh -e
 [ "$1" != --version ] || exec echo "{version}"
@@ -106,8 +113,6 @@ def rust_image():
 
 
 def compile_options():
-    # With an up-to-date page in the context, the image needs neither Node.js nor this machine's registry.
-    run(ROOT / "scripts/build-console.sh")
     values = {"RUST_IMAGE": rust_image(), "NODE_IMAGE": debian(), "CFGSTORE_COMMIT": COMMIT}
     return [f"--build-arg={name}={value}" for name, value in values.items()]
 
@@ -120,9 +125,32 @@ def server_image():
 
 
 @functools.cache
+def windows_checkout():
+    """Returns the staged source as Git for Windows writes it, and without executable bits."""
+    source = new_directory()
+    settings = "-c", "core.autocrlf=true", "-c", "core.symlinks=false"
+    run("git", *settings, "checkout-index", "--all", f"--prefix={source}/", cwd=ROOT)
+    run("find", source, "-type", "f", "-exec", "chmod", "a-x", "{}", "+")
+    # With an up-to-date page in the context, the image needs neither Node.js nor this machine's registry.
+    run(ROOT / "scripts/build-console.sh")
+    run("cp", "-r", "--parents", "core/console/page", "core/console/page.sha256", source, cwd=ROOT)
+    return source
+
+
+@functools.cache
+def php_base():
+    return stand_in("php-base", PHP_IMAGE, new_directory())
+
+
+def build_php(name, *options, dockerfile="deploy/php.Dockerfile"):
+    """The builds share their layers, so each profile is compiled once."""
+    stand_ins = f"--build-arg=PHP_IMAGE={php_base()}", *compile_options()
+    return build(name, windows_checkout() / dockerfile, windows_checkout(), "--layers", *options, *stand_ins)
+
+
+@functools.cache
 def php_image():
-    base = stand_in("php-base", PHP_IMAGE, new_directory())
-    return build("php", DEPLOY / "php.Dockerfile", ROOT, f"--build-arg=PHP_IMAGE={base}", *compile_options())
+    return build_php("php")
 
 
 def wait_until_healthy(container, test=None):
@@ -163,7 +191,8 @@ def test_server():
 
 def test_compile_stage():
     options = [f"--build-arg=BASE_IMAGE={debian()}", *compile_options()]
-    server = Container(build("compiled", DEPLOY / "Dockerfile", ROOT, *options), Network("server"), "server")
+    image = build("compiled", DEPLOY / "Dockerfile", windows_checkout(), *options)
+    server = Container(image, Network("server"), "server")
     wait_until_healthy(server)
     use_store(server, server)
     if COMPILE:
@@ -201,6 +230,37 @@ def test_php():
     expect("a script of www-data", web.run("php", "-r", script, user=WWW_DATA), "red")
     expect("cfgctl as root", web.run("cfgctl", "get", "colour"), '"red"')
     expect("Rust in the image", web.succeeds("test", "-e", "/usr/local/cargo"), False)
+    expect("the command", web.command, ["docker-php-entrypoint", "php-fpm"])
+    expect("the data directory", web.run("stat", "-c", "%a %U:%G", "/var/lib/cfgstore"), "700 www-data:www-data")
+
+
+@functools.cache
+def application_image():
+    """Builds the manual's Dockerfile."""
+    context, lines = new_directory(), section("docs/images.md", "Add cfgstore to an image")[1]
+    lines = lines.replace("php:8.4-fpm", php_base()).replace("cfgstore-files:8.4", build_php("files", "--target=files"))
+    (context / "Dockerfile").write_text(lines)
+    return build("application", context / "Dockerfile", context)
+
+
+@pytest.mark.parametrize("user", ["root", "www-data", "4711:0"])
+def test_prebuilt_files(user):
+    network, volumes = Network("web"), {"/var/lib/cfgstore": new_directory() / "new", "/tmp": new_directory(0o1777)}
+    web = Container(application_image(), network, "web", volumes=volumes, user=user)
+    expect("php-fpm", request(web, network, "web", USE_FROM_PHP), "colour red true")
+    web.stop()
+    job = Container(application_image(), network, "web", ["cfgctl", "get", "colour"], volumes=volumes, user=user)
+    expect("a job with that volume", (job.wait(), '"red"' in job.log.read_text()), (0, True))
+
+
+def test_demo():
+    def build_service(settings):
+        expect("the context", Path(settings["context"]), windows_checkout())
+        arguments = [f"--build-arg={name}={value}" for name, value in settings["args"].items()]
+        return build_php("demo", *arguments, dockerfile=settings["dockerfile"])
+
+    with contextlib.closing(Project(windows_checkout() / "compose.yaml", build_service)) as project:
+        compose_demo.check(project)
 
 
 def test_token():
@@ -218,11 +278,7 @@ def test_token():
 
 
 def compose(**variables):
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("CFGSTORE_")} | variables
-    command = [tools() / "docker-compose", "--file", DEPLOY / "compose.yaml", "config", "--format", "json"]
-    result = run(*command, env=environment)
-    expect("the warnings of docker-compose", result.stderr, "")
-    return json.loads(result.stdout)["services"]
+    return configuration(DEPLOY / "compose.yaml", **variables)["services"]
 
 
 def test_compose():
@@ -267,7 +323,7 @@ def test_compose():
         member.stop()
     refused = start("a")
     expect("root's volume is refused", refused.wait() != 0 and "no permission" in refused.log.read_text(), True)
-    repair = re.search(r"--user 0 \$member (.*); done", (ROOT / "docs/containers.md").read_text())[1]
+    repair = re.search(r"--user 0 \$member (.*); done", (ROOT / "docs/images.md").read_text())[1]
     for name in services:
         expect(repair, start(name, shlex.split(repair), user="0:0").wait(), 0)
     expect("the value in the repaired volumes", start_all()[1].run("cfgctl", "get", "older"), "1")
@@ -356,7 +412,7 @@ class Pod:
         command, env = process(container, self.name)
         mounts = container["volumeMounts"]
         return Container(
-            image, self.network, self.host, command, env=env,
+            image, self.network, self.host, command, env=env, entrypoint=[] if "command" in container else None,
             volumes={each["mountPath"]: self.volumes[each["name"]] / each.get("subPath", "") for each in mounts},
             user="{runAsUser}:{runAsGroup}".format(**self.spec["securityContext"]),
             read_only=container["securityContext"].get("readOnlyRootFilesystem", False),

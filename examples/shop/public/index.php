@@ -2,8 +2,9 @@
 // The shop's front page. It reads configuration like an array, and the whole request sees one revision.
 
 // As in Laravel and Symfony, real variables outrank the file. `cfgctl env link` supplies them.
-$env = getenv() + parse_ini_file(__DIR__ . '/../.env');
-$config = new Cfgstore\Client();
+$file = __DIR__ . '/../.env';
+$env = getenv() + (is_file($file) ? parse_ini_file($file) : []);
+$config = new Cfgstore\Client(prefix: '/shop/');
 $theme = $config->get('theme');
 $features = $config['features'];
 $limits = $config['payment/limits'];
@@ -40,4 +41,4 @@ $h = static fn (mixed $value): string => htmlspecialchars(is_string($value) ? $v
 
 <?php endforeach ?>
 </table>
-<p>Served by php-fpm worker <?= getmypid() ?>.
+<p>Served by PHP process <?= getmypid() ?>.

@@ -1,0 +1,76 @@
+# `docker compose up` runs a PHP shop at http://localhost:8000, its worker, the store, and the console at
+# http://localhost:2390. The first start prints the console's password. To copy this file for your own
+# application, see docs/images.md.
+x-image: &image
+  image: ${COMPOSE_PROJECT_NAME}-php
+  pull_policy: never
+  # An image for php-fpm or Apache names another signal, which suits only that server.
+  stop_signal: SIGTERM
+
+x-application: &application
+  <<: *image
+  entrypoint: [cfgctl, entrypoint, docker-php-entrypoint]
+  environment:
+    CFGSTORE_JOIN_TOKEN_FILE: /run/join/token
+    CFGSTORE_ENVIRONMENT: shop/dev
+  user: www-data
+  working_dir: /app
+  volumes: [&code "./examples/shop:/app", "token:/run/join:ro", "agents:/var/lib/cfgstore"]
+  depends_on: {setup: {condition: service_completed_successfully}}
+  # A worker exits when a variable changes.
+  restart: unless-stopped
+
+services:
+  shop:
+    <<: *application
+    command: [php, -S, "0.0.0.0:8000", -t, public]
+    ports: ["127.0.0.1:${SHOP_PORT:-8000}:8000"]
+
+  worker:
+    <<: *application
+    command: [php, worker.php]
+
+  store:
+    <<: *image
+    # This builds the image of all services. The profile "demo" compiles fastest, and does not optimise.
+    build:
+      context: .
+      dockerfile: deploy/php.Dockerfile
+      args: {PHP_IMAGE: "php:8.4-cli", CFGSTORE_PROFILE: demo}
+    entrypoint: [cfgstored]
+    environment: {CFGSTORE_DATA_DIR: /store/data}
+    user: root
+    volumes: ["store:/store"]
+    # The console has no TLS here, so publish it only on loopback.
+    ports: ["127.0.0.1:${CONSOLE_PORT:-2390}:2390"]
+    restart: unless-stopped
+
+  # Prepares the store through its socket, and exits. It imports the files only once, so your changes stay.
+  setup:
+    <<: *image
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        ctl() { cfgctl --no-start --timeout 60 "$$@"; }
+        for _ in $$(seq 60); do ctl endpoint health >/dev/null 2>&1 && break; sleep 1; done
+        if [ ! -e /store/prepared ]; then
+          ctl cluster create --name store --address store >/dev/null
+          ctl apply -f config --prefix /shop/
+          ctl env import shop/dev .env.example
+          rm -f /run/join/token
+          touch /store/prepared
+        fi
+        [ -s /run/join/token ] ||
+          ctl token create host --env shop/dev --prefix /shop/ --reusable --ttl 3650d >/run/join/token
+        ctl console enable http://localhost:${CONSOLE_PORT:-2390} --listen 0.0.0.0:2390 --allow-plain-text
+    environment: {CFGSTORE_DATA_DIR: /store/data}
+    user: root
+    working_dir: /app
+    volumes: [*code, "store:/store", "token:/run/join"]
+    depends_on: [store]
+
+volumes:
+  store:
+  token:
+  agents:

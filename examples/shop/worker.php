@@ -1,0 +1,18 @@
+<?php
+
+// The worker of compose.yaml. It handles each change of the configuration, and a lock makes several workers take turns.
+
+declare(strict_types=1);
+
+$config = new Cfgstore\Client(prefix: '/shop/');
+$changes = $config->watch();
+printf("working with the database %s\n", (string) getenv('DB_HOST'));
+foreach ($changes as $change) {
+    // A process keeps its variables. The queue workers of Laravel and Symfony exit without such code.
+    if (str_contains($change->key, '/env/')) {
+        exit("a variable has changed, so the worker restarts\n");
+    }
+    $lock = $config->lock('catalogue', wait: INF);
+    echo "handled revision {$change->revision} of {$change->key}\n";
+    $lock->release();
+}
