@@ -317,3 +317,15 @@ def test_an_empty_token_starts_no_private_store(world: World) -> None:
     web = container(world, "")
     assert "is empty" in read(web)
     assert not (web.dir / "identity").exists()
+
+
+def test_a_seed_is_served_until_the_host_has_joined(world: World, member: Host) -> None:
+    web, seed = container(world, reusable(member)), world.dir / "seed"
+    member.ctl("mirror", "save", seed)
+    member.ctl("put", "/shop/n", "8")
+    member.stop()
+    web.variables["CFGSTORE_SEED"] = str(seed)
+    assert read(web) == "7"
+    assert "not-joined" in web.try_ctl("put", "/shop/n", "9", "--timeout=1").stderr
+    member.start()
+    eventually(lambda: read(web) == "8")
