@@ -1,6 +1,7 @@
 """Reads the manifests in deploy/kubernetes as a kubelet would."""
 
 import re
+from pathlib import Path
 
 import yaml  # Debian's python3-yaml
 from guides.pages import ROOT
@@ -14,8 +15,8 @@ def manifests(folder: str = "") -> dict[tuple[str, str], dict]:
     return {(document["kind"], document["metadata"]["name"]): document for document in found}
 
 
-def process(container: dict, pod: str) -> tuple[list[str], dict[str, str]]:
-    """Returns the command and the variables of a container."""
+def process(container: dict, pod: str, secrets: Path | None = None) -> tuple[list[str], dict[str, str]]:
+    """Returns the command and the variables of a container. Without `secrets`, their values come from the page."""
     fields, env = {"metadata.name": pod, "metadata.namespace": NAMESPACE}, {}
 
     def expand(text: str) -> str:
@@ -23,12 +24,14 @@ def process(container: dict, pod: str) -> tuple[list[str], dict[str, str]]:
 
     for entry in container.get("env", []):
         source = entry.get("valueFrom", {})
-        if secret := source.get("secretKeyRef"):
+        if (secret := source.get("secretKeyRef")) and secrets:
+            env[entry["name"]] = (secrets / secret["name"] / secret["key"]).read_text()
+        elif secret:
             page = (ROOT / "docs/kubernetes.md").read_text()
             (env[entry["name"]],) = re.findall(rf"generic {secret['name']} --from-literal={secret['key']}=(\S+)", page)
         else:
             env[entry["name"]] = fields[source["fieldRef"]["fieldPath"]] if source else expand(entry["value"])
-    return [expand(word) for word in container.get("command", [])], env
+    return [expand(word) for word in container.get("command", []) + container.get("args", [])], env
 
 
 def probe(container: dict, kind: str) -> tuple[int, str]:

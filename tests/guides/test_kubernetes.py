@@ -16,7 +16,7 @@ kubectl() {
             elif [ "$5" = token ]; then ssh "root@$2" /run/pod/enter "${@:4}" --timeout 60
             else retry ssh "root@$2" /run/pod/enter "${@:4}"; fi ;;
         create) [ "$5" = --from-file=token=/dev/stdin ]; install -D -m 644 /dev/stdin ~/pods/secrets/"$4"/token ;;
-        apply | rollout | delete) ;;
+        apply | rollout | wait | delete) ;;
         *) return 1 ;;
     esac
 }

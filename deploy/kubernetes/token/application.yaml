@@ -16,9 +16,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # PHP starts the agent. This gives the pod an init, which reaps an agent that has exited.
-      shareProcessNamespace: true
-      # This is www-data, which is 82 in Alpine.
+      # Any user id works. This is www-data in Debian.
       securityContext:
         runAsNonRoot: true
         runAsUser: 33
@@ -26,32 +24,39 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: php-fpm
-          # Your application, on the image of deploy/php.Dockerfile.
           image: registry.example.org/shop:TAG
+          # `command` replaces the image's ENTRYPOINT, so your own command belongs in `args`.
+          command: [cfgctl, entrypoint]
+          args: [php-fpm]
+          env:
+            - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
+            - name: CFGSTORE_JOIN_TOKEN
+              valueFrom: {secretKeyRef: {name: shop-token, key: token}}
           ports:
             - {name: fastcgi, containerPort: 9000}
-          env:
-            - {name: CFGSTORE_JOIN_TOKEN_FILE, value: /run/secrets/cfgstore/token}
-          # The first read joins, so the pod gets no traffic before it has data.
-          startupProbe:
-            exec:
-              command: [php, -r, "(new Cfgstore\\Client(timeout: 30.0))->revision();"]
+          # php-fpm starts only when the keys and the environment are readable. A later outage does not fail this probe.
+          readinessProbe:
+            tcpSocket: {port: fastcgi}
             periodSeconds: 2
-            timeoutSeconds: 90
-            failureThreshold: 300
+          # Requests arrive until every proxy has learned that the pod is ending.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
           securityContext:
             allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: cfgstore, mountPath: /var/lib/cfgstore}
             - {name: shm, mountPath: /dev/shm}
-            - {name: token, mountPath: /run/secrets/cfgstore, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         # The pod's identity and its last copy of the keys, so that the container can restart during an outage.
         - name: cfgstore
           emptyDir: {}
-        # A mirror needs space for two copies of the store, and the default /dev/shm has 64 MiB.
+        # A mirror needs space for two copies of the keys, and the default /dev/shm has 64 MiB.
         - name: shm
           emptyDir: {medium: Memory, sizeLimit: 512Mi}
-        - name: token
-          secret: {secretName: shop-token}
+        # For PHP's uploads and OPcache's lock file.
+        - name: tmp
+          emptyDir: {}

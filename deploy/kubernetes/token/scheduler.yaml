@@ -1,0 +1,46 @@
+# The scheduled tasks of application.yaml, which explains the common settings.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: shop-scheduler
+spec:
+  schedule: "* * * * *"
+  startingDeadlineSeconds: 50
+  jobTemplate:
+    spec:
+      # A second attempt would repeat the tasks that have succeeded.
+      backoffLimit: 0
+      template:
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 33
+            runAsGroup: 33
+            seccompProfile: {type: RuntimeDefault}
+          containers:
+            - name: scheduler
+              image: registry.example.org/shop:TAG
+              command: [cfgctl, entrypoint]
+              args: [php, artisan, "schedule:run"]
+              env:
+                - {name: CFGSTORE_ENVIRONMENT, value: shop/prod}
+                - name: CFGSTORE_JOIN_TOKEN
+                  valueFrom: {secretKeyRef: {name: shop-token, key: token}}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: cfgstore, mountPath: /var/lib/cfgstore}
+                - {name: shm, mountPath: /dev/shm}
+                - {name: tmp, mountPath: /tmp}
+          volumes:
+            - name: cfgstore
+              emptyDir: {}
+            - name: shm
+              emptyDir: {medium: Memory, sizeLimit: 512Mi}
+            - name: tmp
+              emptyDir: {}
