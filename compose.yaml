@@ -55,7 +55,7 @@ services:
         ctl() { cfgctl --no-start --timeout 60 "$$@"; }
         for _ in $$(seq 60); do ctl endpoint health >/dev/null 2>&1 && break; sleep 1; done
         if [ ! -e /store/prepared ]; then
-          ctl cluster create --name store --address store >/dev/null
+          ctl cluster create --name store --address store --nat >/dev/null
           ctl apply -f config --prefix /shop/
           ctl env import shop/dev .env.example
           rm -f /run/join/token

@@ -55,27 +55,24 @@ class Project:
         for name in self.containers:
             if self.services[name].get("restart") in ("always", "unless-stopped"):
                 self._start_ended(name)
-        match arguments:
-            case ["config", "--format", "json"]:
-                return json.dumps(self.config)
-            case ["up", "--detach"]:
-                self._up({})
-            case ["up", "--detach", "--scale", scale]:
-                self._up(dict([scale.split("=")]))
-            case ["logs", name]:
-                return "".join(container.log.read_text() for container in self.containers[name])
-            case ["exec", "-T", name, *command]:
-                return self.containers[name][0].run(*command)
-            case ["restart"]:
-                for name in self.services:
-                    self._stop(name)
-                    self._start_ended(name)
-            case ["down"]:
-                for name in reversed(self.services):
-                    self._stop(name)
-                self.close()
-            case _:
-                raise Failed(f"this module does not imitate {arguments}")
+        if arguments == ("config", "--format", "json"):
+            return json.dumps(self.config)
+        if arguments[0] == "logs":
+            return "".join(container.log.read_text() for container in self.containers[arguments[1]])
+        if arguments[:2] == ("exec", "-T"):
+            return self.containers[arguments[2]][0].run(*arguments[3:])
+        if arguments[:3] in (("up", "--detach"), ("up", "--detach", "--scale")):
+            self._up(dict(scale.split("=") for scale in arguments[3:]))
+        elif arguments == ("restart",):
+            for name in self.services:
+                self._stop(name)
+                self._start_ended(name)
+        elif arguments == ("down",):
+            for name in reversed(self.services):
+                self._stop(name)
+            self.close()
+        else:
+            raise Failed(f"this module does not imitate {arguments}")
         return ""
 
     def close(self):

@@ -230,6 +230,8 @@ def test_php():
     expect("a script of www-data", web.run("php", "-r", script, user=WWW_DATA), "red")
     expect("cfgctl as root", web.run("cfgctl", "get", "colour"), '"red"')
     expect("Rust in the image", web.succeeds("test", "-e", "/usr/local/cargo"), False)
+    job = ["cfgctl", "entrypoint", "php", "-r", USE_FROM_PHP]
+    expect("a job under the entrypoint", Container(php_image(), network, "web", job, read_only=False).wait(), 0)
     expect("the command", web.command, ["docker-php-entrypoint", "php-fpm"])
     expect("the data directory", web.run("stat", "-c", "%a %U:%G", "/var/lib/cfgstore"), "700 www-data:www-data")
 
@@ -260,6 +262,15 @@ def test_demo():
         return build_php("demo", *arguments, dockerfile=settings["dockerfile"])
 
     with contextlib.closing(Project(windows_checkout() / "compose.yaml", build_service)) as project:
+        compose_demo.check(project)
+
+
+def test_a_copy_of_the_demo():
+    """Makes the changes that the manual lists for an application of one's own."""
+    application = shutil.copytree(ROOT / "examples/shop", new_directory() / "application")
+    text = re.sub(r"build:\n( {6}.*\n)+", "build: .\n", (ROOT / "compose.yaml").read_text())
+    (application / "compose.yaml").write_text(text.replace("./examples/shop", ".").replace("www-data", "1000:1000"))
+    with contextlib.closing(Project(application / "compose.yaml", lambda _: application_image())) as project:
         compose_demo.check(project)
 
 
