@@ -43,6 +43,8 @@ services:
     volumes: ["store:/store"]
     # The console has no TLS here, so publish it only on loopback.
     ports: ["127.0.0.1:${CONSOLE_PORT:-2390}:2390"]
+    # Its log would bury the password. `docker compose logs store` shows it.
+    attach: false
     restart: unless-stopped
 
   # Prepares the store through its socket, and exits. It imports the files only once, so your changes stay.

@@ -41,6 +41,9 @@ def check(engine):
     def cfgctl(*arguments):
         return engine.compose("exec", "-T", "store", "cfgctl", "--no-start", *arguments)
 
+    def put_theme(colour):
+        cfgctl("put", "/shop/theme", json.dumps({"banner": "Winter sale", "colour": colour}), "--wait")
+
     def page():
         return curl(SHOP)
 
@@ -69,7 +72,7 @@ def check(engine):
 
     engine.compose("up", "--detach", "--scale", "worker=3")
     wait_for("database db1", workers, 3)
-    cfgctl("set", "/shop/theme.banner", '"Winter sale"', "--wait")
+    put_theme("red")
     assert "Winter sale" in page()
     wait_for("of theme", workers, 3)
     cfgctl("env", "set", "shop/dev", "DB_HOST=db2", "DB_PASSWORD=second", "--wait")
@@ -84,7 +87,7 @@ def check(engine):
         wait_for("Winter sale", page)
         assert "shop_web@db2" in page() and ">6 characters" in page()
         # A container that had not signed off would make this fail.
-        cfgctl("set", "/shop/theme.colour", json.dumps(colour), "--wait")
+        put_theme(colour)
         wait_for(colour, page)
     assert cfgctl("cluster", "status").startswith("Healthy")
 

@@ -10,8 +10,8 @@ from packages.container_host import Container, Failed, Network, new_directory, r
 
 # Any other setting fails the test, because ignoring it would prove nothing.
 SETTINGS = {
-    "build", "command", "depends_on", "entrypoint", "environment", "image", "networks", "ports", "pull_policy",
-    "restart", "stop_signal", "user", "volumes", "working_dir",
+    "attach", "build", "command", "depends_on", "entrypoint", "environment", "image", "networks", "ports",
+    "pull_policy", "restart", "stop_signal", "user", "volumes", "working_dir",
 }
 MAX_REPLICAS = 3
 
