@@ -120,8 +120,11 @@ impl Mirror {
     /// Waits until those counts include the requests that have ended.
     pub async fn counted(&self) {
         let mut counts = self.layout.release_counts.subscribe();
-        if !counts.borrow().is_empty() {
-            let _ = counts.changed().await;
+        // The first scan may have begun before the last request ended.
+        for _ in 0..2 {
+            if !self.layout.main.releases.shown.borrow().steps.is_empty() {
+                let _ = counts.changed().await;
+            }
         }
     }
 

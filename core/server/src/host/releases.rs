@@ -39,14 +39,14 @@ struct Gains {
 #[derive(Default)]
 pub(crate) struct Releases {
     page: Mutex<Option<Page>>,
-    shown: watch::Sender<Shown>,
+    pub(super) shown: watch::Sender<Shown>,
 }
 
 #[derive(Clone, Default, PartialEq)]
-struct Shown {
+pub(super) struct Shown {
     cluster_id: u64,
     /// Each step, and whether the mirror has one of its candidates.
-    steps: Vec<(StepId, bool)>,
+    pub steps: Vec<(StepId, bool)>,
 }
 
 impl Releases {
