@@ -20,7 +20,7 @@ export GIT_OPTIONAL_LOCKS := 0
 .PHONY: help setup setup-test build demo demo-stop check audit test test-full test-all test-php-debug test-php-memory test-php-types test-php-versions test-monitoring
 .PHONY: install uninstall packages test-packages lint test-flags test-frameworks test-zookeeper test-consul test-platforms test-releases test-situations test-join test-reads test-upgrade freeze-release soak fuzz
 .PHONY: bench bench-php bench-links bench-musl bench-languages bench-cluster bench-monitoring bench-cfgctl bench-discovery bench-releases fmt clean
-.PHONY: docs test-applications console demo-console test-console test-sso bench-console screenshot
+.PHONY: docs test-containers bench-entrypoint test-applications console demo-console test-console test-sso bench-console screenshot
 
 help:
 	@echo "make demo               Runs a PHP shop on cfgstore with php-fpm and nginx."
@@ -54,6 +54,7 @@ help:
 	@echo "make test-consul        Runs the discovery tests with HAProxy, Traefik, Prometheus and Patroni (needs micromamba)."
 	@echo "make test-releases      Runs the tests of releases with ten hosts, and with one that is stale."
 	@echo "make test-join          Kills servers at each step of a join, and renews certificates for ten minutes."
+	@echo "make test-containers    Replaces containers under traffic during a canary, and runs hundreds of jobs (needs root)."
 	@echo "make test-reads         Runs php-fpm with shared values through writes, reloads and kills for 20 minutes."
 	@echo "make test-situations    Runs every feature through restarts, outages, restores and the like; make test-full runs the quick cells."
 	@echo "make test-upgrade       Upgrades a cluster under load from commit OLD (default: the last release)."
@@ -70,6 +71,7 @@ help:
 	@echo "make bench-cfgctl       Measures search and ls on 100,000 keys, beside a listing through grep."
 	@echo "make bench-discovery    Measures look-ups in PHP, and DNS and Consul's API beside Consul (needs micromamba)."
 	@echo "make bench-releases     Measures how long a harmful release lasts under php-fpm."
+	@echo "make bench-entrypoint   Measures the start and stop of a container with the entrypoint, beside tini (needs root)."
 	@echo "make bench-console      Measures the console on 100,000 keys."
 	@echo "make screenshot         Writes docs/console.png, the picture in the README."
 
@@ -180,7 +182,7 @@ test-monitoring test-zookeeper: test-%:
 test-consul:
 	@tests/run --long -n 4 tests/discovery
 
-test-join test-reads test-releases test-situations: test-%:
+test-containers test-join test-reads test-releases test-situations: test-%:
 	@tests/run --long -n 4 tests/$*
 
 test-upgrade:
@@ -226,6 +228,10 @@ bench-discovery: build
 
 bench-releases: setup-test build
 	@$(BENCH) tests/releases/bench.py
+
+bench-entrypoint: build
+	@scripts/setup.sh bench-entrypoint
+	@$(BENCH) /usr/bin/python3 -m containers.bench
 
 bench-console: setup-test console build
 	@CFGSTORE_BUILD_DIR="$(abspath $(BUILD))" npm --prefix $(WEB) run --silent bench

@@ -77,11 +77,13 @@ need_for() {
             test-packages)
                 need_for packages nspawn hosts openssl yaml
                 need socat:socat mmdebstrap:mmdebstrap lintian:lintian buildah:buildah bwrap:bubblewrap cgi-fcgi:libfcgi-bin curl:curl ;;
-            test-platforms) need /usr/share/doc/busybox-static:busybox-static setcap:libcap2-bin ;;
+            test-platforms) need /usr/share/doc/busybox-static:busybox-static ;;
+            setcap) need setcap:libcap2-bin ;;
             php-debug) need pkg-config:pkg-config autoconf:autoconf automake:automake libtoolize:libtool ;;
             php-source) need pecl:php-pear make:make ;;
             bench-languages) need_for test && need redis-server:redis-server ;;
             bench-php) need valgrind:valgrind redis-server:redis-server "$extensions/redis.so:php$php-redis" ;;
+            bench-entrypoint) need_for test && need tini:tini ;;
             bench-monitoring) need perf:linux-perf ;;
             llvm) need "llvm-profdata-$2:llvm-$2" ;;
             amp) need /usr/share/php/Amp/autoload.php:php-amphp-amp ;;

@@ -30,6 +30,7 @@ run test-php-memory
 run test-php-debug
 run test-php-versions micromamba
 run test-consul micromamba
+run test-containers root
 run test-applications root
 run test-monitoring root
 run test-zookeeper root

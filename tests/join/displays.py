@@ -73,7 +73,8 @@ class Displays:
         assert [(it["level"], it["remedy"]) for it in said] == [(it["level"], it["remedy"]) for it in findings], said
         assert doctor_code == code, troubles(doctor)
 
-        page, nodes = self.console(), status["members"] + status["hosts"]
+        shown = [it for it in status["hosts"] if not it["retired"] or len(status["hosts"]) <= 8]
+        page, nodes = self.console(), status["members"] + shown
         notices = ["{message} next: {remedy}".format(**it).replace("`", "").lower().split() for it in findings]
         assert [it.lower().split() for it in page["notices"]] == notices and page["healthy"] == status["healthy"], page
         assert sorted((it[0], it[2]) for it in page["nodes"]) == sorted((it["name"], it["state"]) for it in nodes), page

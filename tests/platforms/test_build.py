@@ -198,30 +198,6 @@ def test_the_recipe_for_alpine_needs_only_musl_and_busybox(world):
     enter(0, "cfgctl", "stop")
 
 
-@only_on(os.uname().machine)
-@pytest.mark.isolated
-def test_the_recipe_for_sail_works_with_a_php_that_has_a_capability(world):
-    """It uses this machine's build and PHP 8.2."""
-    world.dir.chmod(0o755)
-    packages = ROOT / "scripts/package.py", "--fast", "--only=tar", NATIVE, world.dir / "files"
-    harness.run(*packages, env=harness.environment(PHP_CONFIG="php-config8.2"))
-    for folder in "etc", "opt", "home":
-        upper, work = (world.dir / f"{folder}.{part}" for part in ("upper", "work"))
-        harness.run("mkdir", upper, work)
-        layers = f"lowerdir=/{folder},upperdir={upper},workdir={work}"
-        harness.run("mount", "-t", "overlay", "-o", layers, "overlay", f"/{folder}")
-        world.callback(harness.run, "umount", "--lazy", f"/{folder}")
-    harness.run("useradd", "--create-home", "--no-log-init", "sail")
-    harness.run("sh", "-c", recipe("Laravel Sail").replace("8.4", "8.2").replace("/files", f"{world.dir}/files"))
-    harness.run("install", "/usr/bin/php8.2", "/opt/php")
-    harness.run("setcap", "cap_net_bind_service=+ep", "/opt/php")
-    # supervisord leaves root's HOME to the server.
-    sail = "setpriv", "--reuid=sail", "--regid=sail", "--clear-groups", "env", "-i", "HOME=/root"
-    assert harness.run(*sail, "/opt/php", "-r", USE, cwd="/").stdout == USED
-    assert harness.run(*sail, "/opt/cfgstore/bin/cfgctl", "get", "colour", cwd="/").stdout == '"red"\n'
-    harness.run(*sail, "/opt/cfgstore/bin/cfgctl", "stop", cwd="/")
-
-
 @only_on("musl", os.uname().machine)
 def test_phpize_installs_the_files(world):
     """PIE runs these commands."""
