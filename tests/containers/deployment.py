@@ -4,6 +4,7 @@ import collections
 import contextlib
 import random
 import signal
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -33,10 +34,12 @@ class Shop:
         return Container(self.world, *ENTRYPOINT, *command, env=self.env, **options)
 
     def job(self, code, **options):
-        """Runs PHP code in a container of its own, and returns the output."""
-        container = self.start(*PHP, f"-dcfgstore.timeout={PATIENCE_SECS}", "-r", code, **options)
-        assert container.wait() == 0, container.log()
-        return container.log()
+        """Runs PHP code in a container of its own, and returns the output without the agent's warnings."""
+        command = *PHP, f"-dcfgstore.timeout={PATIENCE_SECS}", "-r", code
+        container = self.start(*command, stdout=subprocess.PIPE, text=True, **options)
+        output, _ = container.process.communicate(timeout=2 * PATIENCE_SECS)
+        assert container.wait() == 0, output + container.log()
+        return output
 
     def jobs(self, code, count, at_once):
         with ThreadPoolExecutor(at_once) as threads:

@@ -151,4 +151,4 @@ def test_the_oldest_of_very_many_jobs_are_forgotten_if_they_can_join_again(world
     eventually(lambda: len(status(member)["hosts"]) == 501, pause=1)
     assert {it["name"].split("-")[0] for it in status(member)["hosts"]} & {"once", "oldest"} == {"once"}
     check_displays(member, 0)
-    assert shop.job("echo getenv('DB_PASSWORD');", volume=volume).endswith(SECRET)
+    assert shop.job("echo getenv('DB_PASSWORD');", volume=volume) == SECRET

@@ -114,7 +114,8 @@ pub struct CreateToken {
     /// When the token expires, its logins end, but hosts that joined with it stay in the cluster.
     #[arg(long, conflicts_with = "uses", requires = "ttl")]
     pub reusable: bool,
-    /// Remove a host that joined through $CFGSTORE_JOIN_TOKEN after it has been offline this long; at least 1m
+    /// Remove a host that joined through $CFGSTORE_JOIN_TOKEN after it has been offline this long; at least 1m.
+    /// Beyond 500 stopped containers of `cfgctl entrypoint`, the oldest may be removed sooner
     #[arg(long, default_value = "1d", value_parser = max_age, value_name = "DURATION")]
     pub forget_after: u64,
 }

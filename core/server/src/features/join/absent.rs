@@ -26,7 +26,7 @@ pub(super) fn is_overdue(it: &Identity, state: &State, leading_secs: u64) -> boo
 }
 
 impl Join {
-    /// Returns the keys of the hosts that are overdue, and of the oldest absent ones if there are too many.
+    /// Returns the keys of the hosts that are overdue, and of the oldest absent containers if there are too many.
     pub(super) fn hosts_to_forget(
         &self,
         records: &Records,
@@ -39,16 +39,18 @@ impl Join {
         for (key, it) in records.nodes().filter(|it| it.1.forget_after_secs.is_some()) {
             let machines = processes.of_node(&it.name);
             let silence = machines.iter().map(|it| it.received.elapsed().as_secs()).min();
-            let has_signed_off = silence.is_some() && machines.iter().all(|it| it.report.stopped);
-            let silent_secs = silence.unwrap_or(now().saturating_sub(it.seen));
+            let silence = silence.filter(|_| machines.iter().all(|it| it.report.container != 0));
+            let has_signed_off = machines.iter().all(|it| it.report.stopped);
             let can_rejoin = (records.tokens.get(&it.token)).is_some_and(|it| it.check_usable().is_ok());
             // A release would lose the failures of a forgotten host, and overlook its crash.
             let mut counts = machines.iter().flat_map(|it| &it.report.releases);
             let is_counted = counts.any(|it| state.get(&release_key(it.id)).is_some());
             if is_overdue(it, state, leading_secs) && !is_counted {
                 gone.insert(key.clone());
-            } else if has_signed_off || silent_secs.min(leading_secs) > GRACE_SECS {
-                absent.push(([can_rejoin, !is_counted, has_signed_off], silent_secs, key));
+            } else if let Some(secs) = silence
+                && (has_signed_off || secs.min(leading_secs) > GRACE_SECS)
+            {
+                absent.push(([can_rejoin, !is_counted, has_signed_off], secs, key));
             }
         }
         let present = records.nodes().count() - gone.len() - absent.len();

@@ -224,21 +224,24 @@ impl Join {
             register(&mut self.records().await?.0, id, &fingerprint, request)?;
             return self.check_ports(request, key).await;
         }
-        let identity = self
-            .update(|records| register(records, id, &fingerprint, request))
-            .await?;
+        let (id, own, request) = (id.to_owned(), fingerprint.clone(), request.clone());
+        let begin = move |records: &mut Records| register(records, &id, &own, &request);
+        let identity = self.update_in_batch(Box::new(begin)).await?;
         if identity.stage == Stage::Joining {
             let roles = token.roles.iter().cloned().collect();
             sign_on::update_user(&self.ctx, (caller, "join"), &identity.user(), &roles).await?;
             self.add_member(identity.address.as_ref()).await?;
-            let finish = |it: &mut Identity| {
-                it.stage = if it.stage == Stage::Joining {
-                    Stage::Joined
-                } else {
-                    it.stage
+            let finish = move |all: &mut Records| {
+                let it = all
+                    .identities
+                    .get_mut(&fingerprint)
+                    .ok_or_else(records::removed)?;
+                if it.stage == Stage::Joining {
+                    it.stage = Stage::Joined;
                 }
+                Ok(it.clone())
             };
-            self.update_identity(&fingerprint, finish).await?;
+            self.update_in_batch(Box::new(finish)).await?;
         }
         self.welcome(key)
     }

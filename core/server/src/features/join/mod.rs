@@ -40,6 +40,8 @@ pub(crate) struct Join {
     changing_keychain: tokio::sync::Mutex<()>,
     /// Updates of the records conflict with each other, so those of one member take turns.
     updating: tokio::sync::Mutex<()>,
+    queued: Mutex<Vec<records::Queued>>,
+    batching: tokio::sync::Mutex<()>,
     attempts: LoginLimits,
     /// Set from the start of a rotation until this member has ended the sign-ins from before its end.
     doubts_sign_ins: AtomicBool,
@@ -54,6 +56,8 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, hosts: &Arc<Hosts>, tas
         keychain: Mutex::default(),
         changing_keychain: Default::default(),
         updating: Default::default(),
+        queued: Mutex::default(),
+        batching: Default::default(),
         attempts: LoginLimits::new(JOINS_PER_ADDRESS),
         doubts_sign_ins: Default::default(),
     });

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cfgstore_common::IgnorePoison;
 use cfgstore_common::namespace::JOIN_PREFIX;
 use cfgstore_join::{Address, Authorities, HOST_USER_PREFIX, Kind, now};
 use cfgstore_store::{
@@ -12,11 +13,17 @@ use cfgstore_store::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::Join;
 
 const MAX_ATTEMPTS: u64 = 30;
+const MAX_BATCH: usize = 16;
+const BUSY: &str = "too many hosts join at once; repeat the command";
+
+type JoinStep = Box<dyn Fn(&mut Records) -> Result<Identity, Status> + Send + Sync>;
+pub(super) type Queued = (JoinStep, oneshot::Sender<Result<Identity, Status>>);
 
 /// Times are Unix seconds.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -286,9 +293,32 @@ impl Join {
                 return Ok(result);
             }
         }
-        Err(Status::unavailable(
-            "too many hosts join at once; repeat the command",
-        ))
+        Err(Status::unavailable(BUSY))
+    }
+
+    /// Like [`Join::update`], but shares a commit with other joins. One by one, those of a deployment would time out.
+    pub(super) async fn update_in_batch(&self, step: JoinStep) -> Result<Identity, Status> {
+        let (sender, mut own) = oneshot::channel();
+        self.queued.lock().ignore_poison().push((step, sender));
+        let _turn = self.batching.lock().await;
+        loop {
+            match own.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => {}
+                result => return result.map_err(|_| Status::unavailable(BUSY))?,
+            }
+            let batch = {
+                let mut queued = self.queued.lock().ignore_poison();
+                queued.retain(|it| !it.1.is_closed());
+                Vec::from_iter(queued.extract_if(.., |_| true).take(MAX_BATCH))
+            };
+            let apply = |records: &mut Records, step: &JoinStep| {
+                let mut new = records.clone();
+                step(&mut new).inspect(|_| *records = new)
+            };
+            let all = self.update(|records| Ok(Vec::from_iter(batch.iter().map(|it| apply(records, &it.0)))));
+            let results = all.await.unwrap_or_else(|error| vec![Err(error); batch.len()]);
+            std::iter::zip(batch, results).for_each(|(it, result)| _ = it.1.send(result));
+        }
     }
 
     pub(super) async fn commit(&self, txn: Txn, attempt: u64) -> Result<bool, Status> {
