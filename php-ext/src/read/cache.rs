@@ -74,11 +74,15 @@ impl Decoded {
 
     /// Returns whether a read may still need the value. That read makes the exact comparison.
     fn is_stored(&self, snapshot: &Snapshot) -> bool {
-        self.keys.iter().zip(self.version.revisions()).all(|(key, revision)| {
-            let has = |key: &[u8]| matches!(snapshot.get(key), Ok(Some(entry)) if entry.mod_revision == revision);
-            has(key) || has(&[CANARY_PREFIX, key].concat())
-        })
+        let mut all = self.keys.iter().zip(self.version.revisions());
+        all.all(|(key, revision)| is_stored(snapshot, key, revision))
     }
+}
+
+/// Returns whether a key, or its candidate in a release, has this revision.
+pub fn is_stored(snapshot: &Snapshot, key: &[u8], revision: i64) -> bool {
+    let has = |key: &[u8]| matches!(snapshot.get(key), Ok(Some(entry)) if entry.mod_revision == revision);
+    has(key) || has(&[CANARY_PREFIX, key].concat())
 }
 
 /// The cache's reference to a value.

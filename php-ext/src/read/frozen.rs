@@ -71,8 +71,11 @@ impl Frozen {
         let scope = if store.view() == self.view {
             &self.scope
         } else {
-            self.left_behind
-                .get_or_init(|| Rc::new(Scope::new(store.clone(), layers.clone(), false)))
+            self.left_behind.get_or_init(|| {
+                let mut scope = Scope::new(store.clone(), layers.clone(), false);
+                scope.origin = Some(self.scope.clone());
+                Rc::new(scope)
+            })
         };
         Ok(Reader::at(
             scope.clone(),

@@ -1,14 +1,17 @@
 //! Reads all keys that start with a prefix, as a flat or a nested array.
 
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
 
 use cfgstore_client::environment::without_variables;
 use cfgstore_client::paths::prefix::{PROMOTION_LIST_MEMBER, is_open_ended, is_promotion_name};
 use cfgstore_client::paths::tree::Tree;
+use cfgstore_common::prefix_range_end;
 use cfgstore_local::environment::is_variable;
 use cfgstore_local::from_mirror;
 use cfgstore_mirror::Entry;
 use ext_php_rs::types::{ZendHashTable, Zval};
+use foldhash::fast::FixedState;
 
 use super::Reader;
 use super::cache::{Decoded, Load};
@@ -35,6 +38,7 @@ pub struct Listing {
     shape: Shape,
     /// The last view in which it was current.
     view: u64,
+    digest: Option<u64>,
     /// It is kept only from the second equal result on, because a replaced one occupies memory for a minute.
     array: Option<Value>,
     values: Vec<Rc<Decoded>>,
@@ -74,13 +78,17 @@ impl Reader {
             .iter_mut()
             .find(|listing| is_wanted(listing))
             && let Some(array) = &listing.array
-            && self.is_unchanged_since(listing.view, prefix)
+            && (self.is_unchanged_since(listing.view, prefix)
+                || listing.digest.is_some() && listing.digest == self.digest(prefix))
         {
             listing.view = self.view;
             stats.count_read(!listing.values.is_empty());
             return Ok(array.zval.shallow_clone());
         }
         let (content, starts) = (self.content()?, self.scope.layers.below(prefix));
+        if let Some(newest) = self.newest_if_equal(prefix) {
+            return newest.list(prefix, shape);
+        }
         let (values, is_released) = self.values(&content, starts.prefixes(), prefix)?;
         stats.count_read(!values.is_empty());
         let is_equal = |last: &Listing| {
@@ -98,6 +106,7 @@ impl Reader {
                 (result, array)
             }
         };
+        let digest = array.as_ref().and_then(|_| self.digest(prefix));
         // During a release, the next request may be in the other group.
         if !is_released {
             array.iter().for_each(|array| self.scope.note(array));
@@ -111,11 +120,39 @@ impl Reader {
                 prefix: prefix.into(),
                 shape,
                 view: self.view,
+                digest,
                 array,
                 values: values.into_iter().map(|(_, value)| value).collect(),
             });
         }
         Ok(result.shallow_clone())
+    }
+
+    /// Lets a view that was left behind use the listings that outlive its request, while its keys are unchanged.
+    fn newest_if_equal(&self, prefix: &[u8]) -> Option<Reader> {
+        let (store, origin) = (&self.scope.store, self.scope.origin.clone()?);
+        let snapshot = store
+            .held_snapshot()
+            .filter(|_| !store.has_releases() && self.choice().is_none())?;
+        let newest = Reader::at(origin, store.view(), snapshot, None);
+        let is_equal = || {
+            self.digest(prefix)
+                .is_some_and(|it| Some(it) == newest.digest(prefix))
+        };
+        (newest.is_unchanged_since(self.view, prefix) || is_equal()).then_some(newest)
+    }
+
+    /// Identifies the keys of a listing where the mirror does not list its changes, as after the release of a lock.
+    fn digest(&self, prefix: &[u8]) -> Option<u64> {
+        let snapshot = self.held_snapshot().filter(|_| self.choice().is_none())?;
+        let mut hasher = FixedState::default().build_hasher();
+        (snapshot.mirror_id(), snapshot.cluster_id()).hash(&mut hasher);
+        for start in self.scope.layers.below(prefix).prefixes() {
+            let end = Some(prefix_range_end(start))
+                .filter(|end| !start.is_empty() && end > start && snapshot.covers_prefix(start))?;
+            snapshot.digest(start, &end).ok()?.hash(&mut hasher);
+        }
+        Some(hasher.finish())
     }
 
     fn is_unchanged_since(&self, view: u64, prefix: &[u8]) -> bool {

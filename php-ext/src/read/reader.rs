@@ -13,7 +13,7 @@ use cfgstore_mirror::{Entry, Snapshot};
 use ext_php_rs::types::{ZendStr, Zval};
 use zeroize::Zeroizing;
 
-use super::cache::{Decoded, Source};
+use super::cache::{Decoded, Source, is_stored};
 use super::lottery::Choice;
 use super::scope::{check_key, denied, describe};
 use super::segment::{MIN_TEXT_BYTES, Place};
@@ -75,6 +75,18 @@ impl Reader {
         match &self.frozen {
             Some((snapshot, _)) => Ok(snapshot.clone()),
             None => self.scope.store.snapshot(),
+        }
+    }
+
+    /// Unlike [`Reader::snapshot`], it runs no PHP code.
+    pub(super) fn held_snapshot(&self) -> Option<Arc<Snapshot>> {
+        match &self.frozen {
+            Some((snapshot, _)) => Some(snapshot.clone()),
+            None => self
+                .scope
+                .store
+                .held_snapshot()
+                .filter(|_| self.scope.store.view() == self.view),
         }
     }
 
@@ -308,10 +320,16 @@ impl Reader {
             None => {
                 let version = Version::new(snapshot, entries);
                 let place = is_shareable(entries).then(|| Place::of(&version.name(snapshot, entries)));
-                let value = self.decode(key, entries, place.flatten())?;
-                let decoded = Rc::new(Decoded::new(source, version, value));
                 // The values of an earlier view must not replace newer ones.
-                if self.scope.is_kept {
+                let are_in = |newest: Arc<Snapshot>| {
+                    entries
+                        .iter()
+                        .all(|it| is_stored(&newest, it.key, it.mod_revision))
+                };
+                let is_kept = self.scope.is_kept || self.scope.store.held_snapshot().is_some_and(are_in);
+                let value = self.decode(key, entries, place.flatten(), is_kept)?;
+                let decoded = Rc::new(Decoded::new(source, version, value));
+                if is_kept {
                     let is_released = |entry: &Entry| self.scope.store.is_released(entry.key);
                     cache.insert(source, decoded.clone(), entries.iter().any(is_released));
                 }
@@ -322,8 +340,7 @@ impl Reader {
         Ok(decoded)
     }
 
-    fn decode(&self, key: &[u8], entries: &[Entry], place: Option<Place>) -> Result<Value> {
-        let is_kept = self.scope.is_kept;
+    fn decode(&self, key: &[u8], entries: &[Entry], place: Option<Place>, is_kept: bool) -> Result<Value> {
         self.scope.store.stats.count_decode();
         if let [entry] = entries {
             return self.with_plaintext(entry, |bytes| match self.scope.has_flags {

@@ -25,6 +25,8 @@ pub struct Scope {
     pub layers: Layers,
     /// Whether the registry keeps the scope for later requests.
     pub(super) is_kept: bool,
+    /// For a view that the store has left behind: the scope from which it was taken.
+    pub(super) origin: Option<Rc<Scope>>,
     pub(super) slots: RefCell<Slots>,
     /// Two views between which no key of the layers has changed.
     unchanged: Cell<(u64, u64)>,
@@ -49,6 +51,7 @@ impl Scope {
             store,
             layers,
             is_kept,
+            origin: None,
             slots: RefCell::new(Slots::new()),
             key_buffer: Cell::default(),
             has_request_values: Cell::new(false),

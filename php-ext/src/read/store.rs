@@ -121,6 +121,18 @@ impl Store {
         Ok(self.source().snapshot().expect("a view has a snapshot").clone())
     }
 
+    /// Returns the snapshot of the view if its files still exist. It never moves the view.
+    pub(super) fn held_snapshot(&self) -> Option<Arc<Snapshot>> {
+        globals().registry.may_hold_files.set(true);
+        let mut source = self.source();
+        source.resume().filter(|view| *view == self.view())?;
+        source.snapshot().filter(|it| !it.is_withdrawn()).cloned()
+    }
+
+    pub(super) fn has_releases(&self) -> bool {
+        self.has_steps.get()
+    }
+
     /// Returns whether reads may use the view with this number without checking for a newer one.
     #[inline(always)]
     pub fn is_fixed_at(&self, view: u64) -> bool {
