@@ -359,7 +359,10 @@ pub fn register(module: i32) -> ext_php_rs::error::Result<()> {
     take_from_environment("cfgstore.seed", "CFGSTORE_SEED")?;
     take_from_environment("cfgstore.keyring", cfgstore_client::variables::EXEC_KEYRING)?;
     // Kubernetes' `command` skips the entrypoint, and the application must not start with its defaults then.
-    if container::file(container::SETTINGS).is_none() {
+    // An application may have a variable of that name for its own purposes, with a value such as "production".
+    if container::own_variable(container::ENVIRONMENT_VARIABLE)
+        .is_some_and(|it| it.as_bytes().contains(&b'/'))
+    {
         take_from_environment("cfgstore.environment", container::ENVIRONMENT_VARIABLE)?;
     }
     IniEntryDef::register(ENTRIES.as_slice(), module);

@@ -24,7 +24,7 @@ def shop(world):
     member.ctl("put", "/shop/n", "7")
     member.ctl("env", "create", "shop/prod")
     member.ctl("env", "set", "shop/prod", "DB_PASSWORD=swordfish", "TITLE=Shop")
-    member.settings = {TOKEN: new_token(member, "--env=shop/prod"), NAME: "shop/prod", TIMEOUT: "100"}
+    member.settings = {TOKEN: new_token(member, "--env=shop/prod"), NAME: "shop/prod"}
     return member
 
 
@@ -37,8 +37,8 @@ def member(shared_world):
     return shop(shared_world)
 
 
-def start(world, *command, **options):
-    return Container(world, *ENTRYPOINT, *command, **options)
+def start(world, *command, env=None, **options):
+    return Container(world, *ENTRYPOINT, *command, env={TIMEOUT: "100"} | (env or {}), **options)
 
 
 def job(world, *command, code=0, **options):
@@ -63,6 +63,8 @@ def test_a_token_and_a_name_suffice(world, member, user, volume):
 def test_all_processes_follow_one_store(world, member):
     member.ctl("env", "set", "shop/prod", "SALE=1", "OLD=1")
     port, command = php_fpm(world)
+    with open(world.dir / f"app/{port}.conf", "a") as settings:
+        settings.write("env[COPY] = ${TITLE}\n")
     page = app_file(world, "index.php", "<?php echo json_encode(getenv() + $_SERVER);")
     env = member.settings | {"CFGSTORE_DATA_DIR": "/var/lib/cfgstore"}
     web = start(world, *command, env=env, volume=folder(world))
@@ -74,7 +76,7 @@ def test_all_processes_follow_one_store(world, member):
     member.ctl("env", "unset", "shop/prod", "OLD")
     member.ctl("env", "set", "shop/prod", "SALE=2", "--wait", "--wait-timeout=100")
     seen = json.loads(fpm.receive(fpm.send(port, page))[1])
-    assert seen["SALE"] == "2" and not {"OLD", TOKEN} & seen.keys()
+    assert (seen["SALE"], seen["COPY"]) == ("2", "Shop") and not {"OLD", TOKEN} & seen.keys()
     assert "cfg1_" not in web.exec("sh", "-c", "cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline", env={}, check=False)
     assert agent_of(web).isdigit()
     assert web.stop(signal.SIGQUIT) == 0
@@ -87,10 +89,15 @@ def test_other_programs_get_the_variables_and_tests_do_not(world, member):
     assert "also sets TITLE" in output and output.endswith("Own swordfish\nfalse")
 
 
-def test_php_gets_the_environment_if_the_entrypoint_is_skipped(world):
-    member = shop(world)
-    skipped = Container(world, *PHP, "-dcfgstore.timeout=100", "-r", SHOW, env=member.settings, volume=folder(world))
-    assert (skipped.wait(), skipped.log()) == (0, "7 swordfish")
+def test_a_container_without_the_entrypoint_has_its_environment_and_leaves_a_usable_volume(world):
+    member, volume = shop(world), folder(world)
+    command = *PHP, "-dcfgstore.timeout=100", "-r", f"{SHOW} sleep(3600);"
+    skipped = Container(world, *command, env=member.settings, volume=volume)
+    skipped.until("7 swordfish")
+    eventually((volume / "last.snap").exists)
+    skipped.stop(signal.SIGKILL)
+    member.stop()
+    assert job(world, *READ, env=member.settings, volume=volume).endswith("7 swordfish")
 
 
 def test_signals_orphans_and_exit_codes(world, member):
@@ -199,7 +206,8 @@ def test_a_start_during_an_outage(world):
 def test_php_and_cfgctl_both_follow_the_endpoints(world):
     cluster = world.cluster(1)
     cluster[0].ctl("put", "/shop/n", "3")
-    container = start(world, *IDLE, env={"CFGSTORE_ENDPOINTS": cluster.endpoints}).until("started")
+    login = {"CFGSTORE_ENDPOINTS": cluster.endpoints, "CFGSTORE_USER": "shop", "CFGSTORE_PASSWORD": "unchecked"}
+    container = start(world, *IDLE, env=login).until("started")
     for env in None, {}:
         assert container.exec(*READ, env=env) + container.exec("cfgctl", "get", "/shop/n", env=env) == "3 3\n"
 
@@ -217,3 +225,29 @@ def test_containers_share_a_standalone_store(world, mode, user, reader):
     second.exec("cfgctl", "--timeout=100", "put", "/shop/n", "2")
     second.stop()
     assert start(world, *IDLE, env={NAME: "shop/dev"}, **options).until("started").exec(*READ, user=reader) == "2 local"
+
+
+def test_a_long_job_keeps_its_lock_through_a_crash_of_the_agent(world):
+    member, volume = shop(world), folder(world)
+    holder = start(world, *PHP, "-r", f"{HOLD} sleep(3600);", env=member.settings, volume=volume).until("held")
+    eventually(lambda: "token" in next(volume.glob("*/held-locks")).read_text())
+    holder.exec("sh", "-c", f"kill -KILL {agent_of(holder)}")
+    eventually(lambda: "locks_held 1" in holder.exec("cfgctl", "metrics"))
+    holder.stop()
+    member.ctl("lock", "/shop/job", "--wait=0", "--", "true")
+
+
+def test_a_removed_container_does_not_spoil_its_volume(world):
+    member, volume = shop(world), folder(world)
+    job(world, "true", env=member.settings, volume=volume)
+    member.ctl("cluster", "remove", json.loads(next(volume.glob("*/cluster/node.json")).read_text())["name"])
+    member.ctl("put", "/shop/n", "8")
+    assert job(world, *READ, env=member.settings, volume=volume).endswith("8 swordfish")
+
+
+def test_no_process_silently_gets_another_store_or_environment(world, member):
+    dropped = "setpriv --reuid=33 --regid=33 --clear-groups"
+    container = Container(world, "sh", "-c", f'{dropped} "$@"; exit', "-", *ENTRYPOINT, *IDLE, env=member.settings)
+    assert "runs as user 33" in container.until("started").exec(*READ, env={}, check=False)
+    for env, cause in ({NAME: "shop/staging"}, "does not exist"), ({"CFGSTORE_CONFIG": "/other"}, "file /other"):
+        assert cause in container.exec(*READ, user=WWW_DATA, env=env, check=False)

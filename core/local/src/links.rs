@@ -91,9 +91,9 @@ impl Link {
 
 /// Returns the path of the file for this process.
 pub fn file() -> PathBuf {
-    let named = std::env::var_os("CFGSTORE_LINKS").and_then(|it| std::path::absolute(it).ok());
-    container::file(container::LINKS)
-        .or(named)
+    let named = container::own_variable("CFGSTORE_LINKS").and_then(|it| std::path::absolute(it).ok());
+    named
+        .or_else(|| container::file(container::LINKS))
         .unwrap_or_else(|| DEFAULT_FILE.into())
 }
 

@@ -75,7 +75,9 @@ static IS_COMPILER_WRAPPED: Mutex<bool> = Mutex::new(false);
 /// are wrapped now, whatever the setting, and never if only one pool loads the extension.
 pub fn startup() {
     super::left_out::startup();
-    inherited::drop_marked();
+    if inherited::has_shell() {
+        inherited::drop_marked();
+    }
     globals().env.links.borrow_mut().read();
     *IS_COMPILER_WRAPPED.lock().ignore_poison() = false;
     let is_early = !sys::php_get_module_initialized();

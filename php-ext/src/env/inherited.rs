@@ -61,14 +61,9 @@ pub unsafe fn mark_if_from_file(
     }
 }
 
-/// Removes the marked variables from the process. It may be called only during module startup.
+/// Removes the marked variables from the process, which must have one thread.
 pub fn drop_marked() {
-    let Some(mark) = env::var(MARK)
-        .ok()
-        .filter(|_| has_shell() || !ext_php_rs::PHP_ZTS)
-    else {
-        return;
-    };
+    let Ok(mark) = env::var(MARK) else { return };
     let hashes = BTreeSet::from_iter(mark.split(','));
     let from_files = env::var(FROM_FILES).unwrap_or_default();
     // A parent may have changed APP_ENV for a test.

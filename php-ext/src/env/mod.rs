@@ -46,6 +46,7 @@ pub struct Environment {
     allowed: RefCell<String>,
     /// `None` if `cfgstore.env_children` is invalid.
     is_inherited: Cell<Option<bool>>,
+    has_dropped_marked: Cell<bool>,
     has_fastcgi_setting: Cell<bool>,
     /// Whether the request's own files or parameters have tried to choose the store.
     has_own_store: Cell<bool>,
@@ -71,6 +72,10 @@ impl Environment {
         // All pools would inherit what a preload script reads.
         if !(has_documents || self.links.borrow_mut().exist()) || cfg_is_preload_request() {
             return;
+        }
+        // A container's entrypoint has passed them on. The server's master keeps them for its own configuration.
+        if !ext_php_rs::PHP_ZTS && !self.has_dropped_marked.replace(true) {
+            inherited::drop_marked();
         }
         let role = (!has_documents).then(|| Role::of_request(&mut self.links.borrow_mut()));
         self.role.replace(role.flatten().map(Rc::new));

@@ -3,9 +3,11 @@
 //! Variables would not reach cron or `docker exec`, and only `/dev/shm` is writable in every container. The containers
 //! of a pod share it, so the directory is named after the mount namespace.
 
+use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use crate::settings::environment;
 use crate::settings::trust;
 
 /// The start of each such directory's path.
@@ -21,21 +23,42 @@ pub const ENVIRONMENT_VARIABLE: &str = "CFGSTORE_ENVIRONMENT";
 /// Tells a server that the directory of its socket alone decides who may use it, and that its token is piped.
 pub const STARTED_BY_ENTRYPOINT: &str = "CFGSTORE_STARTED_BY_ENTRYPOINT";
 
+/// Identifies one run of the entrypoint to its agent.
+pub const RUN_VARIABLE: &str = "CFGSTORE_CONTAINER_RUN";
+/// A symbolic link with the name of each has the entrypoint's value.
+pub const APPLIED_VARIABLES: [&str; 3] = [ENVIRONMENT_VARIABLE, "CFGSTORE_CONFIG", "CFGSTORE_LINKS"];
+/// The kernel's fixed number for the machine's own namespace of process ids.
+const FIRST_PID_NAMESPACE: u64 = 0xefff_fffc;
+
+/// Returns whether this is a whole system, to which an entrypoint must not dictate a store.
+pub fn runs_systemd() -> bool {
+    Path::new("/run/systemd/system").is_dir()
+}
+
 /// Returns the directory, which need not exist.
 pub fn dir() -> std::io::Result<PathBuf> {
     let namespace = Path::new("/proc/self/ns/mnt").metadata()?.ino();
     Ok(format!("{PREFIX}{namespace}").into())
 }
 
-/// Returns one of the files, unless it is missing or a stranger could have made it.
+/// Returns one of the files, if it exists. On a host, one that a stranger could have made is ignored. In a container,
+/// ignoring it would start a private store, so reading the settings fails instead.
 pub fn file(name: &str) -> Option<PathBuf> {
     let dir = dir().ok()?;
     let found = dir.symlink_metadata().ok()?;
-    let is_trusted = found.is_dir() && trust::is_trusted(found.uid());
-    Some(dir.join(name)).filter(|it| is_trusted && it.symlink_metadata().is_ok())
+    let is_contained = || {
+        std::fs::metadata("/proc/self/ns/pid").is_ok_and(|it| it.ino() != FIRST_PID_NAMESPACE)
+            && !runs_systemd()
+    };
+    let counts = found.is_dir() && (trust::is_trusted(found.uid()) || is_contained());
+    Some(dir.join(name)).filter(|it| counts && it.symlink_metadata().is_ok())
 }
 
-/// Naming that directory, as the container's own variables do, chooses no other store.
-pub(crate) fn is_volume(data_dir: &Path) -> bool {
-    file(VOLUME).is_some_and(|link| link.read_link().is_ok_and(|it| it == data_dir))
+/// Returns a variable, unless the entrypoint has applied that value for all processes.
+pub fn own_variable(name: &str) -> Option<OsString> {
+    environment::variable(name).filter(|it| !it.is_empty() && !is_applied(name, it.as_ref()))
+}
+
+pub(crate) fn is_applied(name: &str, value: &Path) -> bool {
+    file(name).is_some_and(|link| link.read_link().is_ok_and(|it| it == value))
 }

@@ -11,7 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::settings::address::Address;
 use crate::settings::requirement::RequireEndpoints;
 use crate::settings::security::SecuritySettings;
-use crate::settings::{container, host};
+use crate::settings::{container, environment, host, trust};
 
 const DEFAULT_FILE: &str = "/etc/cfgstore/client.conf";
 const FILE_VARIABLE: &str = "CFGSTORE_CONFIG";
@@ -33,14 +33,24 @@ pub struct Selection {
 
 impl Selection {
     /// Reads the host's settings file: `$CFGSTORE_CONFIG`, or else `/etc/cfgstore/client.conf` if that exists.
-    /// The file of a container's entrypoint outranks both.
+    /// The file of a container's entrypoint takes the place of both.
     /// Members are returned as an `agent:` address, so that reads come from shared memory in every language.
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid, because the default would be another store.
     pub fn of_host() -> Result<Selection> {
-        match container::file(container::SETTINGS).or_else(|| host::path_variable(FILE_VARIABLE)) {
-            Some(file) => read(&file),
+        if let Some(file) = container::own_variable(FILE_VARIABLE) {
+            return read(file.as_ref());
+        }
+        match container::file(container::SETTINGS) {
+            Some(file) => match trust::check(&file) {
+                Ok(()) => read(&file),
+                Err(trust::UntrustedPath { owner, .. }) => Err(Error::new(
+                    ErrorKind::Denied,
+                    cause!("this container's entrypoint runs as user {owner}, whom other users cannot trust")
+                        .hint("run this program as that user, or start the entrypoint before the container changes its user"),
+                )),
+            },
             // A closed /etc/cfgstore also counts as absent, because it may hold only the keys of a member.
             None if Path::new(DEFAULT_FILE).symlink_metadata().is_ok() => read(Path::new(DEFAULT_FILE)),
             None => Ok(Selection::default()),
@@ -51,12 +61,21 @@ impl Selection {
     /// endpoints or a data directory. The host's credentials therefore never reach another store.
     pub fn completed(self, of_host: impl FnOnce() -> Result<Selection>) -> Result<Selection> {
         let data_dir = self.data_dir.clone().or_else(host::data_dir_variable);
-        if !self.endpoints.trim().is_empty() || data_dir.is_some_and(|it| !container::is_volume(&it)) {
+        if !self.endpoints.trim().is_empty()
+            || data_dir.is_some_and(|it| !container::is_applied(container::VOLUME, &it))
+        {
             return Ok(self);
         }
         let host = of_host()?;
+        // `docker exec` passes on the login that the container's agent already uses.
+        let is_agents = host.endpoints.contains(container::PREFIX)
+            && environment::variable("CFGSTORE_ENDPOINTS").is_some();
         Ok(Selection {
-            security: self.security.or(host.security),
+            security: if is_agents {
+                host.security
+            } else {
+                self.security.or(host.security)
+            },
             require_endpoints: self.require_endpoints,
             ..host
         })

@@ -3,7 +3,6 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use cfgstore_client::container::STARTED_BY_ENTRYPOINT;
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::join_token::{self, VARIABLE as TOKEN_VARIABLE};
 use cfgstore_client::{ErrorKind, Result, Secret};
@@ -16,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::commands::refused;
 use super::join::{self, own_content};
-use super::settings::is_autostarted;
+use super::settings::{has_entrypoint, is_autostarted};
 use super::{Host, LOG, Outcome};
 
 pub(super) const TICK: Duration = Duration::from_secs(1);
@@ -26,7 +25,7 @@ pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(8);
 
 /// The token from the client that has started this server. It is read at once, so that it does not stay in the pipe.
 pub(super) static PIPED_TOKEN: LazyLock<Option<Secret>> = LazyLock::new(|| {
-    let has_starter = is_autostarted() || std::env::var_os(STARTED_BY_ENTRYPOINT).is_some();
+    let has_starter = is_autostarted() || has_entrypoint();
     let is_piped = has_starter && std::env::var_os(join_token::FILE_VARIABLE)? == join_token::PIPED;
     is_piped.then(|| Secret::new(std::io::read_to_string(std::io::stdin()).unwrap_or_default()))
 });
@@ -210,6 +209,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
         let is_known = |url: &str| agent.endpoints().iter().any(|known| known == url);
         let renewed = enroll::renew(&folder).await;
         if let Ok(node) = &renewed {
+            host.is_new_container.set(false);
             agent.follow_restore(node.cluster_id);
         }
         let is_unregistered = renewed.as_ref().is_err_and(enroll::is_unregistered);
@@ -217,7 +217,7 @@ pub(super) async fn renew(host: &Host, agent: &Agent) {
             // After a restore, the cluster may be at an address that the agent never used.
             (Ok(node), _) if !agent.is_following() && !node.urls().split(',').any(is_known) => return,
             (Err(error), Ok(Some(token @ Token { kind: Kind::Host, .. })))
-                if error.kind == ErrorKind::NotFound && folder.node().is_ok_and(|it| it.is_ephemeral) =>
+                if folder.node().is_ok_and(|it| host.may_return(&it, error.kind)) =>
             {
                 let _turn = host.turn.lock().await;
                 join_by_itself(host, &token).await

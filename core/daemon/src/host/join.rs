@@ -148,10 +148,7 @@ pub(super) async fn prepare(
             }
             result => result,
         },
-        // Only a host that was forgotten returns by itself.
-        Err(error) if running.is_none() && !(node.is_ephemeral && error.kind == ErrorKind::NotFound) => {
-            Err(error)
-        }
+        Err(error) if running.is_none() && !host.may_return(&node, error.kind) => Err(error),
         _ if joining.request.keep_rights => Err(invalid(
             cause!("the cluster does not know this host, so it has no rights to keep")
                 .hint("omit --keep-rights, and use a token with the --prefix and --env that it needs"),

@@ -16,6 +16,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
+use cfgstore_client::ErrorKind;
 use cfgstore_client::host::HostPaths;
 use cfgstore_join::{Folder, Kind, Node};
 use cfgstore_os::data_dir::{self, Replace, Stage};
@@ -43,6 +44,8 @@ struct Host {
     console: console::Console,
     /// Held while the host joins or leaves, which may itself take this member out of the membership.
     turn: tokio::sync::Mutex<()>,
+    /// Set while a container's identity, which another may have left in its volume, is unconfirmed.
+    is_new_container: std::cell::Cell<bool>,
     /// Why the last [`End::Switch`] failed.
     refusal: std::cell::RefCell<Option<String>>,
 }
@@ -67,6 +70,7 @@ async fn run(flags: Flags) -> Outcome<()> {
         data_dir: flags.data_dir(),
         flags,
         turn: Default::default(),
+        is_new_container: settings::has_entrypoint().into(),
         refusal: Default::default(),
         supervisor: Supervisor::new(sender),
         console: Default::default(),
@@ -134,6 +138,12 @@ impl Host {
         (has_joined && !self.flags.has_endpoints())
             .then(|| folder.node())
             .transpose()
+    }
+
+    /// A host that was forgotten returns by itself, and one that was removed does not.
+    fn may_return(&self, node: &Node, refusal: ErrorKind) -> bool {
+        node.is_ephemeral
+            && (refusal == ErrorKind::NotFound || refusal == ErrorKind::Denied && self.is_new_container.get())
     }
 
     fn lock(&self) -> Outcome<()> {

@@ -16,6 +16,10 @@ pub(super) fn is_autostarted() -> bool {
     std::env::var_os(cfgstore_client::autostart::STARTED_BY_CLIENT).is_some()
 }
 
+pub(super) fn has_entrypoint() -> bool {
+    std::env::var_os(cfgstore_client::container::STARTED_BY_ENTRYPOINT).is_some()
+}
+
 impl Settings {
     pub async fn start(self) -> Result<Running, StartError> {
         Ok(match self {

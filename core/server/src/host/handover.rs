@@ -9,13 +9,19 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
+use cfgstore_client::container::STARTED_BY_ENTRYPOINT;
+use cfgstore_common::IgnorePoison;
 use cfgstore_os::data_dir::{HELD_LOCKS, LOCK_HOLDERS};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 /// The list is padded to this size and overwritten in place, so that hundreds of locks fit on a full disk.
 const RESERVED_BYTES: usize = 64 << 10;
+/// The end of a shorter lock is too close to be worth a write.
+const LONG_HOLD: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct HeldLock {
@@ -38,6 +44,8 @@ pub(crate) struct Handover {
     pub data_dir: String,
     /// By lease, the locks whose holders have no stream to this server.
     pub locks: watch::Sender<BTreeMap<i64, HeldLock>>,
+    /// The locks that are listed in case of a crash, while their streams last.
+    kept: Mutex<Vec<Weak<(i64, HeldLock)>>>,
     /// Each stream has a receiver until its lock is released or left here.
     pub streams: watch::Sender<()>,
     place: (String, u64, u64),
@@ -65,6 +73,7 @@ impl Handover {
         let handover = Handover {
             data_dir: std::path::absolute(data_dir)?.display().to_string(),
             locks: Default::default(),
+            kept: Default::default(),
             streams: Default::default(),
             place: (boot.to_owned(), found.dev(), found.ino()),
             holders: Some(holders),
@@ -92,6 +101,21 @@ impl Handover {
         }
     }
 
+    /// Lists a long lock until the future is dropped, where an entrypoint restarts a crashed server at once.
+    pub async fn keep_listed(&self, lease: i64, lock: &HeldLock) -> std::convert::Infallible {
+        let listed;
+        if std::env::var_os(STARTED_BY_ENTRYPOINT).is_some() {
+            tokio::time::sleep(LONG_HOLD).await;
+            while !self.is_marked(lease) {
+                tokio::time::sleep(LONG_HOLD).await;
+            }
+            listed = Arc::new((lease, lock.clone()));
+            self.kept.lock().ignore_poison().push(Arc::downgrade(&listed));
+            self.save();
+        }
+        std::future::pending().await
+    }
+
     pub fn forget(&self, lease: i64) {
         (self.locks).send_if_modified(|locks| locks.remove(&lease).is_some());
     }
@@ -105,7 +129,10 @@ impl Handover {
 
     pub fn save(&self) {
         let Some(list) = &self.list else { return };
-        let (place, locks) = (self.place.clone(), self.locks.borrow().clone());
+        let (place, mut locks) = (self.place.clone(), self.locks.borrow().clone());
+        let mut kept = self.kept.lock().ignore_poison();
+        kept.retain(|it| it.strong_count() > 0);
+        locks.extend(kept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone));
         let mut json = serde_json::to_vec(&Saved { place, locks }).expect("JSON takes integers as keys");
         json.resize(json.len().max(RESERVED_BYTES), b' ');
         if let Err(error) = list

@@ -260,13 +260,23 @@ impl HoldStream {
             self.origin.handover.forget(lease);
         }
         self.respond(Ok(HoldResponse::Acquired(acquired))).await;
+        let (name, rule) = (self.name.to_vec(), self.origin.rule.clone());
+        let (handover, lock) = (
+            self.origin.handover.clone(),
+            HeldLock {
+                name,
+                token,
+                cluster_id,
+                rule,
+            },
+        );
         let stopped = stop.stopped().then(|()| tokio::time::sleep(LINGER));
         tokio::select! {
             biased;
             end = self.answer_checks(&valid_until) => end,
+            never = handover.keep_listed(lease, &lock) => match never {},
             () = stopped => {
-                let (name, rule) = (self.name.to_vec(), self.origin.rule.clone());
-                self.origin.handover.leave(lease, HeldLock { name, token, cluster_id, rule });
+                handover.leave(lease, lock);
                 HoldEnd::Detached(valid_until())
             }
         }

@@ -76,7 +76,8 @@ impl HostIdentity {
             instance: rand::random(),
             has_moved: AtomicBool::new(false),
             machine: machine(data_dir).unwrap_or(0),
-            container: std::env::var("CFGSTORE_CONTAINER_RUN").map_or(0, |it| it.parse().unwrap_or(0)),
+            container: std::env::var(cfgstore_client::container::RUN_VARIABLE)
+                .map_or(0, |it| it.parse().unwrap_or(0)),
             name: node.map_or_else(host_name, |node| node.name.clone()),
             data_dir: data_dir_name(data_dir),
             started_boot_ms: boot_ms(),

@@ -136,6 +136,13 @@ impl Program {
             .to_owned()
         } else if connection.data_dir.is_some() {
             "--data-dir".to_owned()
+        } else if options
+            .address
+            .urls()
+            .concat()
+            .contains(cfgstore_client::container::PREFIX)
+        {
+            "the container's entrypoint".to_owned()
         } else if variable("CFGSTORE_DATA_DIR").is_some() {
             "$CFGSTORE_DATA_DIR".to_owned()
         } else if options.data_dir.is_some() || options.address != Address::Embedded {

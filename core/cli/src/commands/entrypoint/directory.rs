@@ -21,7 +21,7 @@ pub struct Directory {
 
 impl Directory {
     pub fn create() -> Result<Directory, Failure> {
-        if Path::new("/run/systemd/system").is_dir() && std::process::id() != 1 {
+        if container::runs_systemd() && std::process::id() != 1 {
             let message =
                 cause!("this command is for containers, and would redirect every program of this machine");
             return Err(Failure::invalid(
@@ -85,15 +85,23 @@ impl Directory {
 
     /// The image's own links stay, and outrank this one in their directories.
     pub fn write_links(&self, link: Option<&Link>) -> Result<(), Failure> {
-        let (Some(link), own) = (link, links::file()) else {
-            return Ok(());
-        };
+        let own = links::file();
         let own = if own.exists() {
             links::read(&own)?
         } else {
             String::new()
         };
-        self.write(container::LINKS, &format!("{}\n{own}", link.line()))
+        if link.is_some() || !own.is_empty() {
+            self.write(
+                container::LINKS,
+                &format!("{}\n{own}", link.map(Link::line).unwrap_or_default()),
+            )?;
+        }
+        for name in container::APPLIED_VARIABLES {
+            let applied = container::own_variable(name).map(|it| symlink(it, self.path.join(name)));
+            applied.transpose().map_err(failed(&self.path))?;
+        }
+        Ok(())
     }
 
     fn write(&self, name: &str, text: &str) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use cfgstore_client::autostart::{STARTED_BY_CLIENT, find_binary, pass_members, pass_token};
-use cfgstore_client::container::STARTED_BY_ENTRYPOINT;
+use cfgstore_client::container::{RUN_VARIABLE, STARTED_BY_ENTRYPOINT};
 use cfgstore_client::host::HostPaths;
 use cfgstore_client::{Options, Secret};
 
@@ -88,7 +88,7 @@ impl Server {
         );
         command.envs(self.is_open.then_some((STARTED_BY_ENTRYPOINT, "1")));
         if let Some((upstream, place)) = &self.agent {
-            command.env("CFGSTORE_CONTAINER_RUN", self.run.to_string());
+            command.env(RUN_VARIABLE, self.run.to_string());
             command
                 .arg("--socket")
                 .arg(place.socket())

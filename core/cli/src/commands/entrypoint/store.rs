@@ -3,8 +3,7 @@
 use cfgstore_client::host::{HostPaths, default_data_dir};
 use cfgstore_client::join_token::{self, FILE_VARIABLE, VARIABLE};
 use cfgstore_client::{Address, Options, RequireEndpoints, cause};
-use cfgstore_join::{Kind, Token};
-use cfgstore_os::data_dir::role;
+use cfgstore_join::{Folder, Kind, Token};
 
 use super::directory::Directory;
 use super::server::{Server, Upstream};
@@ -38,9 +37,11 @@ impl Store {
         let scratch = directory.path.join("data");
         let mut volume = Volume::open(&wanted, is_standalone, &scratch)?;
         let (upstream, mut agent) = if let Some((upstream, source)) = upstream {
-            let (folder, claim) = volume.claim_folder(&source).map_err(failed(&volume.path))?;
-            let mut agent = Server::new(folder, volume.owner);
-            agent.claim = Some(claim);
+            let mut agent = Server::new(volume.path.clone(), volume.owner);
+            if !(has_joined_with(&volume, &upstream) && agent.try_claim()?) {
+                let (folder, claim) = volume.claim_folder(&source).map_err(failed(&volume.path))?;
+                (agent.paths, agent.claim) = (HostPaths::new(folder), Some(claim));
+            }
             (upstream, agent)
         } else {
             check_standalone(&volume)?;
@@ -107,20 +108,33 @@ fn take_upstream(options: Options) -> Result<Option<(Upstream, String)>, Failure
     }
 }
 
+/// Returns whether an agent that PHP had started has left its identity and its copy at the top of the volume.
+fn has_joined_with(volume: &Volume, upstream: &Upstream) -> bool {
+    let (folder, Upstream::Token(text)) = (Folder::of_host(&volume.path), upstream) else {
+        return false;
+    };
+    let both = folder
+        .node()
+        .ok()
+        .zip(Token::parse(text.expose().as_bytes()).ok());
+    // Release 0.3.0 did not record the token.
+    both.is_some_and(|(node, token)| {
+        node.is_ephemeral && folder.trusts(&token) && ["", &token.id()].contains(&&*node.environment_token)
+    })
+}
+
 /// A container that has lost its token must not take an empty store for its cluster.
 fn check_standalone(volume: &Volume) -> Result<(), Failure> {
     RequireEndpoints::Auto.check("", Some(&volume.path))?;
-    if !volume.folders().is_empty() && !role(&volume.path).has_store {
+    if !RequireEndpoints::Warn.warns(&volume.path) {
+        return Ok(());
+    }
+    let hint = format!("set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 for a standalone store");
+    if !volume.folders().is_empty() {
         let message = cause!("{VARIABLE} is not set, but containers with this volume have used a cluster");
-        return Err(Failure::invalid(
-            message.hint("set it, or give a standalone store another volume"),
-        ));
+        return Err(Failure::invalid(message.hint(hint)));
     }
-    if RequireEndpoints::Warn.warns(&volume.path) {
-        stderr::say(&format!("warning: {}", RequireEndpoints::WARNING));
-        stderr::hint(&format!(
-            "set {VARIABLE}, or CFGSTORE_REQUIRE_ENDPOINTS=0 if that is intended"
-        ));
-    }
+    stderr::say(&format!("warning: {}", RequireEndpoints::WARNING));
+    stderr::hint(&hint);
     Ok(())
 }

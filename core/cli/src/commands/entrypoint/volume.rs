@@ -60,15 +60,21 @@ impl Volume {
     /// Keeps a standalone store of root's from locking out PHP's pools. Returns whether the server is to admit all users.
     pub fn admit_pools(&mut self) -> bool {
         let set_mode = |mode| fs::set_permissions(&self.path, Permissions::from_mode(mode)).is_ok();
+        let mut files = self.path.read_dir().into_iter().flatten().flatten();
+        let is_new = files.all(|it| {
+            [AUTOSTART_LOCK, "lost+found"]
+                .iter()
+                .any(|name| it.file_name() == *name)
+        });
         if (self.owner, effective_user_id()) != (None, 0) {
             return false;
         }
         // The image's directory is meant for all. A folder of the host lacks the sticky bit, and has other users there.
         if self.path.metadata().is_ok_and(|it| it.mode() & 0o1001 == 0o1001) {
-            return set_mode(0o1755);
+            return !is_new || set_mode(0o1755);
         }
         if let Some(php) = Account::named("www-data")
-            && !role(&self.path).has_store
+            && is_new
             && chown(&self.path, Some(php.uid), Some(php.gid)).is_ok()
         {
             set_mode(0o700);
