@@ -17,7 +17,7 @@ echo php('
         $n % 2 ? $c->put("other", $n) : $c->delete("other");
         $c->lock("job")->release();
         $c->has("nothing");
-        $seen[json_encode([$view->get("shop/a.n"), $view->tree("shop/"), $view->enabled("on")])] = true;
+        $seen[json_encode([$view->get("shop/a.n"), $view->tree("shop/"), $view->flag("on")])] = true;
         $c->endRequest();
     }
     echo implode("|", array_keys($seen)), "\n";

@@ -78,6 +78,7 @@ def test_all_processes_follow_one_store(world, member):
     seen = json.loads(fpm.receive(fpm.send(port, page))[1])
     assert (seen["SALE"], seen["COPY"]) == ("2", "Shop") and not {"OLD", TOKEN} & seen.keys()
     assert "cfg1_" not in web.exec("sh", "-c", "cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline", env={}, check=False)
+    assert f"master process ({APP}/{port}.conf)" in web.exec("sh", "-c", "cat /proc/[0-9]*/cmdline")
     assert agent_of(web).isdigit()
     assert web.stop(signal.SIGQUIT) == 0
 
@@ -108,6 +109,8 @@ def test_signals_orphans_and_exit_codes(world, member):
     eventually(lambda: "zombie" not in container.exec("sh", "-c", "cat /proc/[0-9]*/status"))
     assert "already has an entrypoint" in container.exec(*ENTRYPOINT, "true", check=False)
     assert container.stop(signal.SIGWINCH) == 42
+    worker = start(world, "sh", "-c", script.replace("WINCH", "TERM"), env=member.settings).until("started")
+    assert worker.stop(signal.SIGWINCH) == 42
     job(world, "sh", "-c", "kill -KILL $$", env=member.settings, code=137)
     assert "cannot run missing" in job(world, "missing", env=member.settings, code=127)
     assert job(world, "echo", "--json", "--env", "-h", "--", env=member.settings).endswith("--json --env -h --\n")
@@ -155,6 +158,9 @@ def test_a_bad_token_or_name_stops_the_container(world, member):
         ({NAME: "shop/prd"}, "shop/prd does not exist"),
         ({NAME: "blog/prod"}, "no permission to read /blog/prod/"),
         ({NAME: ""}, "is empty"),
+        ({NAME: used}, "has a token"),
+        ({NAME: "shop/prod norestart"}, "unknown option"),
+        ({"APP_ENV": "staging"}, "would get no variables"),
         ({"CFGSTORE_ENDPOINTS": "http://127.0.0.1:1"}, "both set"),
     ]
     for container, cause in [(start(world, "echo", "RAN", env=member.settings | env), cause) for env, cause in cases]:
@@ -251,3 +257,17 @@ def test_no_process_silently_gets_another_store_or_environment(world, member):
     assert "runs as user 33" in container.until("started").exec(*READ, env={}, check=False)
     for env, cause in ({NAME: "shop/staging"}, "does not exist"), ({"CFGSTORE_CONFIG": "/other"}, "file /other"):
         assert cause in container.exec(*READ, user=WWW_DATA, env=env, check=False)
+
+
+def test_every_container_gets_the_newest_copy_of_its_volume(world):
+    member = shop(world)
+    options = {"env": member.settings, "volume": folder(world)}
+    old, new = (start(world, *IDLE, **options).until("started") for _ in range(2))
+    old.stop()
+    member.ctl("env", "set", "shop/prod", "DB_PASSWORD=rotated", "--wait", "--wait-timeout=100")
+    new.stop()
+    member.stop()
+    every = [start(world, *IDLE, **options) for _ in range(3)]
+    assert {it.until("started\n").exec(*READ) for it in every} == {"7 rotated"}
+    member.start().ctl("put", "/shop/n", "8")
+    eventually(lambda: {it.exec(*READ) for it in every} == {"8 rotated"})

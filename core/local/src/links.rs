@@ -20,7 +20,7 @@ use std::path::{Component, Path, PathBuf};
 use cfgstore_client::{Error, ErrorKind, Result, cause, container};
 use cfgstore_common::text;
 
-pub use command::{Command, is_test_environment};
+pub use command::{Command, is_other_environment, is_test_environment};
 
 /// The file, unless `$CFGSTORE_LINKS` names another.
 pub const DEFAULT_FILE: &str = "/etc/cfgstore/links";

@@ -8,7 +8,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::{env, fs, iter};
 
-use cfgstore_local::links::{Command, Link, NO_CHILDREN, SWITCH, is_test_environment, mark};
+use cfgstore_local::links::{
+    Command, Link, NO_CHILDREN, SWITCH, is_other_environment, is_test_environment, mark,
+};
 use ext_php_rs::ffi;
 use ext_php_rs::types::ZendHashTable;
 
@@ -171,10 +173,7 @@ impl Environment {
         let variant = self.declared.read(link, allowed, is_dump)?;
         let differs = |name: &str| {
             let stored = zval::as_array(&variant.variables.zval).and_then(|it| zval::find(it, b"APP_ENV"));
-            match stored.and_then(zval::as_string) {
-                Some(stored) => zval::bytes(stored) != name.as_bytes(),
-                None => !matches!(name, "prod" | "production"),
-            }
+            is_other_environment(name, stored.and_then(zval::as_string).map(zval::bytes))
         };
         if let Role::Command(_, command) = role {
             if let Some(other) = requested(command).iter().find(|it| differs(it)) {

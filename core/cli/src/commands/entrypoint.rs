@@ -1,6 +1,7 @@
 //! `cfgctl entrypoint`: runs a container's application after its agent has started, and before that signs off.
 
 mod directory;
+mod environment;
 mod volume;
 
 mod server;
@@ -11,9 +12,6 @@ mod store;
 mod start;
 
 use std::process::{Command, ExitCode};
-
-use cfgstore_client::{cause, container};
-use cfgstore_local::links::Link;
 
 use crate::arguments::{Connection, Entrypoint};
 use crate::failure::Failure;
@@ -29,16 +27,7 @@ pub fn run(connection: Connection, arguments: &Entrypoint, output: &Output) -> R
     sys::init::become_init();
     let directory = Directory::create()?;
     let (store, servers) = Store::prepare(connection, arguments.group.as_deref(), &directory)?;
-    let link = match arguments.environment.as_deref().map(str::trim) {
-        // Compose turns a missing value into an empty one, and the application would start with its defaults.
-        Some("") if !store.is_standalone => {
-            let message = cause!("{} is empty", container::ENVIRONMENT_VARIABLE);
-            return Err(Failure::invalid(
-                message.hint("set it to a name such as shop/prod, or remove it"),
-            ));
-        }
-        name => name.filter(|it| !it.is_empty()).map(Link::of_everything),
-    };
+    let link = environment::link(arguments.environment.as_deref(), store.is_standalone)?;
     directory.write_links(link.as_ref())?;
 
     let mut processes = Processes::new(servers);

@@ -154,7 +154,9 @@ pub(super) async fn join_at_start(host: &Host) -> Outcome<bool> {
     } else if host.data_dir.join(data_dir::LEFT).exists() {
         withdraw_mirrors(host)?;
     }
-    let has_seed = host.flags.seed().is_some_and(|it| it.exists());
+    // An entrypoint lends the copy of another container with this token.
+    let lent = has_entrypoint().then(|| host.data_dir.join(data_dir::LAST_COPY));
+    let has_seed = host.flags.seed().into_iter().chain(lent).any(|it| it.exists());
     if has_seed && token.kind == Kind::Host && !data_dir::role(&host.data_dir).has_store {
         let joined = tokio::time::timeout(TICK, keep_joining(host, true)).await;
         return joined.map_or(Ok(true), |it| it.map(|()| false));

@@ -30,6 +30,11 @@ pub fn is_test_environment(name: &str) -> bool {
     words(name).any(|it| is_in("behat dusk panther test testing", it))
 }
 
+/// Returns whether a program's own `APP_ENV` asks for another environment than the one with the `stored` value.
+pub fn is_other_environment(own: &str, stored: Option<&[u8]>) -> bool {
+    stored.map_or(!matches!(own, "prod" | "production"), |it| it != own.as_bytes())
+}
+
 impl Command {
     /// Returns the command of a process, if that is PHP's command-line program with a script.
     pub fn of_process(id: u32) -> Option<Command> {

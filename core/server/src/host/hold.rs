@@ -276,6 +276,9 @@ impl HoldStream {
             end = self.answer_checks(&valid_until) => end,
             never = handover.keep_listed(lease, &lock) => match never {},
             () = stopped => {
+                if self.origin.is_adopter && !handover.is_marked(lease) {
+                    return HoldEnd::Released;
+                }
                 handover.leave(lease, lock);
                 HoldEnd::Detached(valid_until())
             }

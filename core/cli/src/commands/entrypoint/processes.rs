@@ -27,14 +27,10 @@ impl Processes {
     }
 
     /// Waits for a moment before the application starts. Fails if the container must stop.
-    pub fn poll(&mut self) -> Result<(), Failure> {
+    pub fn poll(&mut self, waited: Duration) -> Result<(), Failure> {
         self.0.iter_mut().try_for_each(Server::start_if_due)?;
-        // Apache's image stops with SIGWINCH.
-        let is_stop = |it: &c_int| {
-            [SIGHUP, SIGINT, SIGQUIT, SIGTERM].contains(it)
-                || *it == SIGWINCH && !std::io::stdout().is_terminal()
-        };
-        if let Some(signal) = init::next_signal(POLL).filter(is_stop) {
+        let is_stop = |it: &c_int| [SIGHUP, SIGINT, SIGQUIT, SIGTERM].contains(it) || is_apaches_stop(*it);
+        if let Some(signal) = init::next_signal((waited / 10).clamp(POLL, IDLE_POLL)).filter(is_stop) {
             return Err(Failure::interrupted(
                 signal,
                 "stopped before the application started",
@@ -62,7 +58,14 @@ impl Processes {
     fn wait_for(&mut self, application: u32) -> Result<ExitStatus, Failure> {
         loop {
             if let Some(signal) = init::next_signal(IDLE_POLL).filter(|it| ![SIGCHLD, SIGPIPE].contains(it)) {
-                send_signal(application, signal);
+                send_signal(
+                    application,
+                    if would_miss_stop(application, signal) {
+                        SIGTERM
+                    } else {
+                        signal
+                    },
+                );
             }
             while let Some((process, status)) = init::reap() {
                 match self.note_exit(process) {
@@ -103,6 +106,21 @@ impl Drop for Processes {
             self.end(|all| Vec::from_iter(all.0[at].process));
         }
     }
+}
+
+/// Without a terminal, there is no window whose size could change.
+fn is_apaches_stop(signal: c_int) -> bool {
+    signal == SIGWINCH && !std::io::stdout().is_terminal()
+}
+
+/// A worker in Apache's image gets that image's stop signal, and would ignore it until it is killed.
+fn would_miss_stop(process: u32, signal: c_int) -> bool {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let caught = status
+        .lines()
+        .find_map(|it| u64::from_str_radix(it.strip_prefix("SigCgt:")?.trim(), 16).ok());
+    let catches = |signal: c_int| caught.unwrap_or(0) >> (signal - 1) & 1 == 1;
+    is_apaches_stop(signal) && !catches(SIGWINCH) && catches(SIGTERM)
 }
 
 fn gave_up(status: ExitStatus) -> Failure {

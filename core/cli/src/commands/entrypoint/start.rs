@@ -1,16 +1,16 @@
 //! Waits until the application can read its keys and variables.
 
-use std::collections::BTreeMap;
 use std::env;
 use std::time::{Duration, Instant};
 
 use cfgstore_client::blocking::{Client, Mode};
 use cfgstore_client::environment::{Name, Stored};
-use cfgstore_client::{Address, Error, ErrorKind, Options, cause, join_token};
+use cfgstore_client::{Address, Error, ErrorKind, Message, Options, cause, join_token};
 use cfgstore_local::Source;
 use cfgstore_local::environment::entries;
-use cfgstore_local::links::{Link, NO_CHILDREN, SWITCH, mark};
+use cfgstore_local::links::Link;
 
+use super::environment::{Variables, for_application};
 use super::processes::Processes;
 use super::store::Store;
 use crate::failure::Failure;
@@ -18,8 +18,6 @@ use crate::stderr;
 
 /// For this long, a slow cluster is preferred to an old copy, and a new host's permissions may still arrive.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-type Variables = BTreeMap<String, String>;
 
 /// Returns the variables to add to the application's own.
 pub fn wait(
@@ -39,8 +37,8 @@ pub fn wait(
     };
     let (client, began) = (Client::new(options.clone(), Mode::NoThread)?, Instant::now());
     let (mut serving_since, mut has_said_why) = (None, false);
-    let mut variables = loop {
-        processes.poll()?;
+    let variables = loop {
+        processes.poll(began.elapsed())?;
         let is_late = began.elapsed() >= timeout;
         // The client's own retries would wait longer than a start takes.
         let status = store
@@ -82,21 +80,7 @@ pub fn wait(
             return Err(failure);
         }
     };
-    let mut own = Vec::from_iter(variables.keys().filter(|it| env::var_os(it).is_some()).cloned());
-    variables.retain(|it, _| !own.contains(it));
-    // Images often set this one, and PHP reports a difference itself.
-    own.retain(|it| it != "APP_ENV");
-    if !own.is_empty() {
-        stderr::say(&format!(
-            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones",
-            cfgstore_common::listed(own)
-        ));
-    }
-    if link.is_none_or(|it| it.has(NO_CHILDREN)) || env::var_os(SWITCH).is_some_and(|it| it == "off") {
-        return Ok(Variables::new());
-    }
-    mark::add(&mut variables);
-    Ok(variables)
+    link.map_or(Ok(Variables::new()), |it| for_application(it, variables))
 }
 
 fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Variables, Error> {
@@ -122,7 +106,11 @@ fn read(options: &Options, name: Option<&Name>, is_current: bool) -> Result<Vari
             .hint("keep /var/lib/cfgstore on a volume, so that only the first start needs the cluster");
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
-    Ok(source.resolve(name, &stored, |it, _| env::var(it).ok())?.values)
+    Ok(source
+        .resolve(name, &stored, |it, _| {
+            env::var(it).ok().filter(|_| it != "APP_ENV")
+        })?
+        .values)
 }
 
 /// The usual advice is for hosts, which outlive a grant.
@@ -137,5 +125,5 @@ fn explain(error: Error, store: &Store) -> Failure {
                 .to_owned()
         }
     };
-    Failure::from(error).with_hint(hint)
+    Error::new(error.kind, Message::new(error.exact().cause).hint(hint)).into()
 }

@@ -6,8 +6,11 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use cfgstore_client::{cause, trust};
-use cfgstore_os::data_dir::{AUTOSTART_LOCK, CONTAINER, LOCK, role};
-use cfgstore_os::{create_dirs, effective_user_id, try_lock};
+use cfgstore_mirror::Snapshot;
+use cfgstore_os::data_dir::{
+    AUTOSTART_LOCK, CONTAINER, LAST_COPY, LAST_KEYS, LAST_RIGHTS, LOCK, SET_ASIDE, role,
+};
+use cfgstore_os::{create_dirs, effective_user_id, replace_file, try_lock};
 
 use crate::failure::Failure;
 use crate::stderr;
@@ -95,8 +98,12 @@ impl Volume {
         let user = self.owner.unwrap_or_else(effective_user_id);
         let stem = format!("{CONTAINER}{user}-{source}-");
         with_files_of(self.owner, || {
-            let mut others = self.folders();
-            others.retain(|it| !it.is_symlink() && !it.to_string_lossy().contains(&stem));
+            let all = self
+                .folders()
+                .into_iter()
+                .filter(|it| !it.is_symlink() && trust::check(it).is_ok());
+            let (own, mut others): (Vec<_>, Vec<_>) =
+                all.partition(|it| it.to_string_lossy().contains(&stem));
             others.sort_by_cached_key(|it| it.metadata().and_then(|it| it.modified()).ok());
             for old in others.iter().rev().skip(MAX_UNUSED) {
                 if let Ok(Some(_claim)) = claim(old) {
@@ -111,11 +118,39 @@ impl Volume {
                 create_dirs(&folder, 0o711)?;
                 trust::check(&folder)?;
                 if let Some(claim) = claim(&folder)? {
+                    if let Err(error) = take_newest_copy(&folder, &own) {
+                        stderr::say(&format!(
+                            "warning: cannot take the newest copy in the volume: {error}"
+                        ));
+                    }
                     return Ok((folder, claim));
                 }
             }
         })
     }
+}
+
+/// A folder may be new, or unused since a deployment long ago, and the cluster may be down.
+fn take_newest_copy(folder: &Path, all: &[PathBuf]) -> io::Result<()> {
+    let time_of = |it: &Path| {
+        Snapshot::open_file(&it.join(LAST_COPY))
+            .ok()
+            .map(|it| it.published_unix_ms())
+    };
+    // The last join has put the borrowed copy there.
+    let _ = fs::remove_dir_all(folder.join(SET_ASIDE));
+    let newest = all.iter().map(|it| (time_of(it), it)).max();
+    let Some((_, newest)) = newest.filter(|it| it.0 > time_of(folder)) else {
+        return Ok(());
+    };
+    // Their agent may be running. It saves a key before the secrets that need it.
+    for name in [LAST_COPY, LAST_KEYS, LAST_RIGHTS]
+        .into_iter()
+        .filter(|it| newest.join(it).exists())
+    {
+        replace_file(&folder.join(name), &fs::read(newest.join(name))?, 0o600)?;
+    }
+    Ok(())
 }
 
 /// Takes the right to start the server of a directory. Clients then wait for that server instead of starting one.

@@ -1,0 +1,70 @@
+//! Checks the name of a container's environment, and decides which variables its command gets.
+
+use std::collections::BTreeMap;
+use std::env;
+
+use cfgstore_client::cause;
+use cfgstore_client::container::ENVIRONMENT_VARIABLE;
+use cfgstore_join::Token;
+use cfgstore_local::links::{self, KEEP_CONFIG_CACHE, Link, NO_CHILDREN, NO_RESTART, SWITCH, mark};
+
+use crate::failure::Failure;
+use crate::stderr;
+
+const OPTIONS: [&str; 3] = [KEEP_CONFIG_CACHE, NO_CHILDREN, NO_RESTART];
+
+pub type Variables = BTreeMap<String, String>;
+
+pub fn link(text: Option<&str>, is_standalone: bool) -> Result<Option<Link>, Failure> {
+    let Some(link) = text.map(|it| Link::of_everything(it.trim())) else {
+        return Ok(None);
+    };
+    let problem = match link.environment() {
+        "" if is_standalone => return Ok(None),
+        // Compose turns a missing value into an empty one, and the application would start with its defaults.
+        "" => "is empty",
+        name if name.contains(Token::PREFIX) => "has a token",
+        _ if link.options().any(|it| !OPTIONS.contains(&it)) => "has an unknown option",
+        _ => return Ok(Some(link)),
+    };
+    let hint = format!(
+        "set it to a name such as shop/prod, which these may follow: {}",
+        OPTIONS.join(" ")
+    );
+    Err(Failure::invalid(
+        cause!("{ENVIRONMENT_VARIABLE} {problem}").hint(hint),
+    ))
+}
+
+pub fn for_application(link: &Link, mut variables: Variables) -> Result<Variables, Failure> {
+    let stored = variables.get("APP_ENV").map(String::as_bytes);
+    match env::var("APP_ENV")
+        .ok()
+        .filter(|it| !it.is_empty() && links::is_other_environment(it, stored))
+    {
+        _ if env::var_os(SWITCH).is_some_and(|it| it == "off") => return Ok(Variables::new()),
+        Some(own) if links::is_test_environment(&own) => return Ok(Variables::new()),
+        Some(own) => {
+            let name = link.environment();
+            let message = cause!(
+                "the container's APP_ENV is {own:?}, but that of {name} is not, so its commands would get no variables"
+            );
+            return Err(Failure::invalid(message.hint(
+                "give both the same value, or remove it from the image and the container",
+            )));
+        }
+        None => {}
+    }
+    let mut own = Vec::from_iter(variables.keys().filter(|it| env::var_os(it).is_some()).cloned());
+    variables.retain(|it, _| !own.contains(it));
+    own.retain(|it| it != "APP_ENV");
+    if !own.is_empty() {
+        stderr::say(&format!(
+            "warning: the container also sets {}; commands get its values, but web requests and cron the stored ones",
+            cfgstore_common::listed(own)
+        ));
+    }
+    mark::add(&mut variables);
+    variables.retain(|_, _| !link.has(NO_CHILDREN));
+    Ok(variables)
+}
