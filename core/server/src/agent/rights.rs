@@ -108,6 +108,7 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         auth_enabled: rights.auth_enabled,
         has_releases: rights.has_releases,
         keys: None,
+        redacted_before: 0,
     }
 }
 

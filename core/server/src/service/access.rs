@@ -163,6 +163,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
         auth_revision: auth.revision(),
         has_releases: auth.has_releases(),
         keys: None,
+        redacted_before: 0,
         readable: readable(auth, caller)?,
         roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
     })
