@@ -91,11 +91,13 @@ pub enum FeatureLevel {
     Amendments = 11,
     /// Environments, whose variables an older member would not check, and redactions.
     Environments = 12,
+    /// History that is evicted from the keys which use most of it. An older member would evict other changes.
+    FairHistory = 13,
 }
 
 impl FeatureLevel {
     /// All levels, each at the index of its number.
-    pub(crate) const ALL: [FeatureLevel; 13] = [
+    pub(crate) const ALL: [FeatureLevel; 14] = [
         FeatureLevel::Keys,
         FeatureLevel::Users,
         FeatureLevel::Tree,
@@ -109,6 +111,7 @@ impl FeatureLevel {
         FeatureLevel::Periods,
         FeatureLevel::Amendments,
         FeatureLevel::Environments,
+        FeatureLevel::FairHistory,
     ];
 
     /// The highest level that this program supports.
