@@ -18,6 +18,7 @@ const FILES: &[&str] = &[
     "cfgstore/v1/agent.proto",
     "cfgstore/v1/change_sets.proto",
     "cfgstore/v1/environments.proto",
+    "cfgstore/v1/expiring_keys.proto",
     "cfgstore/v1/history.proto",
     "cfgstore/v1/hosts.proto",
     "cfgstore/v1/join.proto",

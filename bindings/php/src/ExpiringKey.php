@@ -64,6 +64,22 @@ final class ExpiringKey
         return true;
     }
 
+    /** Adds to an integer with one call. After null, nothing was written, and the caller writes the sum itself. */
+    public function tryIncrement(int $amount): ?int
+    {
+        if (!$this->client instanceof Client || !method_exists($this->client, 'tryIncrement')) {
+            return null;
+        }
+        [$view, $end] = [$this->client->view(), $this->key . self::END_SUFFIX];
+        if ($view->getBytes($end, null) === null) {
+            return $this->client->tryIncrement($this->key, $amount, $end, 0, self::ttl(null));
+        }
+        // The view may be old, so the store checks that the item still has this end.
+        return $this->bytesIn($view) === null
+            ? null
+            : $this->client->tryIncrement($this->key, $amount, $end, $view->entry($end)->revision);
+    }
+
     public function delete(): bool
     {
         $this->client->transaction()->delete($this->key)->delete($this->key . self::END_SUFFIX)->commit();

@@ -50,6 +50,20 @@ namespace Cfgstore {
 
         public function tree(string $prefix = ''): array {}
 
+        /**
+         * Nests the keys `$name`, `$name/*` and `$name.*` by slashes and dots, for Laravel's config(). Returns `[]` if there
+         * are none, or if a key has more than 64 parts.
+         *
+         * `values` has the values of the keys without children, and `keys` their names at the same places. An array in
+         * `keys` also has `/own`, the name of a key with children, and `/unmerged`, whose indexes are the children that
+         * lead to such a key or to a sealed value.
+         *
+         * @return array{}|array{values: mixed, keys: array<mixed>|string}
+         *
+         * @internal For the Composer package.
+         */
+        public function section(string $name): array {}
+
         public function entry(string $key): Entry {}
 
         public function getBytes(string $key, #[\SensitiveParameter] ?string $default = null): ?string {}
@@ -812,6 +826,16 @@ namespace Cfgstore {
          * @throws Exception\ExceptionInterface    See put().
          */
         public function expire(string $key, float $ttl, ?int $ifRevision = null): int {}
+
+        /**
+         * Adds to an integer with one call, if $ifKey is at $ifRevision, and returns the sum. The key keeps its ttl. With
+         * $ttl, a missing key is created. After null, nothing was written, and the caller must read and write the key.
+         *
+         * @throws Exception\ExceptionInterface  See put().
+         *
+         * @internal For the Composer package.
+         */
+        public function tryIncrement(string $key, int $amount, string $ifKey, int $ifRevision, ?float $ttl = null): ?int {}
 
         /**
          * Returns a key's remaining TTL in seconds, or null if it does not expire. Queries the store.

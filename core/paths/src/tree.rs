@@ -52,7 +52,8 @@ impl<'k, V> Tree<'k, V> {
             .map(|&position| &self.children[position].1)
     }
 
-    fn empty() -> Self {
+    /// Returns a tree without keys.
+    pub fn empty() -> Self {
         Tree {
             value: None,
             children: Vec::new(),
@@ -60,7 +61,8 @@ impl<'k, V> Tree<'k, V> {
         }
     }
 
-    fn child(&mut self, name: &'k [u8]) -> &mut Self {
+    /// Returns the child with this name, which is added if it is missing.
+    pub fn child(&mut self, name: &'k [u8]) -> &mut Self {
         let position = *self.positions.entry(name).or_insert(self.children.len());
         if position == self.children.len() {
             self.children.push((name, Tree::empty()));

@@ -219,6 +219,20 @@ impl Client {
         method(|| self.session()?.expire(key.0, ttl.0, ifRevision.0))
     }
 
+    fn try_increment(
+        &self,
+        key: Text,
+        amount: Required<i64>,
+        ifKey: Text,
+        ifRevision: Required<i64>,
+        ttl: Nullable<f64>,
+    ) -> Return<Option<i64>> {
+        method(|| {
+            self.session()?
+                .try_increment(key.0, amount.0, (ifKey.0, ifRevision.0), ttl.0)
+        })
+    }
+
     fn ttl(&self, key: Text) -> Return<Option<f64>> {
         method(|| {
             let session = self.session()?;

@@ -180,6 +180,27 @@ impl Session {
         self.write(async |client| client.expire(&key, ttl, if_revision).await)
     }
 
+    pub fn try_increment(
+        &self,
+        key: &[u8],
+        amount: i64,
+        (if_key, if_revision): (&[u8], i64),
+        ttl: Option<f64>,
+    ) -> Result<Option<i64>> {
+        let (key, if_key) = (self.scope.full_key(key)?, self.scope.full_key(if_key)?);
+        let ttl = ttl.map(checked_ttl).transpose()?;
+        let (counted, cluster_id) = self.run(async |client| {
+            let counted = client
+                .try_increment(&key, amount, (&if_key, if_revision), ttl)
+                .await?;
+            Ok((counted, client.cluster_id()))
+        })?;
+        Ok(counted.map(|(sum, revision)| {
+            self.scope.store.require(revision, cluster_id);
+            sum
+        }))
+    }
+
     pub fn delete(&self, key: &[u8], if_revision: Option<i64>, comment: &[u8]) -> Result<i64> {
         let options = DeleteOptions {
             if_revision: check_condition(if_revision, 2)?,

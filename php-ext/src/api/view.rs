@@ -78,6 +78,10 @@ impl View {
         method(|| self.reader()?.tree(prefix.0).map(Converted::new))
     }
 
+    fn section(&self, name: Text) -> Return<Converted<Map<'_>>> {
+        method(|| self.reader()?.section(name.0).map(Converted::new))
+    }
+
     fn entry(&self, key: Text) -> Return<Entry> {
         method(|| Entry::read(&self.reader()?, key.0))
     }

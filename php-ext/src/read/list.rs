@@ -27,6 +27,7 @@ const MAX_LISTINGS: usize = 64;
 enum Shape {
     Flat,
     Nested,
+    Section,
 }
 
 /// The last result of `all()` or `tree()` for a prefix.
@@ -64,6 +65,11 @@ impl Reader {
     /// Returns the values in an array that is nested by the slashes after `prefix`.
     pub fn tree(&self, prefix: &[u8]) -> Result<Zval> {
         self.list(prefix, Shape::Nested)
+    }
+
+    /// See [`section`](super::section).
+    pub fn section(&self, name: &[u8]) -> Result<Zval> {
+        self.list(name, Shape::Section)
     }
 
     fn list(&self, prefix: &[u8], shape: Shape) -> Result<Zval> {
@@ -195,6 +201,9 @@ fn arrange(values: &Values, prefix: &[u8], shape: Shape) -> Result<Zval> {
         .map(|(key, decoded)| (*key, Shared::copy_of(&decoded.value.zval)));
     if shape == Shape::Flat {
         return convert(&Map(&Vec::from_iter(values)));
+    }
+    if shape == Shape::Section {
+        return super::section::arrange(values, prefix);
     }
     let tree = Tree::of(values.map(|(key, value)| (&key[prefix.len()..], value)));
     let tree = tree.map_err(cfgstore_client::Error::from)?;

@@ -18,6 +18,7 @@ mod reader;
 mod registry;
 mod released;
 mod scope;
+mod section;
 mod segment;
 mod services;
 mod slots;

@@ -34,6 +34,8 @@ class ConfigRepository extends Repository
 {
     /** Limits each of the two memos, because names may come from a client. */
     private const MAX_REMEMBERED = 4096;
+    /** Fewer keys are not worth a second one of the listings that the extension keeps. */
+    private const MANY_KEYS = 16;
 
     /** @var array<array-key, array<array-key, mixed>> By name: `[name => value]`, or `[]` if there is no value. */
     private array $sections = [];
@@ -310,6 +312,9 @@ class ConfigRepository extends Repository
         if (\count($stored) === 1 && isset($stored[$name])) {
             return [$name => $this->merge($section[$name] ?? null, $stored[$name], $name)];
         }
+        if (\count($stored) >= self::MANY_KEYS && $nested = $this->source->nested($name)) {
+            return [$name => $this->mergeNested($section[$name] ?? null, $nested['values'], $nested['keys'], $stored)];
+        }
         $byPath = [];
         foreach ($stored as $key => $value) {
             $byPath[\strtr((string) $key, '/', '.')] = (string) $key;
@@ -318,21 +323,51 @@ class ConfigRepository extends Repository
         foreach ($byPath as $dotted => $key) {
             $path = \explode('.', (string) $dotted, 64);
             if ($path[0] === $name) {
-                $section = $this->place($section, $path, 0, $stored[$key], $key);
+                $this->place($section, $path, $stored[$key], $key);
             }
         }
         return $section;
     }
 
-    /** @param list<string> $path */
-    private function place(mixed $old, array $path, int $depth, mixed $new, string $key): mixed
+    /**
+     * @param array<array-key, mixed> $section It is changed in place, because a copy for each key takes quadratic time.
+     * @param list<string>            $path
+     */
+    private function place(array &$section, array $path, mixed $new, string $key): void
     {
-        if (!isset($path[$depth])) {
-            return $this->merge($old, $new, $key);
+        $node = &$section;
+        foreach ($path as $name) {
+            if (!\is_array($node)) {
+                $node = [];
+            }
+            $node = &$node[$name];
+        }
+        $node = $this->merge($node, $new, $key);
+    }
+
+    /**
+     * Has the result of place() for all keys of a node of View::section(), but visits only those that meet a value.
+     *
+     * @param array<array-key, mixed>|string $keys
+     * @param array<array-key, mixed>        $stored
+     */
+    private function mergeNested(mixed $old, mixed $values, array|string $keys, array $stored): mixed
+    {
+        if (\is_string($keys)) {
+            return $this->merge($old, $values, $keys);
+        }
+        if (isset($keys['/own'])) {
+            $old = $this->merge($old, $stored[$keys['/own']], $keys['/own']);
         }
         $old = \is_array($old) ? $old : [];
-        $old[$path[$depth]] = $this->place($old[$path[$depth]] ?? null, $path, $depth + 1, $new, $key);
-        return $old;
+        $new = $old === [] ? $values : \array_replace($old, $values);
+        foreach (\array_intersect_key($old, $values) + ($keys['/unmerged'] ?? []) as $name => $value) {
+            // A scalar has simply been replaced.
+            if (\is_array($values[$name])) {
+                $new[$name] = $this->mergeNested($old[$name] ?? null, $values[$name], $keys[$name], $stored);
+            }
+        }
+        return $new;
     }
 
     /**

@@ -10,6 +10,7 @@ use Cfgstore\Exception\ExceptionInterface;
 use Cfgstore\Exception\SealedException;
 use Cfgstore\Fake\Store;
 use Cfgstore\ReaderInterface;
+use Cfgstore\View;
 
 /**
  * An application's clients, and the revision that config() reads. The repository and its clones share it.
@@ -121,6 +122,22 @@ final class Source
         } catch (ExceptionInterface $error) {
             Failure::raise($error);
             return null;
+        }
+    }
+
+    /**
+     * Returns View::section() for a name that read() has returned, or `[]` if the view cannot provide it.
+     *
+     * @return array{}|array{values: mixed, keys: array<array-key, mixed>|string}
+     */
+    public function nested(string $name): array
+    {
+        try {
+            return $this->view instanceof View && \method_exists($this->view, 'section')
+                ? $this->view->section($name)
+                : [];
+        } catch (ExceptionInterface) {
+            return [];
         }
     }
 

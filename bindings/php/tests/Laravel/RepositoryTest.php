@@ -96,6 +96,31 @@ final class RepositoryTest extends TestCase
         $this->assertSame(self::FILES, $config->all());
     }
 
+    /** The extension nests many keys in advance, and keeps the result. With the fake, they are placed one by one. */
+    public function testALargeSectionFollowsTheSameRules(): void
+    {
+        mt_srand(1);
+        $pick = fn (array $choices) => $choices[mt_rand(0, count($choices) - 1)];
+        $values = [1, null, 'x', [], (object) [], ['c'], ['font' => 2], ['theme' => ['0' => 3, 'font' => []]]];
+        for ($round = 0; $round < 40; $round++) {
+            $stored = $round === 0 ? ['shop' . str_repeat('/a', 70) => 1] : ['shopping/name' => 1];
+            while (count($stored) < 20) {
+                for ($key = 'shop', $depth = $pick([0, 1, 1, 2, 2, 2, 2, 3, 3, 3]); $depth > 0; $depth--) {
+                    $key .= $pick(['/', '.']) . $pick(['theme', 'theme-x', 'hosts', 'font', '0', '1', '']);
+                }
+                $stored[$key] = $pick($values);
+            }
+            $expected = $this->repository($stored, fake: true)->get('shop');
+            $config = $this->repository($stored);
+            for ($request = 0; $request < 3; $request++) {
+                $this->source->hold(true);
+                $this->assertSame($expected, $config->get('shop'), json_encode($stored));
+            }
+            $this->assertSame($round === 0, $this->source->nested('shop') === []);
+            $this->assertSame(self::FILES, $config->all());
+        }
+    }
+
     public function testBehavesLikeLaravelWhileNothingIsStored(): void
     {
         $files = self::FILES + ['object' => collect(['a' => ['b' => 1]]), 7 => 'seven'];
@@ -176,8 +201,12 @@ final class RepositoryTest extends TestCase
     {
         $settings = $fake ? ['fake' => []] : ['endpoints' => self::$store->socket()];
         $this->source = new Source($settings + ['prefix' => uniqid('/') . '/'], held: false);
+        $transaction = $this->source->client()->transaction();
         foreach ($stored as $key => $value) {
-            $this->source->client()->put((string) $key, $value);
+            $transaction->put((string) $key, $value);
+        }
+        if ($stored !== []) {
+            $transaction->commit();
         }
         return new ConfigRepository($files, $this->source);
     }

@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use cfgstore_common::key_lease_id;
-use cfgstore_proto::etcdserverpb::TxnRequest;
+use cfgstore_proto::cfgstore::v1::expiring_keys_client::ExpiringKeysClient;
+use cfgstore_proto::cfgstore::v1::{IncrementRequest, WriteExpiringRequest};
+use cfgstore_proto::etcdserverpb::kv_client::KvClient;
 use cfgstore_proto::etcdserverpb::request_op::Request;
+use cfgstore_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use futures_util::future::join_all;
 
+use crate::calls::leases::ttl_secs;
 use crate::client::Client;
+use crate::data::comment::Comment;
 use crate::data::keyspace::printable;
-use crate::data::kv::Range;
-use crate::data::txn::{Txn, TxnOutcome};
+use crate::data::kv::{Range, revision};
+use crate::data::txn::{Txn, checked_revision};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sys::random;
-use crate::transport::call::Call;
+use crate::transport::call::{Call, send};
 
 /// The leases of a transaction are granted at the same time.
 const MAX_EXPIRING_WRITES: usize = 128;
@@ -54,19 +60,102 @@ impl Client {
         }
     }
 
+    /// Adds to an integer with one call, if `if_key` was last changed at `if_revision`. The key keeps its lease, and with
+    /// a `ttl`, a missing one is created. Returns the sum and the revision.
+    ///
+    /// After `None`, nothing was written, and the caller has to read and write the key. That is always so for sealed
+    /// keys, and at etcd and older servers.
+    pub async fn try_increment(
+        &self,
+        key: &[u8],
+        amount: i64,
+        (if_key, if_revision): (&[u8], i64),
+        ttl: Option<Duration>,
+    ) -> Result<Option<(i64, i64)>> {
+        let request = IncrementRequest {
+            key: self.keyspace().key(key)?,
+            amount,
+            ttl_secs: ttl.map_or(0, ttl_secs),
+            if_key: self.keyspace().key(if_key)?,
+            if_revision: checked_revision(if_revision)?,
+        };
+        if self.keyspace().seal(&request.key, Bytes::from("1"))? != "1" {
+            return Ok(None);
+        }
+        let call = Call::write("increment", key);
+        let response = match send!(self, call, ExpiringKeysClient, increment, request).await {
+            Err(error) if error.kind == ErrorKind::Unsupported => return Ok(None),
+            response => response?,
+        };
+        self.record_cluster_id(response.header.as_ref());
+        Ok(response
+            .counted
+            .then(|| (response.sum, revision(response.header))))
+    }
+
+    /// Sends the request of a transaction with expiring keys. etcd and older servers need a call for each lease.
+    pub(crate) async fn send_expiring(
+        &self,
+        call: Call<'_>,
+        txn: &Txn,
+        mut request: TxnRequest,
+        comment: &Comment,
+    ) -> Result<TxnResponse> {
+        if txn.expiring().nth(MAX_EXPIRING_WRITES).is_some() {
+            let message =
+                format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
+            return Err(Error::new(ErrorKind::TooLarge, message));
+        }
+        match self.send_with_ttls(call, txn, request.clone(), comment).await {
+            Err(error) if error.kind == ErrorKind::Unsupported => {}
+            response => return response,
+        }
+        let mut leases = Vec::new();
+        let response = match self.attach_leases(call, txn, &mut request, &mut leases).await {
+            Ok(()) => send!(self, call, KvClient, txn, request, comment).await,
+            Err(error) => Err(error),
+        };
+        self.settle_leases(&leases, response).await
+    }
+
+    async fn send_with_ttls(
+        &self,
+        call: Call<'_>,
+        txn: &Txn,
+        request: TxnRequest,
+        comment: &Comment,
+    ) -> Result<TxnResponse> {
+        // This read refuses a held lock without a commit. It also waits for the end of an election, and fails in an
+        // outage, where a write would leave it unknown whether a lock is taken.
+        let (read, mut without_values) = (Call::read(call.name, call.about), request.clone());
+        for op in &mut without_values.success {
+            if let Some(Request::RequestPut(put)) = &mut op.request {
+                put.value.clear();
+            }
+        }
+        let checked = send!(self, read, ExpiringKeysClient, check, without_values).await;
+        let checked = checked.map_err(Error::naming_outage)?;
+        if !checked.succeeded {
+            return Ok(checked);
+        }
+        let mut request = WriteExpiringRequest {
+            ttl_secs: vec![0; request.success.len()],
+            txn: Some(request),
+        };
+        for (position, ttl) in txn.expiring() {
+            request.ttl_secs[position] = ttl_secs(ttl);
+        }
+        send!(self, call, ExpiringKeysClient, write, request, comment).await
+    }
+
     /// Grants the leases of a transaction's expiring keys, and adds them to its request and to `leases`.
-    pub(crate) async fn attach_leases(
+    async fn attach_leases(
         &self,
         call: Call<'_>,
         txn: &Txn,
         request: &mut TxnRequest,
         leases: &mut Vec<i64>,
     ) -> Result<()> {
-        if txn.expiring().nth(MAX_EXPIRING_WRITES).is_some() {
-            let message =
-                format!("a transaction may write at most {MAX_EXPIRING_WRITES} keys with a ttl; split it");
-            return Err(Error::new(ErrorKind::TooLarge, message));
-        }
         // The first lease must not run out while the others are granted.
         let grants = txn
             .expiring()
@@ -97,13 +186,9 @@ impl Client {
     }
 
     /// Revokes the leases of a transaction that certainly has not used them. If that fails, they expire.
-    pub(crate) async fn settle_leases(
-        &self,
-        leases: &[i64],
-        outcome: Result<TxnOutcome>,
-    ) -> Result<TxnOutcome> {
+    async fn settle_leases(&self, leases: &[i64], outcome: Result<TxnResponse>) -> Result<TxnResponse> {
         match &outcome {
-            Ok(_) => {}
+            Ok(response) if response.succeeded => {}
             Err(error) if error.maybe_committed => {}
             // A store that does not respond would hold the caller for a second timeout.
             Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Timeout) => {}

@@ -172,23 +172,16 @@ impl Client {
 
     pub(crate) async fn commit(&self, name: &str, about: &[u8], txn: Txn) -> Result<TxnOutcome> {
         let writes = txn.writes();
-        let mut request = txn.to_wire(self.keyspace())?;
+        let request = txn.to_wire(self.keyspace())?;
         let call = Call { name, about, writes };
         let comment = Comment::new(txn.reason())?;
-        let mut leases = Vec::new();
-        let outcome = async {
-            if txn.expiring().next().is_some() {
-                // The box keeps the futures of other writes small.
-                Box::pin(self.attach_leases(call, &txn, &mut request, &mut leases)).await?;
-            }
-            let response = send!(self, call, KvClient, txn, request, comment).await?;
-            self.record_cluster_id(response.header.as_ref());
-            txn.outcome(response)
-        }
-        .await;
-        if leases.is_empty() {
-            return outcome;
-        }
-        Box::pin(self.settle_leases(&leases, outcome)).await
+        let response = if txn.expiring().next().is_some() {
+            // The box keeps the futures of other writes small.
+            Box::pin(self.send_expiring(call, &txn, request, &comment)).await?
+        } else {
+            send!(self, call, KvClient, txn, request, comment).await?
+        };
+        self.record_cluster_id(response.header.as_ref());
+        txn.outcome(response)
     }
 }

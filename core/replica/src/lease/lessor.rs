@@ -27,6 +27,11 @@ pub(crate) const RETRY: Duration = Duration::from_millis(500);
 const FROZEN: Duration = Duration::from_secs(1);
 /// The time that holders then get to renew, if their TTL is not shorter. A full TTL could keep long leases for ever.
 const THAW_SECS: i64 = 10;
+/// Leases that their keys leave within this time are revoked together, so that each does not cost a sync.
+const SWEEP_DELAY: Duration = Duration::from_secs(1);
+/// The last revisions, in which a new leader looks for such leases, unless they have too many changes.
+const UNSWEPT_REVISIONS: i64 = 10_000;
+const MAX_UNSWEPT_CHANGES: usize = 100_000;
 
 #[derive(Clone, Copy)]
 struct Deadline {
@@ -44,6 +49,8 @@ struct Deadlines {
     by_id: HashMap<i64, Deadline>,
     /// The number of leases in `by_id` that belong to one expiring key.
     key_leases: usize,
+    /// The latest deadline of the leases that their keys have left.
+    sweep_at: Option<Instant>,
     /// Deadlines, earliest first. An element that differs from `by_id` is stale.
     heap: BinaryHeap<Reverse<(Instant, i64)>>,
 }
@@ -127,9 +134,10 @@ impl Lessor {
             leader: leading,
             ..Deadlines::default()
         };
-        if leading.is_some() {
+        let state = leading.map(|_| state());
+        if let Some(state) = &state {
             let copies = self.copies.lock().ignore_poison();
-            for lease in state().leases() {
+            for lease in state.leases() {
                 let at = copies.get(&lease.id).copied();
                 deadlines.set(
                     lease.id,
@@ -139,6 +147,13 @@ impl Lessor {
             }
         }
         self.replace(deadlines);
+        if let Some(state) = state {
+            let revision = (state.revision() - UNSWEPT_REVISIONS).max(state.compact_revision());
+            let changes = state.changes(revision + 1);
+            if changes.is_ok_and(|mut changes| changes.nth(MAX_UNSWEPT_CHANGES).is_none()) {
+                self.end_abandoned(revision, || state);
+            }
+        }
     }
 
     /// Replaces the deadlines with which expiring keys continue if this member begins to lead.
@@ -196,7 +211,7 @@ impl Lessor {
         deadlines.key_leases -= usize::from(was_known && is_key_lease(id));
     }
 
-    /// Lets the lease of an expiring key end at once if that key was replaced or deleted after `revision`. Other
+    /// Lets the lease of an expiring key end soon if that key was replaced or deleted after `revision`. Other
     /// leases may get new keys, and so may one that has had none yet.
     pub(crate) fn end_abandoned(&self, revision: i64, state: impl FnOnce() -> State) {
         if self.lock().key_leases == 0 {
@@ -220,8 +235,16 @@ impl Lessor {
                 .copied()
                 .filter(|deadline| !deadline.revoking)
             {
-                deadlines.set(id, deadline.ttl_secs, Instant::now());
-                self.changed.notify_one();
+                let now = Instant::now();
+                let at = deadlines
+                    .sweep_at
+                    .filter(|at| *at > now)
+                    .unwrap_or(now + SWEEP_DELAY);
+                deadlines.sweep_at = Some(at);
+                if at < deadline.at {
+                    deadlines.set(id, deadline.ttl_secs, at);
+                    self.changed.notify_one();
+                }
             }
         }
     }

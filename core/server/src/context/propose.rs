@@ -71,30 +71,30 @@ impl Context {
         Ok(self.done(applied.expect("each command has a result")))
     }
 
-    /// Like [`propose`](Context::propose), but the same log entry first grants a lease, unless it exists. Returns
-    /// whether the lease is new, which it may also be if `command` fails.
-    pub(crate) async fn propose_with_lease(
+    /// Like [`propose`](Context::propose), but the same log entry first grants leases, unless they exist. Returns
+    /// whether all are new, which they may also be if `command` fails.
+    pub(crate) async fn propose_with_leases(
         &self,
         caller: &Caller,
-        grant: LeaseGrant,
+        grants: &[LeaseGrant],
         command: Command,
     ) -> Result<(bool, Result<Done, Status>), Status> {
-        let commands = [Command::LeaseGrant(grant), command];
+        let commands = Vec::from_iter(grants.iter().copied().map(Command::LeaseGrant).chain([command]));
         for command in &commands {
             self.authorize(caller, command).await?;
         }
         let applied = self.propose_in_order(self.limits(), caller, &commands).await?;
-        let mut applied = applied.map_err(|error| self.refusal(error))?.into_iter();
-        let (granted, applied) = applied
-            .next()
-            .zip(applied.next())
-            .expect("each command has a result");
-        let is_new = match granted.result {
-            Ok(_) => true,
-            Err(CommandError::LeaseExists { .. }) => false,
-            Err(error) => return Err(errors::of_command(error)),
-        };
-        Ok((is_new, self.done(applied).map_err(errors::of_command)))
+        let mut results = applied.map_err(|error| self.refusal(error))?;
+        let applied = results.pop().expect("each command has a result");
+        let mut are_new = true;
+        for granted in results {
+            match granted.result {
+                Ok(_) => {}
+                Err(CommandError::LeaseExists { .. }) => are_new = false,
+                Err(error) => return Err(errors::of_command(error)),
+            }
+        }
+        Ok((are_new, self.done(applied).map_err(errors::of_command)))
     }
 
     fn done(&self, applied: Applied) -> Result<Done, CommandError> {

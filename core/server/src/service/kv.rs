@@ -1,9 +1,12 @@
-//! etcd's KV service.
+//! etcd's KV service, and `cfgstore.v1.ExpiringKeys`, which needs fewer commits for the same writes.
+
+mod expiring_writes;
+mod increment;
 
 use std::sync::Arc;
 
 use cfgstore_proto::etcdserverpb as pb;
-use cfgstore_store::{Command, KeyRange, Outcome, Put, Txn, TxnOp};
+use cfgstore_store::{Command, KeyRange, LeaseGrant, Outcome, Put, Txn, TxnOp};
 use prost::Message;
 use tonic::{Response, Status};
 
@@ -19,12 +22,13 @@ use crate::errors::mismatch;
 use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
-use crate::service::expiring;
+use crate::service::{expiring, session};
 
 pub(super) struct Kv {
     pub ctx: Arc<Context>,
     /// Set for local clients, whose writes return only once the mirror shows them.
     pub mirror: Option<Mirror>,
+    pub turns: increment::Turns,
 }
 
 impl Kv {
@@ -34,10 +38,14 @@ impl Kv {
             .ctx
             .propose_authorized(self.ctx.limits(), &call.caller, &command)
             .await?;
+        self.wait_for_mirror(&done).await;
+        Ok(done)
+    }
+
+    async fn wait_for_mirror(&self, done: &Done) {
         if let Some(mirror) = &self.mirror {
             mirror.wait_for_write(&done.header).await;
         }
-        Ok(done)
     }
 
     async fn authorize(&self, call: &Call, command: &Command) -> Result<(), Status> {
@@ -78,7 +86,13 @@ impl Kv {
         .await
     }
 
-    async fn write_txn(&self, call: &Call, txn: Txn) -> Reply<pb::TxnResponse> {
+    /// Checks and proposes a transaction with its new leases. Also returns the number of keys that it visits.
+    async fn commit_txn(
+        &self,
+        call: &Call,
+        txn: Txn,
+        grants: &[LeaseGrant],
+    ) -> Result<(Done, usize), Status> {
         let command = Command::Txn(txn);
         self.authorize(call, &command).await?;
         let Command::Txn(txn) = command else {
@@ -91,12 +105,28 @@ impl Kv {
         if txn.has_puts() {
             let expiring_bytes = largest_path(&txn, &|put| expiring::bytes_of_put(&self.ctx, put));
             expiring::check_share(&self.ctx, expiring_bytes).await?;
-            self.ctx.check_quota(cost_of_txn(&txn)).await?;
+            self.ctx
+                .check_quota(cost_of_txn(&txn) + grants.len() * session::LEASE_COST_BYTES)
+                .await?;
         }
         let state = self.ctx.member.state();
         let keys = state.check_txn_keys(&txn).map_err(errors::of_command)?;
         drop(state);
-        let Done { outcome, header } = self.write(call, Command::Txn(txn)).await?;
+        let done = if grants.is_empty() {
+            let (limits, command) = (self.ctx.limits(), Command::Txn(txn));
+            self.ctx
+                .propose_authorized(limits, &call.caller, &command)
+                .await?
+        } else {
+            Box::pin(self.propose_expiring(call, txn, grants)).await?
+        };
+        Ok((done, keys))
+    }
+
+    async fn write_txn(&self, call: &Call, txn: Txn, grants: &[LeaseGrant]) -> Reply<pb::TxnResponse> {
+        let (done, keys) = self.commit_txn(call, txn, grants).await?;
+        self.wait_for_mirror(&done).await;
+        let Done { outcome, header } = done;
         let Outcome::Txn(outcome) = outcome else {
             return Err(mismatch(&outcome));
         };
@@ -251,7 +281,7 @@ impl Kv {
         let serializable = is_serializable(&request) || request == pb::TxnRequest::default();
         let txn = convert::txn(request)?;
         if !txn.is_read_only() {
-            return self.write_txn(&call, txn).await;
+            return self.write_txn(&call, txn, &[]).await;
         }
         if !serializable {
             self.ctx.linearizable().await?;

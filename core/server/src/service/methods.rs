@@ -60,6 +60,7 @@ impl Services {
             kv: kv::Kv {
                 ctx: ctx.clone(),
                 mirror: local.then(|| mirror.clone()),
+                turns: Default::default(),
             },
             leases: lease::Leases(ctx.clone()),
             locks: lock::Locks(ctx.clone()),
@@ -211,6 +212,9 @@ pub(super) fn of(rpc: &Rpc) -> Method {
         "/cfgstore.v1.Environments/List" => method!(features.environments.list, single => single),
         "/cfgstore.v1.Environments/Write" => method!(features.environments.write, single => single),
         "/cfgstore.v1.Environments/Reveal" => method!(features.environments.reveal, single => single),
+        "/cfgstore.v1.ExpiringKeys/Check" => method!(kv.check_expiring, single => single),
+        "/cfgstore.v1.ExpiringKeys/Write" => method!(kv.write_expiring, single => single),
+        "/cfgstore.v1.ExpiringKeys/Increment" => method!(kv.increment, single => single),
         "/cfgstore.v1.History/Changes" => method!(features.history.changes, single => stream),
         "/cfgstore.v1.History/At" => method!(features.history.at, single => single),
         "/cfgstore.v1.History/Apply" => method!(features.history.apply, single => single),

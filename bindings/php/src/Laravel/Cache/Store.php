@@ -91,6 +91,9 @@ final class Store implements StoreContract, LockProvider
     {
         $item = $this->item($key);
         return $item->change(function (#[\SensitiveParameter] ?string $bytes, int $revision) use ($item, $key, $value) {
+            if (($sum = $item->tryIncrement((int) $value)) !== null) {
+                return $sum;
+            }
             $old = $bytes === null ? 0 : $this->decode($bytes);
             if (!is_numeric($old)) {
                 throw new TypeException("The cached value {$this->key($key)} is not a number, and cannot be counted.");

@@ -38,6 +38,11 @@ async fn a_refused_call_reveals_nothing_and_writes_nothing() {
         ("History/Rollback", "'key':<b/k>,'revision':1,'dry_run':true"),
         ("Agent/Hold", "'acquire':{'name':<read/l>}"),
         ("Agent/Hold", "'acquire':{'name':<write/l>}"),
+        ("ExpiringKeys/Check", "'success':[{'request_put':{'key':<read/k>}}]"),
+        ("ExpiringKeys/Write", "'txn':{'success':[{'request_put':{'key':<read/k>}}]},'ttl_secs':[60]"),
+        ("ExpiringKeys/Increment", "'key':<read/k>"),
+        ("ExpiringKeys/Increment", "'key':<write/k>"),
+        ("ExpiringKeys/Increment", "'key':<a/k>,'if_key':<b/k>"),
         ("Locks/Take", "'name':<read/l>,'lease':7"),
         ("Locks/Take", "'name':<write/l>,'lease':7"),
     ];

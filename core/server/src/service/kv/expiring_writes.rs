@@ -1,0 +1,87 @@
+//! Transactions whose log entry also grants the leases of their expiring keys.
+
+use cfgstore_common::key_lease_id;
+use cfgstore_proto::cfgstore::v1::WriteExpiringRequest;
+use cfgstore_proto::etcdserverpb as pb;
+use cfgstore_store::{Command, LeaseGrant, Outcome, Txn, TxnOp};
+use rand::RngExt;
+use tonic::Status;
+
+use super::Kv;
+use crate::auth::Call;
+use crate::context::Done;
+use crate::grpc::{Reply, Request};
+use crate::service::session;
+use crate::{convert, errors};
+
+impl Kv {
+    pub async fn check_expiring(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
+        let (call, request) = (request.call, request.message);
+        self.check_size(&request)?;
+        let mut txn = convert::txn(request)?;
+        self.authorize(&call, &Command::Txn(txn.clone())).await?;
+        txn.success.clear();
+        self.ctx.linearizable().await?;
+        self.read_txn(&call, txn).await
+    }
+
+    pub async fn write_expiring(&self, request: Request<WriteExpiringRequest>) -> Reply<pb::TxnResponse> {
+        let (call, WriteExpiringRequest { txn, ttl_secs }) = (request.call, request.message);
+        let txn = txn.unwrap_or_default();
+        self.check_size(&txn)?;
+        let mut txn = convert::txn(txn)?;
+        cfgstore_store::check(&Command::Txn(txn.clone()), &self.ctx.limits()).map_err(errors::of_command)?;
+        let grants = self.attach_leases(&mut txn, &ttl_secs)?;
+        self.write_txn(&call, txn, &grants).await
+    }
+
+    /// Gives each put with a time to live the id of a new lease, and returns these leases.
+    pub(super) fn attach_leases(&self, txn: &mut Txn, ttls_secs: &[i64]) -> Result<Vec<LeaseGrant>, Status> {
+        let invalid = || {
+            Status::invalid_argument(
+                "cfgstore: give one ttl for each operation: 0, or seconds for a put without a lease",
+            )
+        };
+        if ttls_secs.len() != txn.success.len() {
+            return Err(invalid());
+        }
+        let (state, mut grants) = (self.ctx.member.state(), Vec::<LeaseGrant>::new());
+        for (op, &ttl_secs) in txn.success.iter_mut().zip(ttls_secs) {
+            match op {
+                _ if ttl_secs == 0 => {}
+                TxnOp::Put(put) if ttl_secs > 0 && put.lease == 0 => {
+                    let id = loop {
+                        let id = key_lease_id(rand::rng().random());
+                        if state.lease(id).is_none() && grants.iter().all(|grant| grant.id != id) {
+                            break id;
+                        }
+                    };
+                    put.lease = id;
+                    let ttl_secs = ttl_secs.max(self.ctx.config.min_lease_ttl_secs());
+                    grants.push(LeaseGrant { id, ttl_secs });
+                }
+                _ => return Err(invalid()),
+            }
+        }
+        Ok(grants)
+    }
+
+    /// Proposes a transaction whose `success` uses the leases, and revokes them if it certainly has not run.
+    pub(super) async fn propose_expiring(
+        &self,
+        call: &Call,
+        txn: Txn,
+        grants: &[LeaseGrant],
+    ) -> Result<Done, Status> {
+        let (_, done) = self
+            .ctx
+            .propose_with_leases(&call.caller, grants, Command::Txn(txn))
+            .await?;
+        if !matches!(&done, Ok(Done { outcome: Outcome::Txn(outcome), .. }) if outcome.succeeded) {
+            for grant in grants {
+                session::revoke_later(&self.ctx, &call.caller, grant.id);
+            }
+        }
+        done
+    }
+}

@@ -1,0 +1,131 @@
+//! Adds to a counter with an ordinary transaction, so that schemas and all other rules for writes apply.
+
+use bytes::Bytes;
+use cfgstore_proto::cfgstore::v1::{IncrementRequest, IncrementResponse};
+use cfgstore_store::{
+    Command, Compare, CompareTarget, LeaseGrant, Outcome, Put, Record, Txn, TxnOp, TxnOpOutcome, TxnOutcome,
+};
+use tokio::sync::Mutex;
+use tonic::{Response, Status};
+
+use super::Kv;
+use crate::errors::mismatch;
+use crate::grpc::{Reply, Request};
+
+const MAX_ATTEMPTS: usize = 16;
+/// The number of successive values that a repeated attempt accepts. With only the value that it has read, a follower
+/// would lose every race against a leader that keeps counting.
+const EXPECTED_VALUES: usize = 8;
+const QUEUES: usize = 1_024;
+
+/// Lets the calls for one key take turns, because all but one of them would conflict.
+pub(in crate::service) struct Turns(Vec<Mutex<()>>);
+
+impl Default for Turns {
+    fn default() -> Turns {
+        Turns((0..QUEUES).map(|_| Mutex::new(())).collect())
+    }
+}
+
+struct Attempt {
+    txn: Txn,
+    grants: Vec<LeaseGrant>,
+    /// What the transaction writes at each depth of its nesting.
+    sums: Vec<i64>,
+}
+
+impl Kv {
+    pub async fn increment(&self, request: Request<IncrementRequest>) -> Reply<IncrementResponse> {
+        let (call, request) = (request.call, request.message);
+        self.check_size(&request)?;
+        // Even a response without a write tells something about the keys.
+        self.authorize(&call, &Command::Txn(replacing(&request, None, 0)))
+            .await?;
+        let turn = self.turns.0[cfgstore_common::fnv1a(&request.key) as usize % QUEUES]
+            .lock()
+            .await;
+        let mut expected_values = 1;
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(Attempt { txn, grants, sums }) = self.plan(&request, expected_values)? else {
+                break;
+            };
+            let (done, _) = self.commit_txn(&call, txn, &grants).await?;
+            let Outcome::Txn(outcome) = &done.outcome else {
+                return Err(mismatch(&done.outcome));
+            };
+            if let Some(depth) = depth_of_success(outcome) {
+                drop(turn);
+                self.wait_for_mirror(&done).await;
+                return Ok(Response::new(IncrementResponse {
+                    header: Some(done.header),
+                    counted: true,
+                    sum: sums[depth],
+                }));
+            }
+            // Each depth uses up to two of a transaction's operations.
+            expected_values = (self.ctx.limits().max_txn_ops / 2).clamp(1, EXPECTED_VALUES);
+        }
+        Ok(Response::new(IncrementResponse {
+            header: Some(self.ctx.current_header()),
+            ..IncrementResponse::default()
+        }))
+    }
+
+    fn plan(&self, request: &IncrementRequest, expected_values: usize) -> Result<Option<Attempt>, Status> {
+        let (state, amount) = (self.ctx.member.state(), request.amount);
+        if !request.if_key.is_empty()
+            && state.get(&request.if_key).map_or(0, Record::mod_revision) != request.if_revision
+        {
+            return Ok(None);
+        }
+        let Some(record) = state.get(&request.key) else {
+            let (mut txn, sums) = (replacing(request, None, amount), vec![amount]);
+            let grants = self.attach_leases(&mut txn, &[request.ttl_secs])?;
+            return Ok((request.ttl_secs != 0).then_some(Attempt { txn, grants, sums }));
+        };
+        let values = std::iter::successors(integer(record.value()), |value| value.checked_add(amount));
+        let (sums, grants) = (Vec::from_iter(values.skip(1).take(expected_values)), Vec::new());
+        let txn = sums.iter().rfold(None, |otherwise: Option<Txn>, &sum| {
+            Some(Txn {
+                failure: Vec::from_iter(otherwise.map(TxnOp::Txn)),
+                ..replacing(request, Some(sum - amount), sum)
+            })
+        });
+        Ok(txn.map(|txn| Attempt { txn, grants, sums }))
+    }
+}
+
+/// Returns the transaction that writes `sum` if the key has the value `old`, or else is absent.
+fn replacing(request: &IncrementRequest, old: Option<i64>, sum: i64) -> Txn {
+    let text = |number: i64| Bytes::from(number.to_string());
+    let expected = old.map_or(CompareTarget::Mod(0), |old| CompareTarget::Value(text(old)));
+    let mut compare = vec![Compare::equal(request.key.clone(), expected)];
+    if !request.if_key.is_empty() {
+        compare.push(Compare::equal(
+            request.if_key.clone(),
+            CompareTarget::Mod(request.if_revision),
+        ));
+    }
+    let put = Put {
+        ignore_lease: old.is_some(),
+        ..Put::new(request.key.clone(), text(sum))
+    };
+    Txn {
+        compare,
+        success: vec![TxnOp::Put(put)],
+        failure: Vec::new(),
+    }
+}
+
+/// Accepts only the spelling with which [`replacing`] compares.
+fn integer(value: &[u8]) -> Option<i64> {
+    let number: i64 = str::from_utf8(value).ok()?.parse().ok()?;
+    (number.to_string().as_bytes() == value).then_some(number)
+}
+
+fn depth_of_success(outcome: &TxnOutcome) -> Option<usize> {
+    match outcome.responses.first() {
+        Some(TxnOpOutcome::Txn(nested)) => Some(1 + depth_of_success(nested)?),
+        _ => outcome.succeeded.then_some(0),
+    }
+}
