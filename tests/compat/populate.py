@@ -236,6 +236,25 @@ def purge_log(server):
     raise AssertionError("the log was never purged")
 
 
+def crash_agent(workspace, root):
+    """Leaves an agent's copy with two appended deltas, and returns its content."""
+    root.mkdir(mode=0o700)
+    server = workspace.start(root / "store", f"--listen-client-urls={new_url()}")
+    server.cfgctl("put", "/large", json.dumps("x" * 20_000))
+    server.cfgctl("put", "/deleted", "1")
+    agent = workspace.start(root / "agent", f"--endpoints={server.url}")
+    eventually((root / "agent/last.snap").exists, "the agent's copy")
+    agent.cfgctl("del", "/deleted")
+    for value in "first", "second":
+        agent.cfgctl("put", "/changed", json.dumps(value))
+        search = "grep", "-ls", value, "last.snap", "last.snap.changes"
+        eventually(lambda it=search: workspace.run(*it, check=False, cwd=agent.dir).stdout, "the saved change")
+    server.cfgctl("--keyring", root / "keyring.json", "keys", "new", "--id", "first", "--pattern", "/secret/*")
+    content = {"mirror": read_mirror(agent, root / "keyring.json")}
+    agent.kill()
+    return content
+
+
 def create(workspace, target):
     target.mkdir(parents=True)
 
@@ -335,6 +354,9 @@ def create(workspace, target):
         original = read_services(host)
         host.server.kill()
         pack("services", root, ["store"], {"kind": "services"}, original)
+
+    root = workspace.directory / "agent-changes"
+    pack("agent-changes", root, ["agent"], {"kind": "agent"}, crash_agent(workspace, root))
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

@@ -155,6 +155,24 @@ pub(crate) struct Identity {
     pub tracked_generations: u32,
 }
 
+impl Identity {
+    /// Describes a base with the content of the generation `newest`.
+    pub(crate) fn base_like(newest: &Header) -> Identity {
+        Identity {
+            flags: 0,
+            live_count: newest.live_count,
+            mirror_id: newest.mirror_id,
+            cluster_id: newest.cluster_id,
+            generation: newest.generation,
+            base_generation: newest.generation,
+            base_check: 0,
+            revision: newest.revision,
+            published_unix_ms: newest.published_unix_ms,
+            tracked_generations: 0,
+        }
+    }
+}
+
 /// A file ready to be written: the encoded header and tables, and references to the values.
 pub(crate) struct Image<'a> {
     head: Vec<u8>,
@@ -312,16 +330,20 @@ impl<'a> Image<'a> {
         self.file_size
     }
 
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.file_size as usize);
+        bytes.extend_from_slice(&self.head);
+        self.items
+            .iter()
+            .for_each(|item| bytes.extend_from_slice(item.value));
+        bytes
+    }
+
     /// Reserves space and writes the file. `dir` is only used in error messages.
     pub(crate) fn write_to(&self, file: &mut File, dir: &Path) -> Result<(), PublishError> {
         let written = if self.file_size <= COPY_MAX_BYTES as u64 {
             // Nobody maps so small a file, so one system call does it.
-            let mut bytes = Vec::with_capacity(self.file_size as usize);
-            bytes.extend_from_slice(&self.head);
-            self.items
-                .iter()
-                .for_each(|item| bytes.extend_from_slice(item.value));
-            file.write_all(&bytes)
+            file.write_all(&self.to_bytes())
         } else {
             sys::reserve(file, self.file_size).and_then(|()| {
                 file.write_all(&self.head)?;

@@ -34,6 +34,7 @@ mod reader;
 mod recent;
 mod reclaim;
 pub mod releases;
+mod saved;
 mod shared;
 mod snapshot;
 mod sweep;
@@ -53,5 +54,6 @@ pub use options::{Change, FileKind, Location, Origin, Published, PublisherOption
 pub use publisher::Publisher;
 pub use ranges::KeyRanges;
 pub use reader::Reader;
+pub use saved::SavedCopy;
 pub use snapshot::{Entries, Entry, Snapshot};
 pub use sys::boot_ms;

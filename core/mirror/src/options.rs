@@ -27,7 +27,7 @@ pub enum Location {
 /// and every reader must validate its tables. The defaults keep the total cost near its minimum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RewritePolicy {
-    /// A mirror up to this size is always written as a base, because one file is faster to read than two.
+    /// A change of a mirror up to this size is written as a base, because one file is faster to read than two.
     /// Default 16 KiB.
     pub small_bytes: u64,
     /// A delta may grow to the base's size divided by this. Default 8.

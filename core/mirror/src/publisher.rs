@@ -21,6 +21,10 @@ use crate::{
 };
 use write::{Rebase, Written};
 
+/// A small mirror gets empty deltas after this many heartbeats and publishes without a change. Until then it gets bases,
+/// which tell readers of the last changes, and spare them a second file.
+const QUIET_AFTER: u32 = 4;
+
 /// The single writer of a mirror. It holds the directory's lock until it is dropped.
 ///
 /// It keeps no private copy of the data: new generations are built from the published files and the changes.
@@ -42,6 +46,8 @@ pub struct Publisher {
     found_damage: Option<ReadError>,
     /// Total size of the deltas written on the current base.
     delta_bytes_written: u64,
+    /// The heartbeats and publishes since a key last changed.
+    unchanged_for: u32,
     /// Generations that have a file in the directory.
     on_disk: Vec<u64>,
     /// A heartbeat has passed since the last publish.
@@ -92,6 +98,7 @@ impl Publisher {
             current,
             found_damage,
             delta_bytes_written: 0,
+            unchanged_for: 0,
             on_disk,
             previous_is_old: false,
         };
@@ -212,10 +219,9 @@ impl Publisher {
                 published: current.revision(),
             });
         }
-        let covered = changes.into_iter().filter(|change| {
-            let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
-            (current.base().ranges()).is_none_or(|ranges| !key.is_empty() && is_held_by(ranges, key))
-        });
+        let covered = changes
+            .into_iter()
+            .filter(|change| current.is_affected_by(change));
         let generation = self.next_generation();
         let changes = sort(covered.map(|change| Item::change(change, generation)).collect());
         let items = delta_items(&current, &changes)?;
@@ -232,7 +238,13 @@ impl Publisher {
             tracked_generations: tracked_after(current.delta()),
             ..self.base_identity(old_base.cluster_id, revision, 0)
         };
-        let mut must_rewrite = self.must_rewrite(old_base, size, self.delta_bytes_written);
+        self.unchanged_for = if changes.is_empty() {
+            self.unchanged_for.saturating_add(1)
+        } else {
+            0
+        };
+        let is_quiet = items.is_empty() && self.unchanged_for > QUIET_AFTER;
+        let mut must_rewrite = !is_quiet && self.must_rewrite(old_base, size, self.delta_bytes_written);
         let mut rewrite_deferred = false;
         if let Some(mut rebase) = self.rebase.take_if(|rebase| must_rewrite || rebase.is_finished()) {
             match rebase.finish().map(|base| self.move_to_base(base, delta, &items)) {
@@ -386,6 +398,8 @@ impl Publisher {
         self.previous_is_old = false;
         let size = image.file_size();
         self.delta_bytes_written = match (is_delta, keeps_base) {
+            // A new base would not make such deltas smaller.
+            _ if items.is_empty() => 0,
             (true, true) => self.delta_bytes_written.saturating_add(size),
             (true, false) => size,
             (false, _) => 0,
@@ -484,6 +498,7 @@ impl Publisher {
             });
         }
         self.is_rebase_paused = false;
+        self.unchanged_for = self.unchanged_for.saturating_add(1);
         self.reclaimer.note_opens();
         self.reclaimer.reclaim();
         if let Some(current) = &self.current

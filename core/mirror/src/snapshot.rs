@@ -17,7 +17,7 @@ use crate::hold::{self, second_number};
 use crate::releases;
 use crate::sys::Content;
 use crate::trust::{self, Directory};
-use crate::{Changed, KeyRanges, PublishError, ReadError};
+use crate::{Change, Changed, KeyRanges, PublishError, ReadError};
 
 /// One key and its value, borrowed from a snapshot's mapping, or from the caller's memory when it is to be
 /// published.
@@ -235,6 +235,12 @@ impl Snapshot {
             .is_none_or(|ranges| !key.is_empty() && ranges.contains(key))
     }
 
+    /// Returns whether `change` belongs in a later generation of this mirror.
+    pub fn is_affected_by(&self, change: &Change<'_>) -> bool {
+        let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
+        (self.base.ranges()).is_none_or(|ranges| !key.is_empty() && releases::is_held_by(ranges, key))
+    }
+
     /// Returns whether the snapshot [covers](Snapshot::covers) every key that starts with `prefix`.
     pub fn covers_prefix(&self, prefix: &[u8]) -> bool {
         self.base
@@ -446,14 +452,7 @@ impl Snapshot {
         let identity = Identity {
             flags: (newest.flags & FLAG_RESTORED) | (self.base.header().flags & FLAG_PARTIAL),
             live_count: u32::try_from(items.len()).unwrap_or(u32::MAX),
-            mirror_id: newest.mirror_id,
-            cluster_id: newest.cluster_id,
-            generation: newest.generation,
-            base_generation: newest.generation,
-            base_check: 0,
-            revision: newest.revision,
-            published_unix_ms: newest.published_unix_ms,
-            tracked_generations: 0,
+            ..Identity::base_like(newest)
         };
         let image = Image::new(identity, &items, u64::MAX)?;
         let parent = path

@@ -339,7 +339,9 @@ impl Source for RemoteSource {
         self.report_upstream();
         // The first failure was logged.
         let _ = self.keys.save();
-        self.stored.last_copy.save_if_due(mirrors.main.current());
+        self.stored
+            .last_copy
+            .save_if_due(mirrors.main.current(), &self.rights);
         // A backlog was received under confirmed rights, so it is published even during a pause.
         if self.is_paused && self.backlog.is_empty() {
             if mirrors.main.current().is_none() && mirrors.main.may_try() {
@@ -547,7 +549,11 @@ impl RemoteSource {
         let has_releases = self.rights.has_releases && !self.follows_etcd;
         if copy.is_none_or(|copy| publish_copy(mirrors, copy, has_releases)) {
             let is_new = self.backlog.copy.take().is_some();
+            if is_new {
+                self.stored.last_copy.note_full_copy();
+            }
             if publish_changes(mirrors, &self.backlog.changes, has_releases) {
+                self.stored.last_copy.note_changes(&self.backlog.changes);
                 self.change_lag
                     .sample(&self.backlog.changes, &self.client, &mirrors.metrics);
                 self.backlog = Backlog::default();
@@ -555,7 +561,9 @@ impl RemoteSource {
                 if is_new {
                     // Readers should not have to wait for the next heartbeat to learn that it is current.
                     mirrors.heartbeat(!self.is_paused);
-                    self.stored.last_copy.save_if_due(mirrors.main.current());
+                    self.stored
+                        .last_copy
+                        .save_if_due(mirrors.main.current(), &self.rights);
                 }
                 return Ok(());
             }

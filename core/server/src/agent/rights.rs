@@ -89,6 +89,7 @@ fn from_wire(response: WatchAccessResponse) -> Rights {
             .collect(),
         auth_enabled: response.auth_enabled,
         has_releases: response.has_releases,
+        redacted_before: response.redacted_before,
     }
 }
 
@@ -108,7 +109,7 @@ fn to_wire(rights: &Rights) -> WatchAccessResponse {
         auth_enabled: rights.auth_enabled,
         has_releases: rights.has_releases,
         keys: None,
-        redacted_before: 0,
+        redacted_before: rights.redacted_before,
     }
 }
 

@@ -175,6 +175,7 @@ impl MemberSource {
             roles: self.roles.iter().filter_map(readable).collect(),
             auth_enabled: auth.is_enabled(),
             has_releases: auth.has_releases(),
+            redacted_before: 0,
         };
         // The group must not see the owner's keys, neither when it is admitted nor when it is excluded.
         if is_open {

@@ -107,6 +107,7 @@ impl Reports {
         let report = move || {
             let mut response = report(state.auth(), &call.caller, &roles)?;
             let roles = Vec::from_iter(response.roles.iter().map(|it| it.role.clone()));
+            response.redacted_before = state.last_redaction().unwrap_or(1);
             response.keys = secrets.map(|it| keys(&it, &state, &call.caller, &roles));
             Ok(response)
         };

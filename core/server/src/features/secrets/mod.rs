@@ -45,9 +45,12 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> S
 
 async fn announce(ctx: Arc<Context>) {
     let (mut applied, mut seen) = (ctx.member.applied(), Seen::default());
+    let mut redaction = None;
     applied.mark_changed();
     while applied.changed().await.is_ok() {
-        if seen.has_changed(&ctx.member.state()) {
+        // Agents learn of a redaction from the report that has their keys.
+        let before = std::mem::replace(&mut redaction, ctx.member.state().last_redaction());
+        if seen.has_changed(&ctx.member.state()) || before != redaction {
             ctx.secrets.changes.send_replace(());
         }
         sleep(ANNOUNCE_PAUSE).await;
