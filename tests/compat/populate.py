@@ -13,6 +13,7 @@ from compat.stored import (
     SEALED,
     differences,
     open_fixture,
+    read_evicted,
     read_flags,
     read_mirror,
     read_services,
@@ -206,6 +207,12 @@ def add_flags(server):
     cfgctl("promote", "/staging/", "/production/", "--comment", "the new port")
 
 
+def overfill_history(server):
+    put = "(new Cfgstore\\Client())->put('%s', str_repeat('x', %d));"
+    server.php(put % ("/shop/fee", 1) * 3 + put % ("/feed", 1_000_000) * 34)
+    server.php("".join(put % (f"/files/{number}", 1_000_000) for number in range(32)))
+
+
 def add_services(host):
     """No check ever passes, so the states do not depend on the age of the fixture."""
     checks = [{"TTL": "1h", "Notes": "für später"}, {"TCP": "127.0.0.1:28498", "Interval": "1h"}]
@@ -357,6 +364,15 @@ def create(workspace, target):
 
     root = workspace.directory / "agent-changes"
     pack("agent-changes", root, ["agent"], {"kind": "agent"}, crash_agent(workspace, root))
+
+    if workspace.knows("old revisions", "cfgctl", "status"):
+        root = workspace.directory / "evicted"
+        root.mkdir(mode=0o700)
+        server = workspace.start(root / "store")
+        overfill_history(server)
+        original = read_evicted(server)
+        server.kill()
+        pack("evicted", root, ["store"], {"kind": "evicted"}, original)
 
     root = workspace.directory / "flags"
     root.mkdir(mode=0o700)

@@ -150,6 +150,16 @@ def read_flags(server):
     }
 
 
+def read_evicted(server):
+    """Replaying the log must evict the same changes as the release did."""
+    code = """$c = new Cfgstore\\Client();
+        foreach (array_keys($c->all()) as $key) {
+            $kept[$key] = array_map(fn ($change) => $change->revision, [...$c->history($key)]);
+        }
+        echo json_encode($kept);"""
+    return json.loads(server.php(code))
+
+
 def go_on(server, revision):
     """The store must also work: it enforces its schema and continues its revisions."""
     if server.cfgctl("put", "/limits/orders", '"many"', check=False).returncode == 0:
@@ -188,6 +198,8 @@ def open_fixture(workspace, root, about):
         return content
     if kind == "environments":
         return environments.read(workspace, root)
+    if kind == "evicted":
+        return read_evicted(workspace.start(root / "store"))
     if kind == "flags":
         return read_flags(workspace.start(root / "store"))
     if kind == "services":

@@ -218,6 +218,8 @@ pub enum Command {
         ui: Ui,
     },
     /// Print the server's status
+    ///
+    /// Also names the keys that use most of the history and of the old revisions, among those that you may read.
     Status,
     #[command(flatten)]
     Doctor(DoctorCommand),

@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal, StdoutLock, Write};
 
 use cfgstore_client::{Change, ChangeKind, Error, KeyValue, RangeResult, Status};
 use cfgstore_common::{printable, printable_lines};
+use cfgstore_proto::cfgstore::v1::{KeyUsage, ListRetentionResponse};
 use serde::Serialize;
+use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::failure::Failure;
@@ -66,6 +68,8 @@ struct JsonStatus<'a> {
     alarms: Vec<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     agent: Option<JsonAgent<'a>>,
+    #[serde(flatten)]
+    usage: serde_json::Map<String, serde_json::Value>,
 }
 
 #[derive(Serialize)]
@@ -172,10 +176,26 @@ impl Output {
         self.out.flush()
     }
 
-    pub fn status(&mut self, status: &Status) -> io::Result<()> {
+    pub fn status(&mut self, status: &Status, history: Option<ListRetentionResponse>) -> io::Result<()> {
+        let mut usage = Vec::new();
+        if let Some((history_bytes, Some(it))) = history.map(|it| (it.size_bytes, it.usage)) {
+            usage.push(("history", "history", history_bytes, it.history));
+            usage.push((
+                "old_revisions",
+                "old revs",
+                it.old_revisions_bytes,
+                it.old_revisions,
+            ));
+        }
         let agent = status.agent.as_ref();
         if self.json {
+            let key = |it: &KeyUsage| json!({"key": to_line(&it.key), "size_bytes": it.size_bytes});
+            let usage = usage.into_iter().map(|(name, _, bytes, keys)| {
+                let keys = Vec::from_iter(keys.iter().map(key));
+                (name.into(), json!({"size_bytes": bytes, "largest_keys": keys}))
+            });
             return self.json(&JsonStatus {
+                usage: usage.collect(),
                 endpoint: &status.endpoint,
                 version: &status.version,
                 member_id: format!("{:x}", status.member_id),
@@ -209,6 +229,12 @@ impl Output {
         writeln!(self.out, "leader     {leader} (term {})", status.term)?;
         writeln!(self.out, "revision   {}", status.revision)?;
         writeln!(self.out, "data       {} bytes", status.db_size_bytes)?;
+        for (_, label, bytes, keys) in usage {
+            writeln!(self.out, "{label:11}{}", human_bytes(bytes))?;
+            for KeyUsage { key, size_bytes } in keys {
+                writeln!(self.out, "{:>22}  {}", human_bytes(size_bytes), to_line(&key))?;
+            }
+        }
         for alarm in &status.alarms {
             let (kind, member, remedy) = (alarm.kind, alarm.member_id, alarm.remedy());
             writeln!(

@@ -19,7 +19,7 @@ use cfgstore_store::{
     Access, Alarm, AlarmChange, AlarmKind, AuthError, Caller, CheckLimits, Command, Outcome, State,
 };
 use futures_util::FutureExt;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Notify, Semaphore};
 use tonic::Status;
 
 use crate::audit::AuditLog;
@@ -92,6 +92,8 @@ pub struct Context {
     pub(crate) quota_compaction: Mutex<()>,
     /// Locked from the check of a step that depends on what roles may read until it is applied.
     pub(crate) role_checks: Mutex<()>,
+    /// Signals a write to a change log that is filling, and that would still evict its oldest changes.
+    pub(crate) history_filling: Notify,
     pub(crate) split: std::sync::Mutex<split::Split>,
     /// The id of this member.
     pub member_id: u64,
@@ -142,6 +144,7 @@ impl Context {
             snapshots: Arc::new(Semaphore::new(MAX_SNAPSHOTS)),
             quota_compaction: Mutex::new(()),
             role_checks: Mutex::new(()),
+            history_filling: Notify::new(),
             split: Default::default(),
             member_id: status.member_id,
             member,

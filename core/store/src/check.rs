@@ -71,6 +71,7 @@ pub fn check(command: &Command, limits: &CheckLimits) -> Result<(), CommandError
         | Command::Alarm(_)
         | Command::Auth(_)
         | Command::SetRetention(_)
+        | Command::EnableFairHistory
         | Command::NotificationProgress(_) => Ok(()),
     }
 }

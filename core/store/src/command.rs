@@ -57,6 +57,8 @@ pub enum Command {
     Release(Publication),
     /// Removes the old values of keys. It also works in a full store.
     Redact(Redaction),
+    /// Only raises the store to [`FeatureLevel::FairHistory`](crate::FeatureLevel::FairHistory).
+    EnableFairHistory,
 }
 
 /// Replaces the old values of keys with [placeholders](cfgstore_common::redacted).
@@ -253,6 +255,7 @@ impl Command {
             | Command::Rollback(_) => self.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::EnableFairHistory
             | Command::Compact(_)
             | Command::LeaseRevoke(_)
             | Command::Alarm(_)
@@ -274,6 +277,7 @@ impl Command {
             Command::Tree(command) => command.has_puts(),
             Command::DeleteRange(_)
             | Command::Redact(_)
+            | Command::EnableFairHistory
             | Command::Compact(_)
             | Command::LeaseGrant(_)
             | Command::LeaseRevoke(_)

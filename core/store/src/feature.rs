@@ -25,6 +25,8 @@
 //! 10. The first `change schedule` with `--until` or `--merge`, and a notification rule that names `ended` or `conflict`.
 //! 11. The first `change amend` or `change extend`.
 //! 12. The first environment or redaction.
+//! 13. A write while the history is more than half full. The write succeeds even if the level cannot rise: while a
+//!     member is older or down, or while clients have keys that the rise would delete.
 //!
 //! Restoring a backup raises the level to that of the features which its store has had.
 //!
@@ -187,6 +189,7 @@ fn of_command(command: &Command) -> FeatureLevel {
         | Command::NotificationProgress(_) => FeatureLevel::Keys,
         Command::Rollback(_) => FeatureLevel::Users,
         Command::Redact(_) => FeatureLevel::Environments,
+        Command::EnableFairHistory => FeatureLevel::FairHistory,
         Command::Txn(txn) => of_txn(txn),
         Command::Publish(publication) | Command::Release(publication) if publication.manages_environments => {
             FeatureLevel::Environments

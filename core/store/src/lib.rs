@@ -64,6 +64,7 @@ mod state;
 mod store;
 pub mod tree;
 mod txn;
+mod usage;
 mod write;
 mod write_set;
 mod written;

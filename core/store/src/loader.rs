@@ -382,7 +382,7 @@ impl StateLoader {
         });
         let commit = state.change_log.past_commit(change.time_unix_ms, &change.caller);
         let change = LoggedChange::new(record, commit, change.previous, change.ordinal);
-        state.change_log.insert(vec![change]);
+        state.change_log.insert(vec![change], state.feature_level);
         Ok(())
     }
 

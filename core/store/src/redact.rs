@@ -99,7 +99,8 @@ impl State {
         }
         let logged = before.all_logged_changes().map(|it| &it.record);
         let old = logged.filter(|it| keys.contains(it.key()) && before.loses_value(it));
-        self.change_log.replace_values(old.map(without_value));
+        self.change_log
+            .replace_values(old.map(without_value), self.feature_level);
         Ok(())
     }
 }

@@ -48,6 +48,16 @@ impl State {
         Ok(())
     }
 
+    /// Returns whether clients have keys that a rise of the feature level would delete.
+    pub fn has_client_keys_in_server_namespaces(&self) -> bool {
+        NAMESPACES.iter().any(|row| {
+            let end = prefix_range_end(row.prefix);
+            row.writers == Writers::Server
+                && self.feature_level < level_of(row.prefix)
+                && self.live.records(KeyRange::new(row.prefix, &end)).len() > 0
+        })
+    }
+
     /// Deletes what clients wrote to the server's namespaces, so that nobody mistakes it for the server's. This
     /// precedes the rise of the level, so the history keeps these keys as it keeps ordinary ones.
     pub(crate) fn clear_server_keys(&mut self, level: FeatureLevel, time_unix_ms: i64) {

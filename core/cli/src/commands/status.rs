@@ -30,7 +30,12 @@ pub async fn run(client: &Client, output: &mut Output) -> Result<(), Failure> {
     status
         .warnings
         .extend(warnings.into_iter().chain(of_members).map(Into::into));
-    Ok(output.status(&status)?)
+    // The status must also work without a leader, without a login and against etcd.
+    let history = match status.leader_id {
+        0 => None,
+        _ => timeout(PATIENCE, client.history_usage()).await.ok(),
+    };
+    Ok(output.status(&status, history.and_then(Result::ok))?)
 }
 
 /// Returns the names of the other members that use TLS, by URL.

@@ -330,9 +330,16 @@ impl Client {
         Ok(())
     }
 
+    /// Returns the size of the history, and the keys that use most of it. The client's prefix does not apply.
+    pub async fn history_usage(&self) -> Result<pb::ListRetentionResponse> {
+        let request = pb::ListRetentionRequest { usage: true };
+        let call = Call::read("history usage", b"");
+        send!(self, call, HistoryClient, list_retention, request).await
+    }
+
     /// Lists the retention rules under the client's prefix, sorted by prefix.
     pub async fn retention(&self) -> Result<Vec<Retention>> {
-        let request = pb::ListRetentionRequest {};
+        let request = pb::ListRetentionRequest::default();
         let call = Call::read("retention rules", b"");
         let response = send!(self, call, HistoryClient, list_retention, request).await?;
         let prefix = self.options().prefix.as_slice();

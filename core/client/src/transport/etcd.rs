@@ -13,7 +13,7 @@ use crate::transport::connection::Connection;
 /// Makes a call that every release of cfgstore offers to every user.
 pub(crate) async fn is_etcd(connection: Connection) -> Result<bool, Status> {
     match on!(HistoryClient, connection)
-        .list_retention(ListRetentionRequest {})
+        .list_retention(ListRetentionRequest::default())
         .await
     {
         Ok(_) => Ok(false),

@@ -314,7 +314,7 @@ async fn keys_are_as_they_were_before_and_after_compaction() {
         gone.message()
     );
     let rules = history(&server)
-        .list_retention(ListRetentionRequest {})
+        .list_retention(ListRetentionRequest::default())
         .await
         .unwrap()
         .into_inner();

@@ -54,7 +54,7 @@ pub(crate) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> A
         releases,
         environments: environments::start(ctx, mirror, &change_sets),
         change_sets,
-        history: history::start(ctx, mirror),
+        history: history::start(ctx, mirror, tasks),
         status: status::start(ctx, mirror, &hosts, tasks),
         join: join::start(ctx, mirror, &hosts, tasks),
         hosts,

@@ -89,6 +89,7 @@ impl<'a> Checker<'a> {
             | Command::SetNotification(_)
             | Command::NotificationProgress(_)
             | Command::Redact(_)
+            | Command::EnableFairHistory
             | Command::Compact(_)
             | Command::Alarm(_)
             | Command::Auth(_) => self.access.check_root(),

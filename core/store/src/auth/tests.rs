@@ -196,6 +196,7 @@ fn rules_rollbacks_and_wrapped_commands_are_checked() {
         validated(put("read/a", 0)),
         Command::SetSchema(SetSchema::default()),
         Command::Redact(crate::Redaction::default()),
+        Command::EnableFairHistory,
         Command::SetRetention(SetRetention::default()),
         Command::SetNotification(SetNotification::default()),
         Command::NotificationProgress(NotificationProgress::default()),

@@ -2,7 +2,7 @@
 //!
 //! The change log is separate from the watch history (`log`). Compaction discards all watch history before a
 //! revision and leaves the change log alone. The change log prunes the oldest changes of each key according
-//! to retention rules, and the oldest changes overall beyond [`MAX_CHANGE_LOG_BYTES`]. Both share the same
+//! to retention rules, and those that [`eviction`] selects beyond [`MAX_CHANGE_LOG_BYTES`]. Both share the same
 //! [`Record`]s.
 //!
 //! Pruning depends only on the commands, so all members prune the same changes. Reads never guess: if a key
@@ -14,6 +14,7 @@
 
 mod cache;
 mod callers;
+mod eviction;
 mod read;
 mod retention;
 mod time;
@@ -34,8 +35,8 @@ pub(crate) use retention::RetentionRules;
 pub use retention::{DEFAULT_RETENTION_COUNT, MAX_RETENTION_RULES, Retention};
 pub use time::StoreTime;
 
-/// Maximum of [`State::change_log_bytes`](crate::State::change_log_bytes). Beyond it, the oldest changes are
-/// pruned regardless of the retention rules.
+/// Maximum of [`State::change_log_bytes`](crate::State::change_log_bytes). Beyond it, changes are
+/// evicted regardless of the retention rules.
 pub const MAX_CHANGE_LOG_BYTES: u64 = 32 << 20;
 
 /// Maximum number of changes per batch that advance the sweep. A command that changes many keys leaves the
@@ -92,7 +93,7 @@ impl LoggedChange {
         record.is_tombstone() && deleted.get(record.key()).map(position_of) == Some(position_of(record))
     }
 
-    fn cost_bytes(&self) -> u64 {
+    pub(crate) fn cost_bytes(&self) -> u64 {
         cost_bytes(&self.record, &self.commit.caller)
     }
 }
@@ -207,7 +208,7 @@ impl ChangeLog {
         }
         let count = changes.len();
         changes.iter().for_each(|change| self.cache.written(change));
-        self.insert(changes);
+        self.insert(changes, level);
         if self.surplus > 0 || self.retention.has_ages() {
             // Checking two changes per new one ensures that the sweep reaches the end of a growing log.
             self.sweep(live, 2 * count.min(SWEPT_AT_ONCE_MAX), level);
@@ -267,7 +268,7 @@ impl ChangeLog {
     }
 
     /// Appends newer changes with distinct, sorted keys, then enforces [`MAX_CHANGE_LOG_BYTES`].
-    pub fn insert(&mut self, new: Vec<LoggedChange>) {
+    pub fn insert(&mut self, new: Vec<LoggedChange>, level: FeatureLevel) {
         if self.deleted.len() > 0 || new.iter().any(|change| change.record.is_tombstone()) {
             self.deleted
                 .follow_deletions(new.iter().map(|change| &change.record));
@@ -277,7 +278,7 @@ impl ChangeLog {
             self.changes.push(position_of(&change.record), change);
         }
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
-            self.prune_oldest();
+            self.evict(level);
         }
     }
 
@@ -287,6 +288,25 @@ impl ChangeLog {
             let oldest = self.changes.iter().take(count);
             oldest.for_each(|(_, change)| change.record.prefetch());
         }
+    }
+
+    /// Makes room in a log that exceeds [`MAX_CHANGE_LOG_BYTES`].
+    fn evict(&mut self, level: FeatureLevel) {
+        if level < FeatureLevel::FairHistory {
+            return self.prune_oldest();
+        }
+        let (changes, deleted) = (self.changes.clone(), self.deleted.clone());
+        let mut tombstones = deleted.finder();
+        let (mut removals, mut gone) = (Vec::new(), Vec::new());
+        let selection = changes.iter().zip(eviction::select(&changes, self.size_bytes));
+        for ((position, change), _) in selection.filter(|(_, is_evicted)| *is_evicted) {
+            let is_last = change.is_last_of(&mut tombstones);
+            gone.extend(is_last.then_some(&change.record));
+            self.account_for_pruned(change, is_last);
+            removals.push((*position, None));
+        }
+        self.deleted.remove_all(gone);
+        self.changes.update(removals);
     }
 
     /// Prunes the oldest changes until the log fits in [`MAX_CHANGE_LOG_BYTES`].
@@ -365,7 +385,7 @@ impl ChangeLog {
     }
 
     /// Exchanges logged puts for ones that differ only in their values, then enforces [`MAX_CHANGE_LOG_BYTES`].
-    pub fn replace_values(&mut self, puts: impl Iterator<Item = Record>) {
+    pub fn replace_values(&mut self, puts: impl Iterator<Item = Record>, level: FeatureLevel) {
         for put in puts {
             let change = self
                 .changes
@@ -376,7 +396,7 @@ impl ChangeLog {
             self.size_bytes += change.cost_bytes();
         }
         if self.size_bytes > MAX_CHANGE_LOG_BYTES {
-            self.prune_oldest();
+            self.evict(level);
         }
     }
 

@@ -5,8 +5,9 @@ use std::ops::{Bound, ControlFlow};
 
 use cfgstore_common::person;
 
-use super::{ChangeLog, Live, LoggedChange, Retention};
+use super::{ChangeLog, Live, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention};
 use crate::error::CommandError;
+use crate::feature::FeatureLevel;
 use crate::key::KeyRange;
 use crate::record::Record;
 use crate::state::State;
@@ -98,10 +99,15 @@ impl State {
     }
 
     /// Returns the approximate memory use of the change log, as if it shared no records with the rest of the
-    /// state. It is at most [`MAX_CHANGE_LOG_BYTES`](crate::MAX_CHANGE_LOG_BYTES) and is not included in
+    /// state. It is at most [`MAX_CHANGE_LOG_BYTES`] and is not included in
     /// [`State::size_bytes`].
     pub fn change_log_bytes(&self) -> u64 {
         self.change_log.size_bytes()
+    }
+
+    /// Returns whether the change log is more than half full, so that a few large writes may cause an eviction.
+    pub fn is_change_log_filling(&self) -> bool {
+        self.change_log_bytes() > MAX_CHANGE_LOG_BYTES / 2
     }
 
     /// Returns the retention rules, sorted by prefix.
@@ -161,7 +167,7 @@ impl State {
     }
 
     /// Returns the highest [`Retention::floor_revision`] of a range. [`State::keys_at`] cannot reconstruct
-    /// older revisions from the change log.
+    /// older revisions from the change log, except those of one key whose changes reach back that far.
     pub fn kept_from(&self, keys: KeyRange<'_>) -> i64 {
         self.change_log.retention.floor_of(keys)
     }
@@ -205,7 +211,11 @@ impl State {
             kept_from,
         };
         let floor = self.kept_from(keys);
-        if revision < floor {
+        // The floor stands for keys that have left no trace. A key's own changes have no gaps.
+        let is_known = |key| matches!(self.change_log.find(&self.live, key, revision), Found::Change(_));
+        let ignores_floor = self.feature_level >= FeatureLevel::FairHistory
+            && matches!(keys, KeyRange::Single(key) if is_known(key));
+        if revision < floor && !ignores_floor {
             return Err(not_kept(floor));
         }
         let live = self.live.records(keys).map(|live| (live.key(), Some(live)));

@@ -38,6 +38,7 @@ const KIND_SERVER_TXN: u8 = 18;
 const KIND_PUBLISH: u8 = 19;
 const KIND_RELEASE: u8 = 20;
 const KIND_REDACT: u8 = 21;
+const KIND_ENABLE_FAIR_HISTORY: u8 = 22;
 
 const TARGET_VERSION: u8 = 0;
 const TARGET_CREATE: u8 = 1;
@@ -107,6 +108,7 @@ fn encode_body(command: &Command, out: &mut Vec<u8>) {
             put_count(out, keys.len());
             keys.iter().for_each(|key| put_bytes(out, key));
         }
+        Command::EnableFairHistory => out.push(KIND_ENABLE_FAIR_HISTORY),
         Command::Compact(compact) => {
             out.push(KIND_COMPACT);
             put_i64(out, compact.revision);
@@ -365,6 +367,7 @@ impl Decoder<'_> {
                 txn: self.txn(1)?,
                 keys: self.list(|decoder| decoder.bytes())?,
             }),
+            KIND_ENABLE_FAIR_HISTORY => Command::EnableFairHistory,
             KIND_COMPACT => Command::Compact(Compact {
                 revision: self.input.i64()?,
             }),

@@ -372,6 +372,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
         prop_oneof![
             generate::command(),
             generate::txn().prop_map(Command::ServerTxn),
+            Just(Command::EnableFairHistory),
             release()
         ],
     );
@@ -389,6 +390,7 @@ fn rule_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         generate::auth_command().prop_map(Command::Auth),
         generate::txn().prop_map(Command::ServerTxn),
+        Just(Command::EnableFairHistory),
         (generate::txn(), proptest::collection::vec(bytes(), 0..3))
             .prop_map(|(txn, keys)| Command::Redact(Redaction { txn, keys })),
         generate::txn().prop_map(publication).prop_map(Command::Publish),

@@ -4,13 +4,14 @@ mod changes;
 pub(super) mod edit;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use cfgstore_proto::ErrorCode;
 use cfgstore_proto::cfgstore::v1 as pb;
 use cfgstore_store::{
-    Access, AuthError, Caller, Command, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES, Retention,
-    SetRetention, State, prefix_range_end,
+    Access, AuthError, Caller, Command, FeatureLevel, KeyRange, LoggedChange, MAX_CHANGE_LOG_BYTES,
+    Retention, SetRetention, State, prefix_range_end,
 };
 use tonic::{Code, Response, Status};
 
@@ -23,6 +24,7 @@ use crate::grpc::unread::bounded;
 use crate::grpc::{Reply, Request};
 use crate::host::mirror::Mirror;
 use crate::net::caller::Peer;
+use crate::tasks::Tasks;
 use changes::ChangeStream;
 use edit::{Edit, MAX_ENTRIES};
 
@@ -31,10 +33,32 @@ pub(crate) struct HistoryService {
     mirror: Mirror,
 }
 
-pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror) -> HistoryService {
+pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> HistoryService {
+    tasks.spawn(enable_fair_history(ctx.clone()));
     HistoryService {
         ctx: ctx.clone(),
         mirror: mirror.clone(),
+    }
+}
+
+/// Raises the feature level only when the history needs it, because that rules out a downgrade. No write waits for
+/// this, so a member that is older or down delays nobody.
+async fn enable_fair_history(ctx: Arc<Context>) {
+    loop {
+        ctx.history_filling.notified().await;
+        if ctx.member.state().feature_level() < FeatureLevel::FairHistory
+            && !ctx.member.state().has_client_keys_in_server_namespaces()
+        {
+            match ctx
+                .member
+                .propose(Caller::internal(), Command::EnableFairHistory)
+                .await
+            {
+                Ok(_) => tracing::info!("raised the feature level to 13, because the history is half full"),
+                Err(error) => tracing::debug!(%error, "a full history still evicts its oldest changes"),
+            }
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -298,13 +322,28 @@ impl HistoryService {
             max_age_secs: rule.max_age_secs,
             floor_revision: rule.floor_revision,
         };
+        let usage = |(key, size_bytes): (&[u8], u64)| pb::KeyUsage {
+            key: Bytes::copy_from_slice(key),
+            size_bytes,
+        };
+        let with_usage = request.get_ref().usage;
         let list = move || {
             let caller = request.caller();
             let is_visible = auth::visible_ranges(&state, &caller)?;
             let visible = state
                 .retention()
                 .filter(|(prefix, _)| is_visible(KeyRange::new(prefix, &prefix_range_end(prefix))));
+            let largest = |access: &Access<'_>| {
+                Ok(with_usage.then(|| pb::HistoryUsage {
+                    history: Vec::from_iter(state.largest_in_change_log(access).into_iter().map(usage)),
+                    old_revisions: Vec::from_iter(
+                        state.largest_in_old_revisions(access).into_iter().map(usage),
+                    ),
+                    old_revisions_bytes: state.history_bytes(),
+                }))
+            };
             Ok(Response::new(pb::ListRetentionResponse {
+                usage: auth::check(&state, &caller, largest)?,
                 retention: visible.map(rule).collect(),
                 changes: state.change_count() as u64,
                 size_bytes: state.change_log_bytes(),

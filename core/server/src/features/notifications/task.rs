@@ -126,7 +126,9 @@ impl Task {
             let behind = self
                 .behind_since
                 .is_some_and(|since| since.elapsed() >= MAY_HAVE_MISSED);
-            let search_keys = behind || !self.was_at_newest;
+            // A burst of large writes can evict all changes of a key within a moment.
+            let may_be_evicted = state.is_change_log_filling() && state.pruned_through() > after;
+            let search_keys = behind || may_be_evicted || !self.was_at_newest;
             let query = WindowQuery {
                 cluster_id: self.notifier.ctx.cluster_id(),
                 rule: self.rule.clone(),

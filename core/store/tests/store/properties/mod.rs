@@ -3,6 +3,7 @@
 
 mod auth;
 mod change_log;
+mod eviction;
 pub mod generate;
 mod model;
 mod tree;

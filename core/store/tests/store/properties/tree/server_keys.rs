@@ -57,7 +57,11 @@ fn kind(command: &Command) -> usize {
         Command::Rollback(_) => 12,
         Command::Auth(_) => 13,
         Command::Tree(_) => 14,
-        Command::ServerTxn(_) | Command::Publish(_) | Command::Release(_) | Command::Redact(_) => {
+        Command::ServerTxn(_)
+        | Command::Publish(_)
+        | Command::Release(_)
+        | Command::Redact(_)
+        | Command::EnableFairHistory => {
             unreachable!("no client sends it")
         }
     }

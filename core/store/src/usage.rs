@@ -1,0 +1,49 @@
+//! Finds the keys that use most of the change log and of the old revisions.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+
+use crate::auth::Access;
+use crate::key::KeyRange;
+use crate::state::State;
+use crate::write::record_cost_bytes;
+
+const LISTED_KEYS: usize = 3;
+/// Only the newest records are counted, up to this number and this total length of their keys.
+const MAX_RECORDS: usize = 500_000;
+const MAX_HASHED_BYTES: usize = 64 << 20;
+
+impl State {
+    /// Returns the readable keys with the most bytes in the change log, largest first. It visits the whole log.
+    pub fn largest_in_change_log(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
+        let changes = self.all_logged_changes();
+        largest(changes.map(|it| (it.record.key(), it.cost_bytes())), access)
+    }
+
+    /// Like [`State::largest_in_change_log`], for the values that the newest 500,000 writes have replaced.
+    pub fn largest_in_old_revisions(&self, access: &Access<'_>) -> Vec<(&[u8], u64)> {
+        let newest = (self.log.first_seq()..self.log.next_seq()).rev();
+        let old = newest.take(MAX_RECORDS).filter_map(|it| self.log.replaced_by(it));
+        largest(old.map(|it| (it.key(), record_cost_bytes(it))), access)
+    }
+}
+
+fn largest<'a>(records: impl Iterator<Item = (&'a [u8], u64)>, access: &Access<'_>) -> Vec<(&'a [u8], u64)> {
+    let (mut sums, mut hashed_bytes) = (HashMap::new(), 0);
+    for (key, bytes) in records {
+        *sums.entry(key).or_insert(0) += bytes;
+        hashed_bytes += key.len();
+        if hashed_bytes > MAX_HASHED_BYTES {
+            break;
+        }
+    }
+    let mut largest = Vec::new();
+    for (key, bytes) in sums {
+        let at = largest.partition_point(|&(other, size)| (Reverse(size), other) < (Reverse(bytes), key));
+        if at < LISTED_KEYS && access.may_read(KeyRange::Single(key)) {
+            largest.insert(at, (key, bytes));
+            largest.truncate(LISTED_KEYS);
+        }
+    }
+    largest
+}
