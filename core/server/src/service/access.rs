@@ -107,6 +107,7 @@ impl Reports {
         let report = move || {
             let mut response = report(state.auth(), &call.caller, &roles)?;
             let roles = Vec::from_iter(response.roles.iter().map(|it| it.role.clone()));
+            response.redacted_before = state.last_redaction().unwrap_or(1);
             response.keys = secrets.map(|it| keys(&it, &state, &call.caller, &roles));
             Ok(response)
         };
@@ -163,6 +164,7 @@ fn report(auth: &Auth, caller: &Caller, roles: &[String]) -> Result<pb::WatchAcc
         auth_revision: auth.revision(),
         has_releases: auth.has_releases(),
         keys: None,
+        redacted_before: 0,
         readable: readable(auth, caller)?,
         roles: roles.iter().filter(is_in_scope).filter_map(of_role).collect(),
     })
