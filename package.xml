@@ -62,6 +62,7 @@
    <file name="core/cli/src/arguments/cluster.rs" role="src"/>
    <file name="core/cli/src/arguments/doctor.rs" role="src"/>
    <file name="core/cli/src/arguments/documents.rs" role="src"/>
+   <file name="core/cli/src/arguments/entrypoint.rs" role="src"/>
    <file name="core/cli/src/arguments/env.rs" role="src"/>
    <file name="core/cli/src/arguments/env/files.rs" role="src"/>
    <file name="core/cli/src/arguments/env/keys.rs" role="src"/>
@@ -134,6 +135,14 @@
    <file name="core/cli/src/commands/documents/names.rs" role="src"/>
    <file name="core/cli/src/commands/documents/plan.rs" role="src"/>
    <file name="core/cli/src/commands/documents/source.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/directory.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/environment.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/processes.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/server.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/start.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/store.rs" role="src"/>
+   <file name="core/cli/src/commands/entrypoint/volume.rs" role="src"/>
    <file name="core/cli/src/commands/env.rs" role="src"/>
    <file name="core/cli/src/commands/env/export.rs" role="src"/>
    <file name="core/cli/src/commands/env/import.rs" role="src"/>
@@ -236,6 +245,7 @@
    <file name="core/cli/src/stderr.rs" role="src"/>
    <file name="core/cli/src/sys.rs" role="src"/>
    <file name="core/cli/src/sys/host.rs" role="src"/>
+   <file name="core/cli/src/sys/init.rs" role="src"/>
    <file name="core/cli/src/time.rs" role="src"/>
    <file name="core/cli/src/value.rs" role="src"/>
    <file name="core/cli/src/views/author.rs" role="src"/>
@@ -268,6 +278,7 @@
    <file name="core/client/src/autostart/binary.rs" role="src"/>
    <file name="core/client/src/autostart/mod.rs" role="src"/>
    <file name="core/client/src/autostart/spawn.rs" role="src"/>
+   <file name="core/client/src/autostart/upstream.rs" role="src"/>
    <file name="core/client/src/blocking/driver.rs" role="src"/>
    <file name="core/client/src/blocking/lock.rs" role="src"/>
    <file name="core/client/src/blocking/mod.rs" role="src"/>
@@ -363,6 +374,7 @@
    <file name="core/client/src/recipes/share/worker.rs" role="src"/>
    <file name="core/client/src/recipes/waiter.rs" role="src"/>
    <file name="core/client/src/settings/address.rs" role="src"/>
+   <file name="core/client/src/settings/container.rs" role="src"/>
    <file name="core/client/src/settings/credentials.rs" role="src"/>
    <file name="core/client/src/settings/environment.rs" role="src"/>
    <file name="core/client/src/settings/host.rs" role="src"/>
@@ -878,6 +890,7 @@
    <file name="core/local/src/lib.rs" role="src"/>
    <file name="core/local/src/links.rs" role="src"/>
    <file name="core/local/src/links/command.rs" role="src"/>
+   <file name="core/local/src/links/mark.rs" role="src"/>
    <file name="core/local/src/min_revision.rs" role="src"/>
    <file name="core/local/src/releases.rs" role="src"/>
    <file name="core/local/src/releases/counter.rs" role="src"/>
@@ -903,7 +916,7 @@
    <file name="core/local/src/store/status.rs" role="src"/>
    <file name="core/local/src/store/write.rs" role="src"/>
    <file name="core/local/src/sys.rs" role="src"/>
-   <file name="core/local/src/unused_token.rs" role="src"/>
+   <file name="core/local/src/unused_variables.rs" role="src"/>
    <file name="core/mirror/Cargo.toml" role="src"/>
    <file name="core/mirror/benches/mirror.rs" role="src"/>
    <file name="core/mirror/formats/mirror.md" role="src"/>
@@ -935,6 +948,7 @@
    <file name="core/mirror/src/releases/records.rs" role="src"/>
    <file name="core/mirror/src/releases/responses.rs" role="src"/>
    <file name="core/mirror/src/releases/tally.rs" role="src"/>
+   <file name="core/mirror/src/saved.rs" role="src"/>
    <file name="core/mirror/src/shared.rs" role="src"/>
    <file name="core/mirror/src/snapshot.rs" role="src"/>
    <file name="core/mirror/src/sweep.rs" role="src"/>
@@ -977,6 +991,7 @@
    <file name="core/oidc/src/provider.rs" role="src"/>
    <file name="core/os/Cargo.toml" role="src"/>
    <file name="core/os/src/accounts.rs" role="src"/>
+   <file name="core/os/src/container.rs" role="src"/>
    <file name="core/os/src/data_dir/mod.rs" role="src"/>
    <file name="core/os/src/data_dir/switch.rs" role="src"/>
    <file name="core/os/src/durable.rs" role="src"/>
@@ -1017,6 +1032,7 @@
    <file name="core/proto/proto/cfgstore/v1/agent.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/change_sets.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/environments.proto" role="src"/>
+   <file name="core/proto/proto/cfgstore/v1/expiring_keys.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/history.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/hosts.proto" role="src"/>
    <file name="core/proto/proto/cfgstore/v1/join.proto" role="src"/>
@@ -1311,6 +1327,7 @@
    <file name="core/server/src/features/hosts/roster.rs" role="src"/>
    <file name="core/server/src/features/hosts/table.rs" role="src"/>
    <file name="core/server/src/features/hosts/traffic.rs" role="src"/>
+   <file name="core/server/src/features/join/absent.rs" role="src"/>
    <file name="core/server/src/features/join/authority.rs" role="src"/>
    <file name="core/server/src/features/join/enrollment.rs" role="src"/>
    <file name="core/server/src/features/join/mod.rs" role="src"/>
@@ -1366,6 +1383,7 @@
    <file name="core/server/src/grpc/response.rs" role="src"/>
    <file name="core/server/src/grpc/unread.rs" role="src"/>
    <file name="core/server/src/host/decryption.rs" role="src"/>
+   <file name="core/server/src/host/demand.rs" role="src"/>
    <file name="core/server/src/host/guard.rs" role="src"/>
    <file name="core/server/src/host/handover.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>
@@ -1460,6 +1478,8 @@
    <file name="core/server/src/service/health.rs" role="src"/>
    <file name="core/server/src/service/jobs.rs" role="src"/>
    <file name="core/server/src/service/kv.rs" role="src"/>
+   <file name="core/server/src/service/kv/expiring_writes.rs" role="src"/>
+   <file name="core/server/src/service/kv/increment.rs" role="src"/>
    <file name="core/server/src/service/lease.rs" role="src"/>
    <file name="core/server/src/service/lock.rs" role="src"/>
    <file name="core/server/src/service/lock_queue.rs" role="src"/>
@@ -1537,6 +1557,7 @@
    <file name="core/store/src/caller.rs" role="src"/>
    <file name="core/store/src/change_log/cache.rs" role="src"/>
    <file name="core/store/src/change_log/callers.rs" role="src"/>
+   <file name="core/store/src/change_log/eviction.rs" role="src"/>
    <file name="core/store/src/change_log/mod.rs" role="src"/>
    <file name="core/store/src/change_log/read.rs" role="src"/>
    <file name="core/store/src/change_log/retention.rs" role="src"/>
@@ -1608,6 +1629,7 @@
    <file name="core/store/src/tree/table.rs" role="src"/>
    <file name="core/store/src/tree/view.rs" role="src"/>
    <file name="core/store/src/txn.rs" role="src"/>
+   <file name="core/store/src/usage.rs" role="src"/>
    <file name="core/store/src/write.rs" role="src"/>
    <file name="core/store/src/write_set.rs" role="src"/>
    <file name="core/store/src/written.rs" role="src"/>
@@ -1737,6 +1759,7 @@
    <file name="php-ext/src/read/registry.rs" role="src"/>
    <file name="php-ext/src/read/released.rs" role="src"/>
    <file name="php-ext/src/read/scope.rs" role="src"/>
+   <file name="php-ext/src/read/section.rs" role="src"/>
    <file name="php-ext/src/read/segment.rs" role="src"/>
    <file name="php-ext/src/read/services.rs" role="src"/>
    <file name="php-ext/src/read/slots.rs" role="src"/>
