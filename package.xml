@@ -1383,7 +1383,6 @@
    <file name="core/server/src/grpc/response.rs" role="src"/>
    <file name="core/server/src/grpc/unread.rs" role="src"/>
    <file name="core/server/src/host/decryption.rs" role="src"/>
-   <file name="core/server/src/host/demand.rs" role="src"/>
    <file name="core/server/src/host/guard.rs" role="src"/>
    <file name="core/server/src/host/handover.rs" role="src"/>
    <file name="core/server/src/host/hold.rs" role="src"/>

@@ -61,9 +61,9 @@ def test_syncs(store, laravel, call, syncs):
 
 def test_an_increment_is_one_call_among_many_workers(world, store, laravel):
     series = "grpc_server_started_total.*(?:KV|Lease|ExpiringKeys)"
-    before = total(store, series)
+    before, transactions = total(store, series), total(store, "etcd_mvcc_txn_total")
     assert count_together(world, laravel, [store] * 32, 3) == list(range(1, 97))
-    assert total(store, series) - before == 96
+    assert total(store, series) - before == total(store, "etcd_mvcc_txn_total") - transactions == 96
 
 
 def test_all_members_count_together_and_no_old_state_refuses_a_lock(world, laravel):

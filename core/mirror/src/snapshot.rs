@@ -236,7 +236,7 @@ impl Snapshot {
     }
 
     /// Returns whether `change` belongs in a later generation of this mirror.
-    pub fn is_affected_by(&self, change: &Change<'_>) -> bool {
+    pub(crate) fn is_affected_by(&self, change: &Change<'_>) -> bool {
         let (Change::Put(Entry { key, .. }) | Change::Delete { key, .. }) = change;
         (self.base.ranges()).is_none_or(|ranges| !key.is_empty() && releases::is_held_by(ranges, key))
     }

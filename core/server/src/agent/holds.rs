@@ -50,7 +50,6 @@ impl Holds {
         self.callers.note_call();
         // A reader asks for the status when it has waited for a revision.
         self.shared.catch_up.notify_one();
-        self.mirror.show_skipped();
         let access = peer.local.clone().unwrap_or(LocalAccess::Refused);
         let mut status = self.mirror.status(&self.data_dir, &access);
         let code = match &*self.callers.standing.borrow() {

@@ -19,7 +19,6 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
-use super::demand::Demand;
 use super::metrics::HostMetrics;
 use super::mirror_writer::MirrorProgress;
 use super::mirrors::{Layout, Mirrors};
@@ -144,7 +143,7 @@ impl Mirror {
         let cluster_id = self.progress.borrow().cluster_id;
         let revision = |mirror: MirrorProgress| {
             if mirror.cluster_id == cluster_id {
-                mirror.revision.max(mirror.skipped_revision)
+                mirror.revision
             } else {
                 0
             }
@@ -153,12 +152,6 @@ impl Mirror {
             cluster_id,
             self.layout.progress().map(revision).min().unwrap_or(0),
         )
-    }
-
-    /// Makes the mirrors of all rules publish the revision that they have skipped. This does not wait.
-    pub fn show_skipped(&self) {
-        self.layout.demand.for_all.store(true, Relaxed);
-        self.layout.demand.has_begun.notify_one();
     }
 
     /// Opens the main mirror for reading.
@@ -262,7 +255,7 @@ impl Mirror {
             version,
             data_dir: data_dir.display().to_string(),
             mirror_dir: dir.unwrap_or_default().display().to_string(),
-            revision: progress.revision.max(progress.skipped_revision),
+            revision: progress.revision,
             mirror_generation: progress.generation,
             member_id: 0,
             pid: std::process::id(),
@@ -312,11 +305,7 @@ impl MirrorThread {
             runtime.spawn(pools::scan_periodically(opened.clone()));
             runtime.spawn(releases::count_requests(opened.clone()));
             let open = || Mirrors::open(&opened);
-            let mut inbox = Inbox {
-                requests,
-                stopped,
-                demand: opened.demand.clone(),
-            };
+            let mut inbox = Inbox { requests, stopped };
             runtime.block_on(async {
                 if on_demand {
                     let _ = started.send(Ok(()));
@@ -383,7 +372,6 @@ async fn run<S: Source>(
             Wakeup::Heartbeat => heartbeat_due = heartbeat(&mut source, &mut mirrors),
             // The request arrived while the mirror was being opened, or there is no space for the mirror.
             Wakeup::OpenRequest(request) => respond(request, &mirrors),
-            Wakeup::Demand => mirrors.show_skipped(false),
             Wakeup::Stop => break,
         }
     }
@@ -411,12 +399,10 @@ fn respond(request: OpenRequest, mirrors: &Mirrors) {
 struct Inbox {
     requests: mpsc::Receiver<OpenRequest>,
     stopped: oneshot::Receiver<()>,
-    demand: Arc<Demand>,
 }
 
 enum Wakeup<E> {
     Event(E),
-    Demand,
     Heartbeat,
     OpenRequest(OpenRequest),
     Stop,
@@ -455,7 +441,6 @@ impl Inbox {
             biased;
             _ = &mut self.stopped => Wakeup::Stop,
             Some(request) = self.requests.recv() => Wakeup::OpenRequest(request),
-            () = self.demand.has_begun.notified() => Wakeup::Demand,
             event = event => event.map_or(Wakeup::Stop, Wakeup::Event),
             () = tokio::time::sleep_until(heartbeat_due.into()) => Wakeup::Heartbeat,
         }
@@ -470,11 +455,7 @@ mod tests {
     async fn the_heartbeat_does_not_wait_until_writes_pause() {
         let (_stop, stopped) = oneshot::channel();
         let (_open_requests, requests) = mpsc::channel(MAX_OPEN_REQUESTS);
-        let mut inbox = Inbox {
-            requests,
-            stopped,
-            demand: Arc::default(),
-        };
+        let mut inbox = Inbox { requests, stopped };
         let write = || std::future::ready(Some(()));
         let now = Instant::now();
         assert!(matches!(inbox.next(write(), now).await, Wakeup::Heartbeat));

@@ -44,8 +44,6 @@ pub(crate) struct MirrorProgress {
     pub generation: u64,
     /// The last published revision, or 0 before the first.
     pub revision: i64,
-    /// A later revision with the same content that has no generation yet, or 0.
-    pub skipped_revision: i64,
     /// The cluster to which the revision belongs.
     pub cluster_id: u64,
     pub published_unix_ms: u64,
@@ -65,7 +63,6 @@ impl MirrorProgress {
         MirrorProgress {
             generation: published.generation(),
             revision: published.revision(),
-            skipped_revision: 0,
             cluster_id: published.cluster_id(),
             published_unix_ms: published.published_unix_ms(),
             keys: published.len(),
@@ -289,16 +286,6 @@ impl MirrorWriter {
             self.note_failure(error);
         }
         self.reports.releases.show(self.current());
-    }
-
-    /// Only notes `revision` if `changes` leave this mirror as it is. Returns whether they do.
-    pub fn skip(&self, revision: i64, changes: &[Change<'_>]) -> bool {
-        let current = self.current().filter(|_| !self.is_failing());
-        let skips = current.is_some_and(|it| !changes.iter().any(|change| it.is_affected_by(change)));
-        if skips {
-            self.progress().send_modify(|it| it.skipped_revision = revision);
-        }
-        skips
     }
 
     /// Publishes changes on top of the current generation, and returns whether that succeeded.

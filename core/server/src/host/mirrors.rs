@@ -1,7 +1,7 @@
 //! All mirrors of a host: the main one, and a filtered copy of it for each [rule](super::rules).
 //!
 //! The mirrors of the rules are published first. A write that has waited for the main mirror is therefore
-//! visible in all of them. Those that it does not change show its revision only on [demand](super::demand), or after a while.
+//! visible in all of them.
 //!
 //! POSIX ACLs on a rule's mirror, the socket, its directory and the data directory admit the readers, which needs no
 //! privileges. The other files stay private. A new data directory has mode 0700 and the socket 0660, and a running
@@ -30,17 +30,12 @@ use cfgstore_releases::Host;
 use tokio::sync::{Notify, watch};
 
 use super::decryption::Decryption;
-use super::demand::Demand;
 use super::metrics::HostMetrics;
 use super::mirror_writer::{self, MirrorProgress, MirrorWriter, Reports, dir_mode};
 use super::report::{data_dir_name, host_name};
 use super::rules::{Rule, Rules};
 use crate::config::HostConfig;
 use crate::placed::Placed;
-
-/// Skipped revisions are published after this many heartbeats, because a reader may begin a watch at its revision,
-/// which must not have been compacted.
-const SHOW_SKIPPED_EVERY: u64 = 5;
 
 /// What the readers of a host may read. By default, that is nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -99,7 +94,6 @@ pub(crate) struct Layout {
     group: GroupAccess,
     pub main: Reports,
     pub rules: Vec<(Arc<Rule>, Reports)>,
-    pub demand: Arc<Demand>,
     pub metrics: Arc<HostMetrics>,
     pub host: Host,
     pub links_file: PathBuf,
@@ -141,7 +135,6 @@ impl Layout {
                 by_mirror_dir: mirror_dir.is_some_and(acl::group_may_search),
             },
             main: Reports::default(),
-            demand: rules.demand(),
             metrics: Arc::default(),
             rules: rules
                 .iter()
@@ -201,8 +194,6 @@ pub(crate) struct Mirrors {
     pub main: MirrorWriter,
     pub metrics: Arc<HostMetrics>,
     rules: Vec<RuleMirror>,
-    demand: Arc<Demand>,
-    heartbeats: u64,
     decryption: Arc<Mutex<Decryption>>,
     host: Host,
     first_worker: Arc<Notify>,
@@ -257,8 +248,6 @@ impl Mirrors {
             main,
             metrics: layout.metrics.clone(),
             rules,
-            demand: layout.demand.clone(),
-            heartbeats: 0,
             decryption: layout.decryption.clone(),
             host: layout.host.clone(),
             first_worker: layout.first_worker.clone(),
@@ -356,24 +345,12 @@ impl Mirrors {
         });
         let steps = HostSteps::new(&self.host, self.main.progress().borrow().cluster_id, puts);
         let changes = &Vec::from_iter(changes.iter().map(|change| steps.change(*change)));
-        for (index, mirror) in self.rules.iter_mut().enumerate().filter(|it| it.1.is_synced) {
-            let skips = !self.demand.exists_for(index) && mirror.writer.skip(revision, changes);
-            mirror.is_synced = skips || mirror.writer.publish_changes(revision, changes);
+        for mirror in self.rules.iter_mut().filter(|mirror| mirror.is_synced) {
+            mirror.is_synced = mirror.writer.publish_changes(revision, changes);
         }
         let is_published = self.main.publish_changes(revision, changes);
         self.metrics.record_publish(began.elapsed());
         is_published
-    }
-
-    /// Publishes the skipped revision in `all` mirrors, or in those that are in demand.
-    pub fn show_skipped(&mut self, all: bool) {
-        let all = self.demand.for_all.swap(false, Relaxed) || all;
-        for (index, mirror) in self.rules.iter_mut().enumerate().filter(|it| it.1.is_synced) {
-            let revision = mirror.writer.progress().borrow().skipped_revision;
-            if revision != 0 && (all || self.demand.exists_for(index)) {
-                mirror.is_synced = mirror.writer.publish_changes(revision, &[]);
-            }
-        }
     }
 
     /// Copies the main mirror into those that have missed changes.
@@ -408,8 +385,6 @@ impl Mirrors {
         for mirror in &mut self.rules {
             mirror.is_synced &= mirror.writer.heartbeat(is_current && mirror.is_synced);
         }
-        self.heartbeats += 1;
-        self.show_skipped(self.heartbeats.is_multiple_of(SHOW_SKIPPED_EVERY));
         self.sync_rules();
         let has_first_worker = |writer: &MirrorWriter| writer.reports().pools.has_first_worker();
         if has_first_worker(&self.main) || self.rules.iter().any(|mirror| has_first_worker(&mirror.writer)) {
@@ -419,10 +394,7 @@ impl Mirrors {
     }
 
     /// See [`MirrorWriter::close`].
-    pub fn close(mut self) {
-        if !self.is_displaced() {
-            self.show_skipped(true);
-        }
+    pub fn close(self) {
         self.rules.into_iter().for_each(|mirror| mirror.writer.close());
         self.main.close();
     }

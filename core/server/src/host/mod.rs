@@ -3,8 +3,7 @@
 //! - [`guard`] stops the server when its data directory is taken away.
 //! - [`mirror`] runs the thread that publishes the shared-memory mirror through a [`mirror_writer`]. The data
 //!   comes from the local member ([`member_source`]) or, in an [`agent`](crate::agent), from remote members.
-//! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule, which shows
-//!   revisions that change none of its keys on [`demand`].
+//! - [`rules`] give roles to local processes, and [`mirrors`] keeps a mirror for each rule.
 //! - [`report`] describes the host for `cfgctl hosts`.
 //! - [`pools`] adds up what the PHP workers of each mirror count.
 //! - [`releases`] converts the steps of releases for this host, and counts its requests in them.
@@ -16,7 +15,6 @@
 //! mirror cannot be published). Freshness on a host therefore does not depend on thread scheduling.
 
 mod decryption;
-pub(crate) mod demand;
 pub(crate) mod guard;
 pub(crate) mod handover;
 pub(crate) mod hold;

@@ -8,10 +8,9 @@ use cfgstore_client::host::{HostPaths, Process, Subject};
 use cfgstore_mirror::acl::{self, Grantee};
 use cfgstore_os::effective_user_id;
 
-use super::demand::Demand;
 use crate::start_error::StartError;
 
-/// Each rule has a mirror, which a write may have to update.
+/// Each rule has a mirror, which every write updates.
 const MAX_RULES: usize = 64;
 const MAX_ROLES_PER_RULE: usize = 16;
 const MAX_SUBJECT_BYTES: usize = 100;
@@ -108,7 +107,7 @@ pub(crate) enum LocalAccess {
 
 /// All rules of a host. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rules(Arc<[Arc<Rule>]>, Arc<Demand>);
+pub(crate) struct Rules(Arc<[Arc<Rule>]>);
 
 impl Rules {
     /// Parses the rules of the flags and those in the data directory, which also apply after an autostart.
@@ -154,12 +153,7 @@ impl Rules {
             }
             rules.push(Arc::new(rule));
         }
-        let demand = Arc::new(Demand::new(rules.len()));
-        Ok(Rules(rules.into(), demand))
-    }
-
-    pub fn demand(&self) -> Arc<Demand> {
-        self.1.clone()
+        Ok(Rules(rules.into()))
     }
 
     pub fn is_empty(&self) -> bool {

@@ -14,8 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
 
-use crate::host::demand::Demand;
-use crate::host::rules::{LocalAccess, Rules};
+use crate::host::rules::Rules;
 use crate::metrics::Traffic;
 use crate::net::authority::{Filter, Protocol};
 use crate::net::caller::Peer;
@@ -49,8 +48,6 @@ pub(crate) struct Connection {
     peer: Peer,
     /// The local process at the other end and its id, until it is identified.
     process: Option<(Process, i32)>,
-    /// Set for a process with a rule, together with the index of that rule.
-    demand: Option<(Arc<Demand>, usize)>,
     /// `None` for HTTP/2, where many responses share the connection.
     write_timeout: Option<WriteTimeout>,
     slot: Arc<Slot>,
@@ -128,7 +125,6 @@ impl Connection {
             slot: Arc::new(slot),
             ip: None,
             process: None,
-            demand: None,
             _admitted: None,
         }
     }
@@ -203,9 +199,6 @@ impl Connection {
     /// Applies the host's rules to the process at the other end.
     pub async fn identified(mut self, rules: Rules) -> Connection {
         self.peer.local = Some(rules.access_of(self.process.take()).await);
-        if let Some(LocalAccess::Rule(own)) = &self.peer.local {
-            self.demand = Some(rules.demand()).zip(rules.iter().position(|rule| rule == own));
-        }
         self
     }
 
@@ -381,9 +374,6 @@ impl AsyncWrite for Connection {
             (None, Some(socket)) => Pin::new(socket).poll_write_vectored(cx, bufs),
             (None, None) => broken_pipe(),
         };
-        if let Some((demand, rule)) = &this.demand {
-            demand.renew(*rule);
-        }
         this.count_sent(&written);
         this.bound(cx, written)
     }

@@ -44,7 +44,6 @@ impl AgentService {
         if access == LocalAccess::Refused {
             return Ok(Response::new(self.mirror.status(data_dir, &access)));
         }
-        self.mirror.show_skipped();
         // A local process that requests the status is about to read the mirror.
         let opened = if self.local {
             self.mirror.ensure_open().await

@@ -44,9 +44,13 @@ pub(super) fn start(ctx: &Arc<Context>, mirror: &Mirror, tasks: &mut Tasks) -> H
 /// Raises the feature level only when the history needs it, because that rules out a downgrade. No write waits for
 /// this, so a member that is older or down delays nobody.
 async fn enable_fair_history(ctx: Arc<Context>) {
+    ctx.member.ready().await;
+    // An upgrade alone must not end the way back. No release without this level opens a store with environments.
+    let has_filled_earlier = ctx.member.state().is_change_log_filling();
     loop {
         ctx.history_filling.notified().await;
         if ctx.member.state().feature_level() < FeatureLevel::FairHistory
+            && (!has_filled_earlier || ctx.member.state().feature_level() == FeatureLevel::Environments)
             && !ctx.member.state().has_client_keys_in_server_namespaces()
         {
             match ctx

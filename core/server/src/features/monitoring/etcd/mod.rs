@@ -70,6 +70,24 @@ fn requests(page: &mut Page, ctx: &Context) {
 }
 
 fn durations(ctx: &Context, service: &str, method: &str, success: bool) -> Histogram {
-    let counts = ctx.metrics.calls.of(&format!("{service}{method}"));
-    counts.map(|counts| counts.durations(success)).unwrap_or_default()
+    let all = counts_of(ctx, service, method).map(|counts| counts.durations(success));
+    let add = |mut total: Histogram, more: Histogram| {
+        total
+            .counts
+            .iter_mut()
+            .zip(more.counts)
+            .for_each(|(count, more)| *count += more);
+        total.sum += more.sum;
+        total
+    };
+    all.reduce(add).unwrap_or_default()
+}
+
+/// Writes with a TTL and increments are transactions in etcd's terms.
+fn counts_of<'a>(ctx: &'a Context, service: &str, method: &str) -> impl Iterator<Item = &'a Counts> {
+    let mut paths = vec![format!("{service}{method}")];
+    if method == "Txn" {
+        paths.extend(["Write", "Increment"].map(|it| format!("/cfgstore.v1.ExpiringKeys/{it}")));
+    }
+    paths.into_iter().filter_map(|path| ctx.metrics.calls.of(&path))
 }

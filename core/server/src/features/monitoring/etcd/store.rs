@@ -6,15 +6,16 @@ use cfgstore_replica::{Counters, Histogram, MemberStatus};
 use cfgstore_store::State;
 use tonic::Code;
 
-use super::{KV, MAINTENANCE, durations};
+use super::{KV, MAINTENANCE, counts_of, durations};
 use crate::context::Context;
 use crate::metrics::calls::{BOUNDS_MILLIS, Counts};
 use crate::metrics::page::{Page, table};
 
 pub(super) fn store(page: &mut Page, ctx: &Context, state: &State, status: &MemberStatus, stats: &Counters) {
-    let ok = |method: &str| {
-        let counts = ctx.metrics.calls.of(&format!("{KV}{method}"));
-        counts.map_or(0, |counts| counts.handled(Code::Ok))
+    let ok = |method| {
+        counts_of(ctx, KV, method)
+            .map(|counts| counts.handled(Code::Ok))
+            .sum::<u64>()
     };
     let written = state.written();
     table! { page:
